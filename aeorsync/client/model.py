@@ -3,6 +3,9 @@
 Times are milliseconds since the Unix epoch unless a name says otherwise, hashes are hex, sizes
 bytes, paths ``/a/b``. An *etag* has its quotes and stands for what a reader has seen of a path:
 send it back as ``if_match`` or ``base``. All of them become JSON by `to_json`.
+
+A shape that a node sends just so is in `wire`. Those below differ from the answers they are read
+from: they have None where an answer has no field, fewer fields, or the fields of several answers.
 """
 
 from typing import Any, Final, Literal
@@ -10,6 +13,13 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from aeorsync.wire.answers import Copied as Copied  # noqa: PLC0414  # public here
+from aeorsync.wire.answers import Difference as Difference  # noqa: PLC0414  # public here
+from aeorsync.wire.answers import MomentChange as MomentChange  # noqa: PLC0414  # public here
+from aeorsync.wire.answers import Promoted as Promoted  # noqa: PLC0414  # public here
+from aeorsync.wire.answers import Trashed as Trashed  # noqa: PLC0414  # public here
+from aeorsync.wire.answers import Unanswered as Unanswered  # noqa: PLC0414  # public here
+from aeorsync.wire.answers import Undeleted as Undeleted  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Ancestor as Ancestor  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Author as Author  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import BesideCopy as BesideCopy  # noqa: PLC0414  # public here
@@ -109,42 +119,6 @@ class Written(msgspec.Struct, frozen=True, kw_only=True):
     etag: str = ""
     content_hash: str = ""
     conflict: bool = False
-
-
-class Copied(msgspec.Struct, frozen=True):
-    """What was copied, and for each source that was not, why."""
-
-    copied: list[str]
-    errors: list[str] = []
-
-
-class Trashed(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that was deleted and may be restored."""
-
-    path: str
-    name: str = ""
-    deleted_at: int = 0
-    reason: str = ""
-    entry_type: int = FILE
-    size: int = 0
-
-
-class Undeleted(msgspec.Struct, frozen=True, kw_only=True):
-    """What is back.
-
-    Attributes:
-        path: Where.
-        changed: How many paths are back.
-        paths: Of a folder, the first 10 000 of them; empty also from an older server.
-        missing: Those that are not, as nobody has their bytes.
-        taken: Those that are not, as something was made there since.
-    """
-
-    path: str
-    changed: int = 1
-    paths: list[str] = []
-    missing: list[str] = []
-    taken: list[str] = []
 
 
 class Conflict(msgspec.Struct, frozen=True, kw_only=True):
@@ -300,56 +274,6 @@ class Fork(msgspec.Struct, frozen=True, kw_only=True):
     available: bool = True
 
 
-class Difference(msgspec.Struct, frozen=True, kw_only=True):
-    """A path that is not what it was.
-
-    Attributes:
-        path: Where.
-        change_type: ``added``, ``modified`` or ``deleted``.
-        entry_type: 2 file, 3 folder, 8 symbolic link: what is there now, or what was deleted.
-        content_type: Media type of a file.
-        size: Bytes.
-    """
-
-    path: str
-    change_type: str
-    entry_type: int = FILE
-    content_type: str | None = None
-    size: int = 0
-
-
-class Promoted(msgspec.Struct, frozen=True, kw_only=True):
-    """What a fork brought when it was applied."""
-
-    name: str
-    changed: int
-    conflicts: int
-    auto_snapshot: str | None = None
-
-
-class MomentChange(msgspec.Struct, frozen=True, kw_only=True):
-    """A path that was different at a moment.
-
-    Attributes:
-        path: Which.
-        change: ``back``: it was there, and is not. ``older``: it was another version. ``gone``: it
-            came later.
-        version: Id of the version it was; None when ``gone``.
-        size: Bytes of that version.
-        written_at: When that was written; None when ``gone``.
-        kind: What it was: ``file``, ``symlink`` or ``directory``; None when ``gone``.
-        was_at: Where it was, if it has been moved since: read the version there.
-    """
-
-    path: str
-    change: str
-    version: str | None = None
-    size: int = 0
-    written_at: int | None = None
-    kind: str | None = None
-    was_at: str | None = None
-
-
 class Restored(msgspec.Struct, frozen=True, kw_only=True):
     """What was brought back, or after a dry run, what would be.
 
@@ -474,20 +398,6 @@ class Match(msgspec.Struct, frozen=True):
     score: float
     found_in: Literal["name", "content"]
     snippet: Snippet
-
-
-class Unanswered(msgspec.Struct, frozen=True):
-    """A node that did not take part in a search.
-
-    Attributes:
-        node_id: Which.
-        name: What it calls itself; None if that is not known.
-        reason: Why, in a sentence.
-    """
-
-    node_id: int
-    name: str | None
-    reason: str
 
 
 class Found(msgspec.Struct, frozen=True):

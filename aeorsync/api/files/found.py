@@ -29,6 +29,7 @@ from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
 from aeorsync.storage.tree.views import Child, View
+from aeorsync.wire.answers import Unanswered
 
 MAX_FOUND: Final = 100
 """Results of one page."""
@@ -49,20 +50,6 @@ class Match(msgspec.Struct, frozen=True):
     score: float
     found_in: FoundIn
     snippet: Snippet
-
-
-class Unanswered(msgspec.Struct, frozen=True):
-    """A node that did not take part in a search.
-
-    Attributes:
-        node_id: Which.
-        name: What it calls itself; null when unknown.
-        reason: Why, in a sentence.
-    """
-
-    node_id: int
-    name: str | None
-    reason: str
 
 
 class SearchReply(msgspec.Struct, frozen=True):

@@ -21,7 +21,6 @@ from aeorsync.api.files.found import (
     Asked,
     Match,
     SearchReply,
-    Unanswered,
     answer_here,
     entry_now,
     may_find,
@@ -39,6 +38,7 @@ from aeorsync.remote.peer import Remote
 from aeorsync.search.finder import LOOKS, Looks
 from aeorsync.search.search import Search
 from aeorsync.search.words import MAX_QUESTION, parse_question
+from aeorsync.wire.answers import Unanswered
 
 USUAL: Final = 20
 """Results of a page if the client sets no limit."""

@@ -11,7 +11,7 @@ import msgspec
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import key_of
 from aeorsync.api.snapshots.bring_back import bring_here, unless_changed
-from aeorsync.api.snapshots.replies import MomentChange, MomentReply
+from aeorsync.api.snapshots.replies import MomentReply
 from aeorsync.api.web.endpoint import Call, Json, answer
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import Op
@@ -28,6 +28,7 @@ from aeorsync.storage.snapshots.moment import (
 )
 from aeorsync.storage.snapshots.snapshots import bytes_not_here
 from aeorsync.storage.tree.snapshot_records import Snapshot
+from aeorsync.wire.answers import MomentChange
 
 _MOST: Final = 1000
 """Paths that an answer lists."""
@@ -112,7 +113,7 @@ def _reply(
 
 def _change(then: Then) -> MomentChange:
     if then.was is None:
-        return MomentChange(then.path, "gone")
+        return MomentChange(path=then.path, change="gone")
     return MomentChange(
         path=then.path,
         change="back" if then.now is None else "older",

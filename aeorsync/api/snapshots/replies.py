@@ -4,6 +4,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.web.replies import ListReply
+from aeorsync.wire.answers import MomentChange, Promoted
 from aeorsync.wire.conflicts import Author, Kept
 
 # Requests
@@ -158,29 +159,6 @@ class RestoredPathReply(msgspec.Struct, frozen=True):
     kept: list[Kept] = []
 
 
-class MomentChange(msgspec.Struct, frozen=True):
-    """A path that was different at a moment.
-
-    Attributes:
-        path: Which.
-        change: ``back``: it was there, and is not. ``older``: it was another version. ``gone``: it
-            came later.
-        version: Id of the version it was; null when ``gone``.
-        size: Bytes of that version.
-        written_at: When that was written, in milliseconds since the Unix epoch.
-        kind: What it was: ``file``, ``symlink`` or ``directory``; null when ``gone``.
-        was_at: Where it was, if it has been moved since: the version is read there.
-    """
-
-    path: str
-    change: str
-    version: str | None = None
-    size: int = 0
-    written_at: int | None = None
-    kind: str | None = None
-    was_at: str | None = None
-
-
 class MomentReply(msgspec.Struct, frozen=True):
     """What a path, and all below it, was at a moment, where that is different.
 
@@ -237,22 +215,14 @@ class ForksReply(ListReply, frozen=True):
     items: list[ForkReply]
 
 
-class PromotedReply(msgspec.Struct, frozen=True):
+class PromotedReply(Promoted, frozen=True):
     """What a fork changed is in the tree now, and the fork is gone.
 
     Attributes:
         promoted: True.
-        name: Of the fork.
-        changed: Paths it had changed.
-        conflicts: Those of them that the tree had changed too; both states are kept.
-        auto_snapshot: Name of the snapshot made before; None when the fork had changed nothing.
     """
 
-    promoted: bool
-    name: str
-    changed: int
-    conflicts: int
-    auto_snapshot: str | None
+    promoted: bool  # is sent first: the inherited fields are keyword-only
 
 
 class AbandonedReply(msgspec.Struct, frozen=True):

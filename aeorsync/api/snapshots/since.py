@@ -17,26 +17,13 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.snapshots.forks import ForkView
 from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire.answers import Difference
 
 routes = Routes()
 
 
-class ChangeSince(msgspec.Struct, frozen=True):
-    """A path that is not what it was.
-
-    Attributes:
-        path: Where.
-        change_type: ``added``, ``modified`` or ``deleted``.
-        entry_type: 2 file, 3 folder, 8 symlink: what is there now, or what was deleted.
-        content_type: Media type of a file, if known.
-        size: Bytes.
-    """
-
-    path: str
-    change_type: str
-    entry_type: int
-    content_type: str | None
-    size: int
+class ChangeSince(Difference, frozen=True):
+    """A path that is not what it was."""
 
 
 class ChangesSinceReply(msgspec.Struct, frozen=True):
@@ -109,7 +96,13 @@ def _changes(rows: Iterable[tuple[bytes, bytes | None, bytes | None]]) -> Iterat
         if seen is not None:
             change = "deleted" if now is None else "added" if was is None else "modified"
             kind, media_type = int(seen.kind), seen.media_type or None
-            yield ChangeSince(from_key(key), change, kind, media_type, seen.content.size)
+            yield ChangeSince(
+                path=from_key(key),
+                change_type=change,
+                entry_type=kind,
+                content_type=media_type,
+                size=seen.content.size,
+            )
 
 
 def _shown(data: bytes | None) -> Version | None:

@@ -10,6 +10,7 @@ from typing import Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from aeorsync.wire.answers import Copied, Trashed, Undeleted
 from aeorsync.wire.conflicts import Kept
 
 
@@ -288,7 +289,7 @@ class MadeReply(msgspec.Struct, frozen=True):
     created: bool
 
 
-class CopiedReply(msgspec.Struct, frozen=True, omit_defaults=True):
+class CopiedReply(Copied, frozen=True, omit_defaults=True):
     """What was copied.
 
     Attributes:
@@ -296,24 +297,9 @@ class CopiedReply(msgspec.Struct, frozen=True, omit_defaults=True):
         errors: Why a source was not copied, one sentence each; absent if all were.
     """
 
-    copied: list[str]
-    errors: list[str] = []
 
-
-class DeletedItem(msgspec.Struct, frozen=True):
-    """One deletion that can be taken back.
-
-    Attributes:
-        reason: ``deleted``.
-        size: Bytes; 0 for a folder.
-    """
-
-    path: str
-    name: str
-    deleted_at: int
-    reason: str
-    entry_type: int
-    size: int
+class DeletedItem(Trashed, frozen=True):
+    """One deletion that can be taken back."""
 
 
 class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
@@ -329,24 +315,14 @@ class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
     next: str | UnsetType | None = UNSET
 
 
-class RestoredReply(msgspec.Struct, frozen=True, omit_defaults=True):
+class RestoredReply(Undeleted, frozen=True, omit_defaults=True):
     """A deletion was taken back.
 
     Attributes:
         restored: True.
-        path: Where.
-        changed: How many paths are back.
-        paths: Of a folder, the first 10 000 of them, each folder before what is in it.
-        missing: Paths whose bytes are on no node that can be reached.
-        taken: Paths that did not come back, as something made since is in their place.
     """
 
-    restored: bool
-    path: str
-    changed: int = 1
-    paths: list[str] = []
-    missing: list[str] = []
-    taken: list[str] = []
+    restored: bool  # is sent first: the inherited fields are keyword-only
 
 
 class HealthReply(msgspec.Struct, frozen=True):

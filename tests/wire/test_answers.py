@@ -1,0 +1,31 @@
+"""Answers that have one shape for both ends."""
+
+import msgspec
+import pytest
+
+from aeorsync.api.snapshots.replies import PromotedReply
+from aeorsync.api.web.replies import CopiedReply, RestoredReply
+from aeorsync.client.model import Copied, Promoted, Undeleted
+
+
+@pytest.mark.parametrize(
+    ("answer", "sent", "read"),
+    [
+        (CopiedReply(["/a"]), b'{"copied":["/a"]}', Copied(["/a"], [])),
+        (
+            RestoredReply(restored=True, path="/a"),
+            b'{"restored":true,"path":"/a"}',
+            Undeleted(path="/a", changed=1),
+        ),
+        (
+            PromotedReply(promoted=True, name="try", changed=0, conflicts=0),
+            b'{"promoted":true,"name":"try","changed":0,"conflicts":0,"auto_snapshot":null}',
+            Promoted(name="try", changed=0, conflicts=0),
+        ),
+    ],
+)
+def test_a_node_sends_the_fields_of_the_protocol_in_their_order_and_the_library_reads_them(
+    answer: msgspec.Struct, sent: bytes, read: msgspec.Struct
+) -> None:
+    assert msgspec.json.encode(answer) == sent
+    assert msgspec.json.decode(sent, type=type(read)) == read
