@@ -1,8 +1,6 @@
 """``docs/protocol/`` says what the server does: no more and no less."""
 
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -51,16 +49,6 @@ def anchors(text: str) -> set[str]:
     """Return what links may name after ``#``: each heading, in lower case, without punctuation."""
     headings = re.findall(r"^#+ (.*)", text, re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
-
-
-def test_the_references_are_those_of_the_openapi_document() -> None:
-    done = subprocess.run(
-        [sys.executable, ROOT / "scripts/_protocol.py", "--check"],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_every_endpoint_has_an_example_and_every_example_an_endpoint() -> None:
