@@ -12,7 +12,7 @@ import pytest
 import structlog
 from hypothesis import settings
 
-from aeorsync.runtime import log, memory
+from aeorsync.runtime import log, resources
 from tests.support import processes
 
 # How long one example takes says more about what else the machine does than about the code.
@@ -23,7 +23,7 @@ for _name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROX
     os.environ.pop(_name, None)  # all that is asked here is on this machine
 
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
-memory.search_seldom()
+resources.search_seldom()
 
 _TESTS: Final = Path(__file__).parent
 
@@ -41,7 +41,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_collection_finish() -> None:
     """Leave the tests themselves out of each search for garbage."""
-    memory.search_seldom()
+    resources.search_seldom()
 
 
 @cache

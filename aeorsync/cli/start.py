@@ -101,9 +101,9 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
     flags = locals()
     settings = msgspec.structs.replace(load(flags), merge=merge)
     # Imported here: the server takes a while to load, and help and refusals need not wait for it.
-    from aeorsync.runtime import memory  # noqa: PLC0415
+    from aeorsync.runtime import resources  # noqa: PLC0415
 
-    memory.search_seldom()  # what is imported stays
+    resources.search_seldom()  # what is imported stays
     from aeorsync.cli.output import banner  # noqa: PLC0415
     from aeorsync.cluster.members.merge_consent import MergeError  # noqa: PLC0415
     from aeorsync.runtime import log  # noqa: PLC0415

@@ -12,8 +12,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.member import Member
-from aeorsync.core.addresses import parse_address
-from aeorsync.core.services import Service
+from aeorsync.core.addresses import Service, parse_address
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger

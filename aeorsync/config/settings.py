@@ -34,10 +34,10 @@ from aeorsync.config.target import (
 )
 from aeorsync.config.values import AuthMode, Exit, Given, LogFormat, is_loopback, refused
 from aeorsync.config.variables import SECRETS, variable
+from aeorsync.core.addresses import Service
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.services import Service
 from aeorsync.core.suggestions import closest, no_such
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.runtime.shared_place import SharedPlace

@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.core import durations
+from aeorsync.core.addresses import Service, parse_service
 from aeorsync.core.auth.fingerprints import parse_fingerprint
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.services import Service, parse_service
 from aeorsync.core.suggestions import no_such
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.wire.compression import Encoding

@@ -6,7 +6,7 @@ from dns.asyncresolver import Resolver
 from dns.exception import DNSException, Timeout
 from dns.rdtypes.IN.SRV import SRV
 
-from aeorsync.core.services import Service
+from aeorsync.core.addresses import Service
 from aeorsync.errors import UnavailableError
 
 _MAX_HOSTS: Final = 100

@@ -20,7 +20,7 @@ from typing import IO, Any, Final
 
 import msgspec
 
-from aeorsync.runtime.limits import lower_limit
+from aeorsync.runtime.resources import lower_limit
 from aeorsync.search.database import is_broken, remove
 from aeorsync.search.index import Index
 from aeorsync.search.worker import LENGTH, frame

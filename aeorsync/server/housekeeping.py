@@ -18,7 +18,7 @@ from typing import Final
 from aeorsync.api.state.node import Node
 from aeorsync.core.schedule import next_ms
 from aeorsync.errors import AeorError
-from aeorsync.runtime import bridge, memory
+from aeorsync.runtime import bridge, resources
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.tasks import CronItem
 
@@ -63,7 +63,7 @@ def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[
                 node.repository.rest()
                 node.files.orders.rest()
                 node.files.told.tidy()
-                memory.give_back()
+                resources.give_back()
             for item in due(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
                 await _ask(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _SETTLE_S and await _is_overdue(node, now_ms):

@@ -49,9 +49,8 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.runtime.limits import raise_limit
 from aeorsync.runtime.log import get_logger
-from aeorsync.runtime.memory import keep_spare, search_seldom, share_arenas
+from aeorsync.runtime.resources import keep_spare, raise_limit, search_seldom, share_arenas
 from aeorsync.server.addresses import answers_at, known_url, nearby, own_facts, own_url
 from aeorsync.server.background import Background, open_search
 from aeorsync.server.first_links import srv_peers

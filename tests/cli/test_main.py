@@ -13,8 +13,8 @@ from aeorsync import __version__
 from aeorsync.cli.entry import main
 from aeorsync.cli.main import app
 from aeorsync.config.settings import SETTINGS, AuthMode, Exit, Settings
+from aeorsync.core.addresses import Service
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.services import Service
 from aeorsync.errors import NotFoundError, StartupError
 from aeorsync.wire.compression import Encoding
 

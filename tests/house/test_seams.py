@@ -15,7 +15,6 @@ DOORS = {
         # Programs beside a server: the portal of synchronous callers, a folder's watch and hashes.
         {
             "runtime/concurrency/threads.py",
-            "runtime/concurrency/workers.py",
             "runtime/concurrency/loop_thread.py",
             "folder/watch/watch.py",
             "folder/disk/file_content.py",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.services import Service, parse_service
+from aeorsync.core.addresses import Service, parse_service
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.srv import hosts_of
 from tests.support.loops import run

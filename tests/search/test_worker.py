@@ -11,7 +11,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
 
-from aeorsync.runtime import limits
+from aeorsync.runtime import resources
 from aeorsync.search import process
 from aeorsync.search.worker import LostWorkerError, Worker
 from tests.search import samples
@@ -99,5 +99,5 @@ def test_refused_limits_and_priorities_are_done_without(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(process.os, "nice", refuse)
     monkeypatch.setattr(process.signal, "signal", lambda *_: None)
-    monkeypatch.setattr(limits.resource, "setrlimit", refuse)
+    monkeypatch.setattr(resources.resource, "setrlimit", refuse)
     process._take_little()

@@ -15,7 +15,7 @@ from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.cluster.placement.leaving import LeavingState
 from aeorsync.core.paths import ROOT, TreePath, parse
-from aeorsync.core.placement.partitions import PARTITIONS, partition_of
+from aeorsync.core.placement import PARTITIONS, partition_of
 from aeorsync.core.policies import Copies, to_glob
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, CorruptError, NotFoundError

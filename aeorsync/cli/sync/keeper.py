@@ -64,7 +64,7 @@ from aeorsync.folder.session import FolderSync, Status
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import end
-from aeorsync.runtime.memory import keep_spare, search_seldom, share_arenas
+from aeorsync.runtime.resources import keep_spare, search_seldom, share_arenas
 
 NO_LIMIT: Final = DeleteLimit(100)
 # The first match counts, because some of these classes are subclasses of others.

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.runtime import bridge
-from aeorsync.runtime.codec.compress import compress, decompress
+from aeorsync.runtime.compression import compress, decompress
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MIB

@@ -32,7 +32,7 @@ from aeorsync.cluster.placement.survey import Spare, survey
 from aeorsync.cluster.pull.batches import batches
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
-from aeorsync.core.placement.partitions import partition_of
+from aeorsync.core.placement import partition_of
 from aeorsync.core.versions import Content, Entry
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import STREAM_S

@@ -22,7 +22,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.replication.deleted_elsewhere import Fate, fate_of
 from aeorsync.core.replication.knowledge import Knowledge, is_within
-from aeorsync.core.tree.remote_diff import Descent, Difference
+from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.remote.peer import Remote

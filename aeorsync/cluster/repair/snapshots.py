@@ -2,7 +2,7 @@
 
 The record of a snapshot (`storage.snapshots.snapshots`) replicates like any file, but the tree it
 names may not be here. This node requests the missing tree nodes by id, checks each against its
-position (`core.tree.remote_diff`), and then fetches the bytes of the files. All of it is stored as
+position (`core.tree.diff`), and then fetches the bytes of the files. All of it is stored as
 it arrives, so an interrupted fetch goes on where it stopped. Until a tree is complete, reading it
 answers 503.
 
@@ -17,8 +17,8 @@ from typing import Final
 from aeorsync.cluster.feed.pages import contents_of
 from aeorsync.cluster.source import Source
 from aeorsync.core.paths import ROOT, parse_key
+from aeorsync.core.tree.diff import Descent
 from aeorsync.core.tree.nodes import EMPTY
-from aeorsync.core.tree.remote_diff import Descent
 from aeorsync.core.versions import Content, parse_entry
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
 from aeorsync.remote.peer import Remote

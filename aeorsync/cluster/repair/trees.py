@@ -1,7 +1,7 @@
 """Compares the trees of this node with those of a peer, and takes over what this node lacks.
 
     roots      exchange them; if they are equal, nothing is left to do
-    descend    request the tree nodes that differ, level by level (`core.tree.remote_diff`)
+    descend    request the tree nodes that differ, level by level (`core.tree.diff`)
     heal       merge the entries that differ, like a page of a pull (`cluster.pull.cycle`)
 
 This repairs what the feed cannot tell: a feed that was cut, a database restored from an older
@@ -29,8 +29,8 @@ from aeorsync.cluster.feed.reader import is_wanted
 from aeorsync.cluster.pull.cycle import NOTHING_PULLED, PeerContext, Report, apply, fetch
 from aeorsync.cluster.pull.plan import Problem, make_plan
 from aeorsync.core.hashing import parse_hash
+from aeorsync.core.tree.diff import Descent, Difference, Ours
 from aeorsync.core.tree.nodes import Node, Reader
-from aeorsync.core.tree.remote_diff import Descent, Difference, Ours
 from aeorsync.errors import AeorError, BadRequestError, CorruptError
 from aeorsync.remote.answers import NodesAnswer
 from aeorsync.runtime import bridge

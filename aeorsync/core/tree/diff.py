@@ -1,9 +1,46 @@
-"""Finds the differences between two trees without reading the nodes they share."""
+"""Finds the differences between two trees without reading the nodes they share.
 
-from bisect import bisect_right
+`diff` compares two trees whose nodes are here. The nodes of a peer's tree have to be requested.
+
+A `Descent` goes down the peer's tree from its root. It lists the nodes it needs next; the caller
+requests them and hands them in. Each node is compared with our own tree: a subtree that we hold
+too is skipped, the children of any other node are requested next, and the keys of a leaf are
+compared. All nodes needed at a time are requested together, so a descent takes about as many
+exchanges as the peer's tree has levels, and reads O(differences * height) nodes. It uses neither a
+clock nor a network. Our tree may change between two steps: each reported difference was one at the
+time of the comparison.
+
+The peer may lie. So each node is checked against its name, its position in the tree (level, range
+of its keys, number of items below) and the two rules by which a tree is cut (`core.tree.merkle`).
+What passes is part of the one tree that has this root. Names are hashes and levels decrease, so a
+descent always ends.
+"""
+
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice, pairwise
+from typing import Final, TypeAlias
 
-from aeorsync.core.tree.nodes import MAX_LEVEL, Node, Reader, child_id
+from aeorsync.core.hashing import HASH_SIZE, node_id
+from aeorsync.core.tree.merkle import MAX_ITEMS, MAX_KEY_BYTES, is_boundary, scan
+from aeorsync.core.tree.nodes import (
+    EMPTY,
+    MAX_LEVEL,
+    Node,
+    Reader,
+    child_count,
+    child_id,
+    decode_node,
+    encode_node,
+)
+from aeorsync.errors import BadRequestError, CorruptError
+
+Difference: TypeAlias = tuple[bytes, bytes | None, bytes | None]
+"""(key, our value, their value); None where there is none."""
+
+_REFERENCE: Final = HASH_SIZE + 8
+_ROOT_LEVEL: Final = MAX_LEVEL + 1
 
 
 def diff(
@@ -104,3 +141,248 @@ class _Walk:
                 parent, spot = self._stack[-1]
                 self._stack[-1] = (parent, spot + 1)
         self.is_open = False
+
+
+@dataclass(frozen=True, slots=True)
+class TreePosition:
+    """The position of a tree node, and the properties that follow from it.
+
+    Attributes:
+        name: Its id.
+        level: Its level; None for a root, whose level is not known beforehand.
+        after: All its keys are greater; None at the left edge of the tree.
+        last: Its last key; None for a root.
+        count: How many items lie below; None for a root.
+        is_edge: Whether nothing of its tree is to the right of it.
+    """
+
+    name: bytes
+    level: int | None = None
+    after: bytes | None = None
+    last: bytes | None = None
+    count: int | None = None
+    is_edge: bool = True
+
+    @property
+    def start(self) -> bytes:
+        """The least key that may lie in it."""
+        return b"" if self.after is None else self.after + b"\0"
+
+
+@dataclass(frozen=True, slots=True)
+class Ours:
+    """Our own tree, as it is now.
+
+    Attributes:
+        root: Its root.
+        read: Fetches its nodes.
+    """
+
+    root: bytes
+    read: Reader
+
+    def first_key(self, place: TreePosition) -> bytes | None:
+        """The least key below the node at ``place``; None when our tree lacks that node."""
+        node, name = self.read(self.root), self.root
+        while node.level > (place.level or 0):
+            at = bisect_left(node.keys, place.last or b"")
+            if at == len(node.keys):
+                return None
+            name = child_id(node.values[at])
+            node = self.read(name)
+        if name != place.name:
+            return None
+        while node.level:
+            node = self.read(child_id(node.values[0]))
+        return node.keys[0]
+
+    def only(self, start: bytes, stop: bytes | None) -> Iterator[Difference]:
+        """The items of ours with start <= key < stop, as differences that the peer lacks."""
+        return ((key, value, None) for key, value in scan(self.root, self.read, start, stop))
+
+
+class Descent:
+    """Goes down one tree of a peer.
+
+    Leaves are requested first, so memory is bounded by the number of nodes requested at a time.
+    """
+
+    def __init__(self, root: bytes) -> None:
+        """Begin at the root with this id."""
+        self._root = root
+        self._wanted: dict[int, dict[bytes, TreePosition]] = {}
+        self._level_of: dict[bytes, int] = {}
+        if root != EMPTY:
+            self._want(TreePosition(root), _ROOT_LEVEL)
+
+    @property
+    def is_done(self) -> bool:
+        """Whether no more nodes are needed."""
+        return not self._level_of
+
+    def begin(self, ours: Ours) -> Iterator[Difference]:
+        """Compare the roots, and return the differences known from them alone; call this first."""
+        if self._root == ours.root:
+            self._wanted.clear()
+            self._level_of.clear()
+        elif self._root == EMPTY:
+            return ours.only(b"", None)
+        return iter(())
+
+    def wanted(self, limit: int) -> list[bytes]:
+        """Return the ids of the nodes to request now, at most ``limit``, lowest level first."""
+        by_level = (name for level in sorted(self._wanted) for name in self._wanted[level])
+        return list(islice(by_level, limit))
+
+    def wants(self, name: bytes) -> bool:
+        """Whether this node is needed and has not been handed in yet."""
+        return name in self._level_of
+
+    def forget(self, name: bytes) -> None:
+        """Give up a node that the peer cannot deliver, and with it everything below it."""
+        self._wanted[self._level_of.pop(name)].pop(name)
+
+    def check(self, name: bytes, body: bytes) -> None:
+        """Check a needed node against its name, its position and the rules of the tree.
+
+        Raises:
+            BadRequestError: It fails one of the checks.
+        """
+        check_node(body, self._wanted[self._level_of[name]][name])
+
+    def take(self, name: bytes, body: bytes, ours: Ours) -> Iterator[Difference]:
+        """Check a needed node, and compare it with our tree.
+
+        Returns:
+            The differences that this node reveals, ascending. Read them before the next step.
+
+        Raises:
+            BadRequestError: The node fails one of the checks of `check_node`.
+        """
+        place = self._wanted[self._level_of.pop(name)].pop(name)
+        node = check_node(body, place)
+        if node.level == 0:
+            return _compare(node, place, ours)
+        return self._enter(children(node, place), ours)
+
+    def _enter(self, places: list[TreePosition], ours: Ours) -> Iterator[Difference]:
+        held = [ours.first_key(place) for place in places]
+        for place, first in zip(places, held, strict=True):
+            if first is None:
+                self._want(place, place.level or 0)
+        return _around(places, held, ours)
+
+    def _want(self, place: TreePosition, level: int) -> None:
+        if place.name in self._level_of:
+            raise BadRequestError("a tree holds one node in two places")
+        self._level_of[place.name] = level
+        self._wanted.setdefault(level, {})[place.name] = place
+
+
+def check_node(body: bytes, place: TreePosition) -> Node:
+    """Decode a node and check that it fits its position.
+
+    Raises:
+        BadRequestError: It does not fit; the text says why.
+    """
+    if node_id(body) != place.name:
+        raise BadRequestError("a tree node does not match its name")
+    try:
+        node = decode_node(body)
+    except CorruptError as error:
+        raise BadRequestError(error.message) from error
+    problem = next(_problems(node, body, place), None)
+    if problem is not None:
+        raise BadRequestError(f"a tree node breaks the rules: {problem}")
+    return node
+
+
+def children(node: Node, place: TreePosition) -> list[TreePosition]:
+    """Return the positions of the children of a checked node above level 0, left to right."""
+    afters = [place.after, *node.keys[:-1]]
+    end = len(node.keys) - 1
+    return [
+        TreePosition(
+            child_id(ref),
+            node.level - 1,
+            after,
+            last,
+            child_count(ref),
+            is_edge=place.is_edge and at == end,
+        )
+        for at, (after, last, ref) in enumerate(zip(afters, node.keys, node.values, strict=True))
+    ]
+
+
+def _problems(node: Node, body: bytes, place: TreePosition) -> Iterator[str]:
+    keys = node.keys
+    if not keys:
+        yield "it is empty"
+        return
+    if place.level not in {None, node.level}:
+        yield "it is of another level than its place"
+    if any(key >= following for key, following in pairwise(keys)):
+        yield "its keys do not ascend"
+    if (place.after is not None and keys[0] <= place.after) or place.last not in {None, keys[-1]}:
+        yield "its keys lie outside its place"
+    if encode_node(node) != body:
+        yield "its bytes are not canonical"
+    yield from _cut_problems(node, is_edge=place.is_edge)
+    yield from _count_problems(node, place)
+
+
+def _count_problems(node: Node, place: TreePosition) -> Iterator[str]:
+    below = len(node.keys)
+    if node.level:
+        if any(len(ref) != _REFERENCE or not child_count(ref) for ref in node.values):
+            yield "a reference is malformed"
+        if place.level is None and below == 1:
+            yield "it is a root with a single child"
+        below = sum(map(child_count, node.values))
+    if place.count not in {None, below}:
+        yield "another number of items lies below it than its parent says"
+
+
+def _cut_problems(node: Node, *, is_edge: bool) -> Iterator[str]:
+    """Yield each rule of `core.tree.merkle` that the end of the node breaks."""
+    keys = node.keys
+    key_bytes = sum(map(len, keys))
+    if len(keys) > MAX_ITEMS or key_bytes - len(keys[-1]) >= MAX_KEY_BYTES:
+        yield "it is too large"
+        return
+    if any(is_boundary(node.level, key) for key in keys[:-1]):
+        yield "it goes on past a boundary"
+    is_full = len(keys) == MAX_ITEMS or key_bytes >= MAX_KEY_BYTES
+    if not (is_edge or is_full or is_boundary(node.level, keys[-1])):
+        yield "it ends where no node ends"
+
+
+def _compare(node: Node, place: TreePosition, ours: Ours) -> Iterator[Difference]:
+    """Compare a leaf with the same range of keys in our tree."""
+    stop = None if place.is_edge else node.keys[-1] + b"\0"
+    mine = scan(ours.root, ours.read, place.start, stop)
+    here = next(mine, None)
+    for key, value in zip(node.keys, node.values, strict=True):
+        while here is not None and here[0] < key:
+            yield here[0], here[1], None
+            here = next(mine, None)
+        if here is not None and here[0] == key:
+            if here[1] != value:
+                yield key, here[1], value
+            here = next(mine, None)
+        else:
+            yield key, None, value
+    while here is not None:
+        yield here[0], here[1], None
+        here = next(mine, None)
+
+
+def _around(
+    places: list[TreePosition], held: list[bytes | None], ours: Ours
+) -> Iterator[Difference]:
+    """Yield the items of our tree that lie beside the nodes that both trees hold."""
+    for place, first in zip(places, held, strict=True):
+        if first is not None:
+            yield from ours.only(place.start, first)
+            if place.is_edge:
+                yield from ours.only((place.last or b"") + b"\0", None)

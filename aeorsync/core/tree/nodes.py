@@ -1,5 +1,6 @@
-"""Defines a tree node: its fields, its encoding, and its references to the nodes below it."""
+"""Defines a tree node with its encoding and references, and looks up runs of keys in nodes."""
 
+from bisect import bisect_left
 from collections.abc import Callable
 from typing import TypeAlias
 
@@ -12,6 +13,9 @@ MAX_LEVEL = 64
 
 Reader: TypeAlias = "Callable[[bytes], Node]"
 """Fetches a decoded node by id; raises when it is not there."""
+
+
+_encoder = msgspec.msgpack.Encoder()
 
 
 class Node(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -28,7 +32,6 @@ class Node(msgspec.Struct, frozen=True, array_like=True, gc=False):
     values: list[bytes]
 
 
-_encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Node)
 
 
@@ -70,3 +73,61 @@ def child_id(ref: bytes) -> bytes:
 def child_count(ref: bytes) -> int:
     """Return the number of leaf items below a reference."""
     return int.from_bytes(ref[32:])
+
+
+class Finder:
+    """Looks up keys in one tree; not for use by several threads."""
+
+    __slots__ = ("_high", "_keys", "_low", "_read", "_root", "_values")
+
+    def __init__(self, root: bytes, read: Reader) -> None:
+        """Prepare to search a tree; reads nothing yet.
+
+        Args:
+            root: Id of the root.
+            read: Fetches nodes.
+        """
+        self._root = root
+        self._read = read
+        # A leaf that decides about no key: all keys k with low < k <= high, high None for no end.
+        self._low = b""
+        self._high: bytes | None = b""
+        self._keys: list[bytes] = []
+        self._values: list[bytes] = []
+
+    def get(self, key: bytes) -> bytes | None:
+        """The value at ``key``, or None."""
+        self._go_to(key)
+        keys = self._keys
+        at = bisect_left(keys, key)
+        return self._values[at] if at < len(keys) and keys[at] == key else None
+
+    def first(self, start: bytes) -> bytes | None:
+        """Return the first key that is not before ``start``; None past the last one."""
+        self._go_to(start)
+        keys = self._keys
+        at = bisect_left(keys, start)
+        # Past the last key of a tree the leaf is empty; any other ends at or after ``start``.
+        return keys[at] if at < len(keys) else None
+
+    def _go_to(self, key: bytes) -> None:
+        """Read the leaf that decides about ``key``, unless it is the one read last."""
+        if self._low < key and (self._high is None or key <= self._high):
+            return
+        low = self._low = self._high = b""
+        self._keys, self._values = [], []
+        node = self._read(self._root)
+        while True:
+            at = bisect_left(node.keys, key)
+            if at == len(node.keys):
+                if not low:
+                    # Past the last key of the whole tree.
+                    self._low, self._high = (node.keys[-1] if node.keys else low), None
+                return
+            if not node.level:
+                self._low, self._high = low, node.keys[-1]
+                self._keys, self._values = node.keys, node.values
+                return
+            if at:
+                low = node.keys[at - 1]
+            node = self._read(child_id(node.values[at]))

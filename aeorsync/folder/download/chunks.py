@@ -25,8 +25,7 @@ from aeorsync.folder.model.local import ChunkRange, name, places
 from aeorsync.folder.model.server import Server
 from aeorsync.folder.model.steps import Download
 from aeorsync.runtime import bridge
-from aeorsync.runtime.codec.compress import decompress
-from aeorsync.runtime.codec.delta import apply_delta
+from aeorsync.runtime.compression import apply_delta, decompress
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import KIB

@@ -14,7 +14,7 @@ from aeorsync.core import dots, hlc
 from aeorsync.core.merge import Visible, join, maximal, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.finder import Finder
+from aeorsync.core.tree.nodes import Finder
 from aeorsync.core.versions import (
     Content,
     Dot,

@@ -19,7 +19,7 @@ from aeorsync.core.chunks.manifest import (
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.codec.hash_ahead import HasherAhead
+from aeorsync.runtime.concurrency.hash_ahead import HasherAhead
 from aeorsync.storage.store.base import Store, StoredChunk
 from aeorsync.storage.store.compression import PLAIN, pack, unchecked, unpack
 

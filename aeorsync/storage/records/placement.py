@@ -13,8 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.placement.partitions import partition_of
-from aeorsync.core.placement.placement_map import PlacementMap, Site, make_map
+from aeorsync.core.placement import PlacementMap, Site, make_map, partition_of
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository

@@ -16,7 +16,7 @@ from obstore.exceptions import BaseError
 from obstore.store import ObjectStore, S3Store
 
 from aeorsync.errors import FullError, UnavailableError
-from aeorsync.runtime.concurrency.workers import waiting
+from aeorsync.runtime.concurrency.threads import waiting
 from aeorsync.runtime.redact import redact
 from aeorsync.storage.shared.sending import AnswerError, send
 

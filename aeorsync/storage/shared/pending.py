@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.concurrency.workers import waiting
+from aeorsync.runtime.concurrency.threads import waiting
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.packs import ObjectPacks
 from aeorsync.storage.store.base import StoredChunk

@@ -11,7 +11,7 @@ from typing import Final
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.workers import waiting
+from aeorsync.runtime.concurrency.threads import waiting
 from aeorsync.storage.shared.packs import ObjectPacks
 
 _FRESH_S: Final = 600.0

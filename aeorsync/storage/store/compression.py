@@ -2,7 +2,7 @@
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.codec.compress import compress, decompress
+from aeorsync.runtime.compression import compress, decompress
 from aeorsync.storage.store.base import StoredChunk
 
 PLAIN = 0

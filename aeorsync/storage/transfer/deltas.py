@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.codec.delta import apply_delta, make_delta
+from aeorsync.runtime.compression import apply_delta, make_delta
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, pack, unpack

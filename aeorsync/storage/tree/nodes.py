@@ -4,8 +4,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from aeorsync.core.hashing import node_id
+from aeorsync.core.tree.diff import Ours
 from aeorsync.core.tree.nodes import Node
-from aeorsync.core.tree.remote_diff import Ours
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
 from aeorsync.storage.tree.views import NodeCache

@@ -12,7 +12,7 @@ import pytest
 
 from aeorsync.api.operations import jobs
 from aeorsync.api.operations.jobs import open_board, runner
-from aeorsync.runtime import memory
+from aeorsync.runtime import resources
 from aeorsync.server.housekeeping import OVERDUE, PRESSED, due, keeping_time
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records.tasks import MAX_ENDED, CronItem, TaskBook
@@ -236,7 +236,7 @@ def test_what_is_due_is_done_once_however_late(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # What all the tests have made is much to search.
-    monkeypatch.setattr(memory, "give_back", lambda: None)
+    monkeypatch.setattr(resources, "give_back", lambda: None)
     node, wall = call.here.node, call.here.node.wall
     assert isinstance(wall, FakeClock)
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.codec.delta import apply_delta, make_delta
+from aeorsync.runtime.compression import apply_delta, make_delta
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import pack, unpack

@@ -62,7 +62,8 @@ from aeorsync.core.chunks import manifest, signature
 from aeorsync.core.replication import cursors
 from aeorsync.core.replication.consistency import parse_level
 from aeorsync.core.text import decode_text
-from aeorsync.core.tree import nodes, remote_diff
+from aeorsync.core.tree import diff as tree_diff
+from aeorsync.core.tree import nodes
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.model import remote
@@ -72,7 +73,7 @@ from aeorsync.remote import peer, sse
 from aeorsync.remote.answers import read_nodes, read_page, read_same
 from aeorsync.remote.framed import told_error
 from aeorsync.runtime import redact
-from aeorsync.runtime.codec import compress, delta
+from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, old_office, rich_text, web_page
 from aeorsync.search.words import parse_question
 from aeorsync.storage.commit import past
@@ -175,9 +176,7 @@ ITEMS: Final = PACK([(b"a", ENTRIES[0]), (b"a\0b", ENTRIES[1])])
 
 
 def check_node(data: bytes) -> nodes.Node:
-    return remote_diff.check_node(
-        data, remote_diff.TreePosition(hashing.node_id(data), is_edge=True)
-    )
+    return tree_diff.check_node(data, tree_diff.TreePosition(hashing.node_id(data), is_edge=True))
 
 
 def check_piece(data: bytes) -> bytes:
@@ -194,7 +193,7 @@ END: Final = framing.encode(
     framing.Kind.END, PACK(sync.DiffEnd("feed", more=False, root_hash=HEX))
 )
 DELTA: Final = deltas.encode_delta(
-    deltas.Delta(HASH, 64, (SECRET,), delta.make_delta(SECRET * 2, SECRET))
+    deltas.Delta(HASH, 64, (SECRET,), make_delta(SECRET * 2, SECRET))
 )
 STREAM: Final = (
     HEADER
@@ -213,8 +212,8 @@ def made_of_delta(data: bytes) -> bytes:
     sizes = (332, 64, 0, 262_144)
     for size in sizes[:-1]:
         with contextlib.suppress(AeorError):
-            return delta.apply_delta(data, SECRET, size)
-    return delta.apply_delta(data, SECRET, sizes[-1])
+            return apply_delta(data, SECRET, size)
+    return apply_delta(data, SECRET, sizes[-1])
 
 
 def whole_or_cut(feed: Callable[[], Callable[[bytes], Iterable[Any]]], data: bytes) -> list[Any]:
@@ -284,11 +283,11 @@ def squeezed(plain: bytes) -> bytes:
 
 
 def expand(data: bytes) -> bytes:
-    return compress.decompress(data[2:], int.from_bytes(data[:2]))
+    return decompress(data[2:], int.from_bytes(data[:2]))
 
 
 def squeeze_seed(plain: bytes) -> bytes:
-    return len(plain).to_bytes(2) + (compress.compress(plain) or b"")
+    return len(plain).to_bytes(2) + (compress(plain) or b"")
 
 
 # Bodies
@@ -709,8 +708,8 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "what a delta makes",
         made_of_delta,
-        [delta.make_delta(b"x" * 300 + SECRET, SECRET)],
-        ("runtime.codec.delta:apply_delta",),
+        [make_delta(b"x" * 300 + SECRET, SECRET)],
+        ("runtime.compression:apply_delta",),
     ),
     Parser(
         "parts of a chunk",
@@ -853,7 +852,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "zstd",
         expand,
         [squeeze_seed(b"abc" * 2000), squeeze_seed(bytes(60000))],
-        ("runtime.codec.compress:decompress",),
+        ("runtime.compression:decompress",),
     ),
     # entries and trees
     Parser(
@@ -875,7 +874,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "peer's tree node",
         check_node,
         [LEAF, INNER],
-        ("core.tree.remote_diff:check_node", "core.tree.remote_diff:Descent.check"),
+        ("core.tree.diff:check_node", "core.tree.diff:Descent.check"),
         nodes.encode_node,
         is_canonical=True,
     ),
@@ -1402,7 +1401,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "service of SRV records",
         given(values.parse_srv),
         lines("_a._tcp.b.c", "_a._tcp.b@127.0.0.1:5353", "_a._udp.b.@[::1]"),
-        ("config.values:parse_srv", "core.services:parse_service"),
+        ("config.values:parse_srv", "core.addresses:parse_service"),
     ),
     Parser(
         "facts about a node",

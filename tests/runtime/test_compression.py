@@ -3,30 +3,30 @@
 import os
 from concurrent.futures import ThreadPoolExecutor
 
-from aeorsync.runtime.codec import compress
-from aeorsync.runtime.codec.compress import decompress
+from aeorsync.runtime import compression
+from aeorsync.runtime.compression import decompress
 
 
 def there_and_back(number: int) -> bool:
     plain = os.urandom(64) * (50 + number) + b"%d" % number
-    squeezed = compress.compress(plain)
+    squeezed = compression.compress(plain)
     return squeezed is not None and decompress(squeezed, len(plain)) == plain
 
 
 def test_threads_that_take_turns_share_a_compressor() -> None:
     there_and_back(0)
-    before = len(compress._compressors._idle)
+    before = len(compression._compressors._idle)
     for number in range(20):
         with ThreadPoolExecutor(1) as thread:
             assert thread.submit(there_and_back, number).result()
-    assert len(compress._compressors._idle) == before
+    assert len(compression._compressors._idle) == before
 
 
 def test_threads_that_work_at_once_do_not_share_one() -> None:
     with ThreadPoolExecutor(8) as threads:
         assert all(threads.map(there_and_back, range(400)))
-    assert len(compress._compressors._idle) <= 9
-    one, other = compress._compressors.lend(), compress._compressors.lend()
+    assert len(compression._compressors._idle) <= 9
+    one, other = compression._compressors.lend(), compression._compressors.lend()
     assert one is not other
-    compress._compressors.take_back(one)
-    compress._compressors.take_back(other)
+    compression._compressors.take_back(one)
+    compression._compressors.take_back(other)

@@ -1,5 +1,10 @@
-"""Computes which nodes hold which partition, from the history of the cluster's members.
+"""Decides which nodes hold which files, where not every node keeps the content of all.
 
+A path is in one *partition*, by its hash, so every node knows it without asking. The hash is
+FNV-1a of 32 bits over the UTF-16 code units of the path as people see it, each as a whole number;
+for ASCII that is plain FNV-1a.
+
+The *map* says which nodes hold which partition, and follows from the history of the members.
 Every node computes the same map from the same records, so nobody has to vote. The history is
 played from its beginning, and each event moves as little as it can:
 
@@ -24,10 +29,44 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.hashing import content_hash, hasher
-from aeorsync.core.placement.partitions import PARTITIONS
+from aeorsync.core.paths import TreePath
+
+PARTITIONS: Final = 271
+"""How many there are. All nodes must agree, so this never changes."""
+_START: Final = 2_166_136_261
+_PRIME: Final = 16_777_619
+_MASK: Final = 0xFFFF_FFFF
+
 
 _DIGITS: Final = 16
 _DRAWN: Final = 8
+
+
+def partition_of(path: TreePath) -> int:
+    """Return the number of the partition that a path is in, from 0 on."""
+    folder, _, name = path.rpartition("/")
+    return fnv1a(name, _folder_hash(folder)) % PARTITIONS
+
+
+def fnv1a(text: str, before: int = _START) -> int:
+    """Return the hash of a text.
+
+    Args:
+        text: The text.
+        before: The hash of what stands before it.
+    """
+    # Python marks the byte order of UTF-16 by a first unit, which is no part of the text.
+    is_plain = text.isascii()
+    units = text.encode() if is_plain else memoryview(text.encode("utf-16")).cast("H")[1:]
+    for unit in units:
+        before = (before ^ unit) * _PRIME & _MASK
+    return before
+
+
+@lru_cache(1024)
+def _folder_hash(folder: str) -> int:
+    """Return the hash of a folder with its slash; most paths follow one of the same folder."""
+    return fnv1a(f"{folder}/")
 
 
 class Site(msgspec.Struct, frozen=True):

@@ -1,8 +1,12 @@
-"""Compresses chunks where that saves space, and decompresses them; safe from any thread.
+"""Compresses chunks, by themselves or as deltas against similar ones; safe from any thread.
 
 Of a long chunk a sample is compressed first, because most large files are compressed already, and
 trying every chunk of them would cost more than hashing. Trying a short one costs no more than its
 sample.
+
+A delta is a zstd frame with the *base* as its dictionary: parts of the chunk that are in the base
+take only a few bytes. zstd's fastest strategy is used, so making a delta costs about as much as
+reading and hashing, and less when the base does not help.
 """
 
 from collections.abc import Callable
@@ -21,6 +25,19 @@ _SAMPLED = 64 * 1024
 """Only chunks of more bytes are sampled."""
 _MIN_SIZE = 128
 """Chunks of fewer bytes are not compressed: the frame costs more than it saves."""
+
+
+_PARAMETERS: Final = zstandard.ZstdCompressionParameters(
+    strategy=zstandard.STRATEGY_FAST,
+    # The window holds base and chunk together; the table has room for about each 16th byte of the
+    # base.
+    window_log=21,
+    hash_log=16,
+    min_match=7,
+    write_content_size=True,
+    write_checksum=False,
+    write_dict_id=False,
+)
 
 
 class _Tools(Generic[T]):
@@ -87,3 +104,38 @@ def decompress(squeezed: bytes | memoryview, size: int) -> bytes:
             _decompressors.take_back(decompressor)
     except zstandard.ZstdError as error:
         raise CorruptError("a chunk cannot be decompressed") from error
+
+
+def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
+    """Return a delta from ``base`` to ``plain``; it may be longer than ``plain``.
+
+    Args:
+        plain: A chunk.
+        base: Chunks that are probably similar, joined; at most 1 MiB and not empty.
+    """
+    past = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
+    return zstandard.ZstdCompressor(dict_data=past, compression_params=_PARAMETERS).compress(plain)
+
+
+def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
+    """Return the chunk that a delta makes from its base.
+
+    Never uses more memory than the largest chunk, whatever the delta claims.
+
+    Args:
+        delta: The delta; it may come from an untrusted sender.
+        base: The base given to `make_delta`; any other gives other bytes, or an error.
+        size: Size of the chunk in bytes.
+
+    Raises:
+        CorruptError: The delta cannot be read, or states another size.
+    """
+    try:
+        stated = zstandard.frame_content_size(delta)
+        if stated != size or stated > MAX_CHUNK:
+            raise CorruptError("a delta states a wrong size")
+        past = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
+        unpacker = zstandard.ZstdDecompressor(dict_data=past, max_window_size=1 << 21)
+        return unpacker.decompress(delta, max_output_size=MAX_CHUNK)
+    except zstandard.ZstdError as error:
+        raise CorruptError("a delta cannot be read") from error

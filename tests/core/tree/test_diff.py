@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.hashing import node_id
+from aeorsync.core.tree.diff import Descent, Difference, Ours, TreePosition, check_node, children
 from aeorsync.core.tree.merkle import MAX_ITEMS, edit, is_boundary
 from aeorsync.core.tree.nodes import (
     EMPTY,
@@ -16,14 +17,6 @@ from aeorsync.core.tree.nodes import (
     child_id,
     decode_node,
     encode_node,
-)
-from aeorsync.core.tree.remote_diff import (
-    Descent,
-    Difference,
-    Ours,
-    TreePosition,
-    check_node,
-    children,
 )
 from aeorsync.errors import BadRequestError
 

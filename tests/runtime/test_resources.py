@@ -7,9 +7,9 @@ import pytest
 
 LOAD = """
 import re, sqlite3, sys, threading
-from aeorsync.runtime import memory
+from aeorsync.runtime import resources
 if sys.argv[1] == "shared":
-    assert memory.share_arenas()
+    assert resources.share_arenas()
 barrier = threading.Barrier(8)
 def work():
     db = sqlite3.connect(":memory:", check_same_thread=False)
@@ -43,9 +43,9 @@ def test_threads_share_what_the_c_library_holds() -> None:
 
 BUFFERS = """
 import resource, sys
-from aeorsync.runtime import memory
+from aeorsync.runtime import resources
 if sys.argv[1] == "spare":
-    assert memory.keep_spare()
+    assert resources.keep_spare()
 before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
 for _ in range(100):
     held = [b"x" * (2 << 20) for _ in range(4)]
@@ -73,8 +73,8 @@ def test_buffers_that_come_and_go_are_not_fetched_from_the_system_each_time() ->
 
 HELD = """
 import gc, sys, weakref
-from aeorsync.runtime import memory
-memory.share_arenas(), memory.keep_spare(), memory.search_seldom()
+from aeorsync.runtime import resources
+resources.share_arenas(), resources.keep_spare(), resources.search_seldom()
 class Cycle: pass
 one = Cycle(); one.self = one; seen = weakref.ref(one)
 held = [b"x" * 100_000 for _ in range(300)]
@@ -83,7 +83,7 @@ last = b"x" * 100_000  # what lies below it the C library cannot let go of
 del one
 held.clear()
 if sys.argv[1] == "given back":
-    memory.give_back()
+    resources.give_back()
     assert seen() is None
 print(next(int(line.split()[1]) for line in open("/proc/self/status") if "VmRSS" in line) // 1024)
 """

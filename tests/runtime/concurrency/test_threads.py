@@ -8,8 +8,8 @@ from concurrent.futures import wait
 
 import pytest
 
-from aeorsync.runtime.concurrency import workers
-from aeorsync.runtime.concurrency.workers import MAX_WORKING, Workers, waiting
+from aeorsync.runtime.concurrency import threads
+from aeorsync.runtime.concurrency.threads import MAX_WORKING, Workers, waiting
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def test_who_was_one_too_many_ends(pool: Workers) -> None:
 def test_there_is_an_end_to_taking_the_place_of_others(
     pool: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(workers, "_MAX_THREADS", 20)
+    monkeypatch.setattr(threads, "_MAX_THREADS", 20)
     answer = threading.Event()
 
     def ask() -> None:
@@ -81,7 +81,7 @@ def test_errors_and_cancelled_calls_are_those_of_the_caller(pool: Workers) -> No
 
 def test_a_process_ends_when_its_calls_are_done() -> None:
     code = (
-        "import threading, time; from aeorsync.runtime.concurrency.workers import *\n"
+        "import threading, time; from aeorsync.runtime.concurrency.threads import *\n"
         "pool = Workers('x')\n"
         "def ask():\n"
         "    with waiting(): threading.Event().wait(60)\n"

@@ -1,7 +1,13 @@
-"""Sets how the process allocates memory and collects garbage."""
+"""Sets what this process may use, and how it allocates memory and collects garbage.
+
+A service, a container or an administrator may have set narrower limits, or forbidden to change
+them. Then the process goes on with what it has.
+"""
 
 import ctypes
 import gc
+import resource
+from contextlib import suppress
 from typing import Final
 
 # From <malloc.h> of glibc; other C libraries refuse options that they do not know.
@@ -69,6 +75,22 @@ def give_back() -> None:
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:
         trim(0)
+
+
+def raise_limit(kind: int) -> None:
+    """Allow this process as much of a resource as the system lets it have."""
+    with suppress(OSError, ValueError):
+        most = resource.getrlimit(kind)[1]
+        resource.setrlimit(kind, (most, most))
+
+
+def lower_limit(kind: int, most: int) -> None:
+    """Allow this process at most so much of a resource, for good."""
+    with suppress(OSError, ValueError):
+        hard = resource.getrlimit(kind)[1]
+        if hard != resource.RLIM_INFINITY:
+            most = min(most, hard)
+        resource.setrlimit(kind, (most, most))
 
 
 def _set(option: int, value: int) -> bool:

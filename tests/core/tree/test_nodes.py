@@ -4,8 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.finder import Finder
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, decode_node
+from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Finder, Node, decode_node
 
 KEYS = st.integers(0, 3000).map(lambda number: b"%d" % number)
 

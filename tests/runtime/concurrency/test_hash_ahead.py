@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.core.hashing import hasher
-from aeorsync.runtime.codec.hash_ahead import LEAST, MOST_AHEAD, HasherAhead
 from aeorsync.runtime.concurrency import threads
+from aeorsync.runtime.concurrency.hash_ahead import LEAST, MOST_AHEAD, HasherAhead
 
 SIZES = [0, 1, 70_000, LEAST - 1, LEAST, LEAST + 1, 3 * LEAST]
 

@@ -1,1 +1,0 @@
-"""Compression, deltas and hashing, off the event loop."""
