@@ -31,7 +31,7 @@ from _measure import (
     wait_until,
 )
 
-from aeorsync.cluster.members.thinning import INTERVAL_S
+from aeorsync.cluster.members.upkeep import INTERVAL_S
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Content

@@ -105,7 +105,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
 
     resources.search_seldom()  # what is imported stays
     from aeorsync.cli.output import banner  # noqa: PLC0415
-    from aeorsync.cluster.members.merge_consent import MergeError  # noqa: PLC0415
+    from aeorsync.cluster.members.join import MergeError  # noqa: PLC0415
     from aeorsync.runtime import log  # noqa: PLC0415
     from aeorsync.server.first_contact import UnknownAuthorityError  # noqa: PLC0415
     from aeorsync.server.node import run  # noqa: PLC0415

@@ -4,10 +4,10 @@ A *link* is this node's configured connection to one peer. `Member` creates ever
 replication needs, starts and stops it, and offers what a person or a peer may ask of the links:
 
     links/      keeps each link connected and decides when to pull, push and repair
-    feed/       reads this node's changes, page by page, for the peers that pull them
+    feed.py     reads this node's changes, page by page, for the peers that pull them
     pull/       takes over what a peer has and this node lacks
-    push/       sends changes to a peer that cannot reach this node
-    repair/     compares Merkle trees, and completes those of snapshots
+    push.py     sends changes to a peer that cannot reach this node
+    repair.py   compares Merkle trees; snapshot_trees.py completes those of snapshots
     members/    which nodes belong to the cluster, and when tombstones may be forgotten
     peers/      the records that are kept of links, their settings and figures
     placement/  brings content to the nodes where it belongs, and lends it to the others
@@ -23,28 +23,35 @@ from typing import Final
 
 from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, Terms
 from aeorsync.cluster.links.context import LinkContext
-from aeorsync.cluster.links.greeting import introduce, notify_removal, tell_direction
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
-from aeorsync.cluster.links.presence_watch import PresenceWatch
-from aeorsync.cluster.links.registry import LinkRegistry
+from aeorsync.cluster.links.registry import (
+    LinkRegistry,
+    PresenceWatch,
+    introduce,
+    notify_removal,
+    tell_direction,
+)
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.members.join import Dial, dial
-from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.members.shut_out import ShutOut
-from aeorsync.cluster.members.thinning import thin_regularly
+from aeorsync.cluster.members.roster import Roster, ShutOut
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, Tombstones
+from aeorsync.cluster.members.upkeep import thin_regularly
 from aeorsync.cluster.on_demand import Repaired, TriggerReport, repair_all, run_cycles
-from aeorsync.cluster.peers.parted import Remover
-from aeorsync.cluster.peers.progress import CycleStopped
-from aeorsync.cluster.peers.records import LinkRecord, PeerState
-from aeorsync.cluster.peers.rights import WriteRights
-from aeorsync.cluster.peers.settings import LinkDefaults, Removal, parse_terms
-from aeorsync.cluster.peers.sync_stats import SyncStats
+from aeorsync.cluster.peers.records import (
+    LinkDefaults,
+    LinkRecord,
+    PeerState,
+    Removal,
+    Remover,
+    parse_terms,
+)
+from aeorsync.cluster.peers.scope import WriteRights
+from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.cluster.placement.placed_content import PlacedContent
-from aeorsync.cluster.push.receiver import PushPolicy
-from aeorsync.cluster.repair.snapshots import SnapshotTrees
+from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.cluster.source import Source
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath

@@ -30,8 +30,7 @@ from collections.abc import (
 from contextlib import suppress
 from typing import Any, Final, Literal
 
-from aeorsync.cluster.pull.fetch import fetch_contents
-from aeorsync.cluster.pull.missing_chunks import is_missing
+from aeorsync.cluster.pull.fetch import fetch_contents, is_missing
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import Remote

@@ -103,7 +103,7 @@ class Connection:
 
         Args:
             node_id: Id of the calling node.
-            run: Id of its run; see `cluster.members.duplicates`.
+            run: Id of its run; see `cluster.members.roster`.
             at: Its address, see `wire.headers.AT_HEADER`; None to send none.
             certificate: Serial of its certificate; None if it has none of its own.
         """

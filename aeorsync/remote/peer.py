@@ -1,25 +1,31 @@
-"""Offers the requests between nodes as typed calls. Every call may be repeated."""
+"""Offers the requests between nodes as typed calls, and checks each answer against its request.
+
+Every call may be repeated.
+"""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
+from collections.abc import Set as AbstractSet
 from contextlib import aclosing
+from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
 
-from aeorsync.core.hashing import Buffer
+from aeorsync.core.hashing import HASH_SIZE, Buffer
+from aeorsync.core.hashing import node_id as tree_node_id
+from aeorsync.core.replication.knowledge import is_vector
 from aeorsync.errors import UNREADABLE, BadRequestError, UnavailableError
 from aeorsync.remote import framed
-from aeorsync.remote.answers import DiffPage, NodesAnswer, read_nodes, read_page, read_same
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
 from aeorsync.remote.sse import LISTENS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
-from aeorsync.wire.brief import Mark, diff_query
+from aeorsync.wire.brief import Mark, Same, diff_query
 from aeorsync.wire.compression import Encoding, accept
 from aeorsync.wire.deltas import Bases, Delta
-from aeorsync.wire.framing import Chunk, Frame, Kind
+from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
 from aeorsync.wire.headers import PULSE, read_pulse
 from aeorsync.wire.limits import FRAME_COST, MAX_PAGE_BYTES, MIB
 from aeorsync.wire.peers import (
@@ -48,9 +54,9 @@ from aeorsync.wire.sync import (
     SeenRequest,
     pack,
 )
+from aeorsync.wire.tree_nodes import NodesHeader
 
 T = TypeVar("T")
-
 PROBE_S: Final = 5.0
 """Longest time for a clock probe or a wake-up call."""
 STATUS_S: Final = 10.0
@@ -63,10 +69,14 @@ SILENCE_S: Final = 20.0
 """Longest silence of an event stream: the interval of heartbeats, and some more."""
 TAKE_BYTES: Final = 2 * MIB
 """Least bytes of chunks that are handed over at a time, except for the last ones."""
-
 Event = Hello | RootMoved | Heartbeat
 Take = Callable[[list[Chunk | Delta]], Awaitable[None]]
 """Takes chunks as they arrive; their bytes are not checked against their ids yet."""
+_EVENTS: Final[dict[str, type[Event]]] = {
+    "hello": Hello,
+    "root": RootMoved,
+    "heartbeat": Heartbeat,
+}
 
 
 class _TokenReply(msgspec.Struct, frozen=True):
@@ -85,6 +95,39 @@ class _StatusReply(msgspec.Struct, frozen=True):
     """The field that is needed of the answer to ``GET /sync/status``."""
 
     node_id: int | None = None
+
+
+class DiffPage(msgspec.Struct, frozen=True):
+    """One page of the changes of a peer.
+
+    Attributes:
+        header: Names the peer, its database and its filters.
+        parts: msgpack arrays of `wire.sync.Item`, not decoded yet.
+        end: The cursor after the page, and whether there are more pages.
+        chunks: Chunks of inline files, not checked against their ids yet.
+    """
+
+    header: DiffHeader
+    parts: list[bytes]
+    end: DiffEnd
+    chunks: list[Chunk] = []
+
+
+@dataclass(frozen=True, slots=True)
+class NodesAnswer:
+    """Tree nodes of a peer.
+
+    Attributes:
+        header: Names the peer and its roots.
+        bodies: The encoded tree nodes by id; only the ids are checked.
+        missing: Ids of tree nodes that the peer does not hold.
+        size: Bytes of the request and the answer.
+    """
+
+    header: NodesHeader
+    bodies: dict[bytes, bytes]
+    missing: set[bytes]
+    size: int
 
 
 class Remote:
@@ -356,8 +399,75 @@ def _weigh(chunk: Chunk | Delta) -> int:
     return len(chunk.stored) if isinstance(chunk, Chunk) else chunk.size
 
 
-_EVENTS: Final[dict[str, type[Event]]] = {
-    "hello": Hello,
-    "root": RootMoved,
-    "heartbeat": Heartbeat,
-}
+def read_same(frames: Sequence[Frame]) -> Same | None:
+    """Return the short answer for "nothing changed"; None if the frames are a full page.
+
+    Raises:
+        BadRequestError: The answer is malformed.
+    """
+    if len(frames) != 1 or frames[0].kind is not Kind.END:
+        return None
+    try:
+        return msgspec.msgpack.decode(frames[0].payload, type=Same)
+    except UNREADABLE as error:
+        raise BadRequestError(f"a page without a header is broken: {error}") from error
+
+
+def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
+    """Return the page in some frames; the decoder has checked that END is the last of them.
+
+    Raises:
+        BadRequestError: The page is malformed.
+    """
+    if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
+        raise BadRequestError(f"{address} sent a page without a header")
+    try:
+        header = msgspec.msgpack.decode(frames[0].payload, type=DiffHeader)
+        end = msgspec.msgpack.decode(frames[-1].payload, type=DiffEnd)
+    except UNREADABLE as error:
+        raise BadRequestError(f"{address} sent a broken page: {error}") from error
+    if end.knowledge is not None and not is_vector(end.knowledge):
+        raise BadRequestError(f"{address} claims to know what cannot be known")
+    parts = [frame.payload for frame in frames if frame.kind is Kind.ENTRIES]
+    inline = [parse_chunk(frame.payload) for frame in frames if frame.kind is Kind.CHUNK]
+    return DiffPage(header, parts, end, inline)
+
+
+def read_nodes(
+    address: str, frames: Sequence[Frame], asked: AbstractSet[bytes], size: int
+) -> NodesAnswer:
+    """Return the tree nodes in an answer.
+
+    Args:
+        address: Address of the peer, for error messages.
+        frames: All frames of the answer; the last is END.
+        asked: The requested ids.
+        size: Bytes of the frames.
+
+    Raises:
+        BadRequestError: The answer is malformed, or does not match the request.
+    """
+    if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
+        raise BadRequestError(f"{address} sent tree nodes without a header")
+    try:
+        header = msgspec.msgpack.decode(frames[0].payload, type=NodesHeader)
+        found = [
+            body
+            for frame in frames
+            if frame.kind is Kind.ENTRIES
+            for body in msgspec.msgpack.decode(frame.payload, type=list[bytes])
+        ]
+    except UNREADABLE as error:
+        raise BadRequestError(f"{address} sent broken tree nodes: {error}") from error
+    bodies = {tree_node_id(body): body for body in found}
+    missing = {
+        name
+        for frame in frames
+        if frame.kind is Kind.MISSING
+        for name in parse_missing(frame.payload)
+    }
+    if not (bodies.keys() | missing) <= asked or len(bodies) < len(found):
+        raise BadRequestError(f"{address} sent a tree node nobody asked for")
+    if asked and not (bodies or missing):
+        raise BadRequestError(f"{address} sent none of the tree nodes it was asked for")
+    return NodesAnswer(header, bodies, missing, size + len(asked) * HASH_SIZE)

@@ -3,14 +3,20 @@
 httpx's own transport passes a body through a dozen layers of Python, 64 KiB at a time, which costs
 more than receiving, hashing and storing it together (`docs/decisions/0017`). Here, a piece is all
 that has arrived, up to `BUFFER`, and passes one layer (`remote.http1`).
+
+Names are resolved and sockets connected here, too: uvloop's own functions drop the scope of
+link-local addresses (``fe80::1%eth0``), without which these are useless. Multicast DNS, which
+needs no set-up, often returns no others.
 """
 
 import asyncio
+import errno
 import os
 import socket
 import ssl
 import threading
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Final
 from urllib.parse import unquote
 
@@ -19,7 +25,6 @@ import httpx
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.liveness import LivenessCheck, Times
 from aeorsync.remote.proxies import Proxy
-from aeorsync.remote.sockets import Place, connect, look_up
 from aeorsync.remote.trust import UNKNOWN, MemberTrust
 from aeorsync.runtime import sockets
 from aeorsync.runtime.clock import WallClock
@@ -40,6 +45,10 @@ _DIRECT_S: Final = 3.0
 _NOBODY_THERE: Final = 500
 """Least status with which a proxy answers for a server that it cannot reach."""
 _PORTS: Final = {"http": 80, "https": 443}
+
+Place = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
+"""The address of a socket, as the `socket` module has it."""
+_LINK_LOCAL: Final = "fe80:"
 
 
 class _Room(threading.local):
@@ -332,3 +341,41 @@ def _drop(task: "asyncio.Task[Http1Connection]") -> None:
     """Close a connection that was made too late."""
     if not task.cancelled() and task.exception() is None:
         task.result().abort()
+
+
+async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, Place]]:
+    """Return the addresses of a host, best first.
+
+    Raises:
+        OSError: The host has none.
+    """
+    loop = asyncio.get_running_loop()
+    found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    if any(_has_lost_scope(place) for *_, place in found):
+        again = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
+        found = await loop.run_in_executor(None, again)
+    return [(family, place) for family, _, _, _, place in found]
+
+
+def _has_lost_scope(place: Place) -> bool:
+    return str(place[0]).startswith(_LINK_LOCAL) and not place[-1]
+
+
+async def connect(wire: socket.socket, place: Place) -> None:
+    """Connect a non-blocking socket.
+
+    Raises:
+        OSError: No connection could be made.
+    """
+    result = wire.connect_ex(place)
+    if result == errno.EINPROGRESS:
+        loop = asyncio.get_running_loop()
+        is_ready = asyncio.Event()
+        loop.add_writer(wire, is_ready.set)
+        try:
+            await is_ready.wait()
+        finally:
+            loop.remove_writer(wire)
+        result = wire.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    if result:
+        raise OSError(result, os.strerror(result))

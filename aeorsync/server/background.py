@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from aeorsync.api.operations.jobs import announce_placement, open_board, runner
 from aeorsync.api.state.node import Node
-from aeorsync.cluster.members.purges import purge_regularly
+from aeorsync.cluster.members.upkeep import purge_regularly
 from aeorsync.cluster.srv_peers import SrvPeers
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import is_loopback

@@ -24,19 +24,18 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.links.greeting import seen_back, tell_direction
+from aeorsync.cluster.links.registry import seen_back, tell_direction
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.join import (
     REFUSED,
     Dial,
+    MergeError,
     dialer,
     refusals,
     token_for,
     with_code,
 )
-from aeorsync.cluster.members.merge_consent import MergeError
-from aeorsync.cluster.peers.records import LinkRecord
-from aeorsync.cluster.peers.settings import parse_terms
+from aeorsync.cluster.peers.records import LinkRecord, parse_terms
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens

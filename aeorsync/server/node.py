@@ -40,7 +40,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import Terms
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.join import dialer
-from aeorsync.cluster.peers.settings import LinkDefaults
+from aeorsync.cluster.peers.records import LinkDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.config.settings import AuthMode, Exit, Settings
 from aeorsync.errors import AeorError, CorruptError, StartupError

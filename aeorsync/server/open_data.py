@@ -12,8 +12,15 @@ import msgspec
 
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.members.absence import APART
-from aeorsync.cluster.members.join import Dial, Joining, dial, dialer, join, with_code
-from aeorsync.cluster.members.merge_consent import require_consent
+from aeorsync.cluster.members.join import (
+    Dial,
+    Joining,
+    dial,
+    dialer,
+    join,
+    require_consent,
+    with_code,
+)
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey

@@ -255,7 +255,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
 class PeerTerms(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """The settings of a link; omitted ones stay as they are. `cluster.peers.settings` checks them.
+    """The settings of a link; omitted ones stay as they are. `cluster.peers.records` checks them.
 
     Attributes:
         label: Its name, for people, of at most 255 characters; None, the default, for none.

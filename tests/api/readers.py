@@ -10,7 +10,7 @@ import msgspec
 from hypothesis import strategies as st
 
 from aeorsync.api.cluster import diff
-from aeorsync.cluster.feed.reader import ReaderFilter
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Entry, Kind, decode_entry

@@ -9,7 +9,7 @@ from typing import Any, cast
 import httpx
 import msgspec
 
-from aeorsync.cluster.feed.pages import contents_of
+from aeorsync.cluster.feed import contents_of
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.registry import LinkRegistry

@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.api.events.file_events import CONFLICT, EntryTold, FileEvent
 from aeorsync.api.web import sse
-from aeorsync.cluster.feed import reader
+from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.wire.sync import FRAMES_TYPE
@@ -107,7 +107,7 @@ def test_a_token_is_good_under_the_rules_it_was_given_under(call: Browser) -> No
 def test_no_page_is_empty_because_of_what_is_hidden(call: Browser) -> None:
     put(call, *(f"/a{number}" for number in range(30)), "/open/a", "/open/b")
     key, _ = call.here.make_key(rules=RULES)
-    with patch.object(reader, "MAX_SCAN", 5):
+    with patch.object(feed, "MAX_SCAN", 5):
         reply = diff(call, key)
         assert told(reply) == {"files_added": ["/open/a", "/open/b"]}
         assert not reply["more"]

@@ -2,8 +2,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from aeorsync.cluster.links import connect
 from aeorsync.cluster.links import link as link_module
+from aeorsync.cluster.links import session
 from aeorsync.storage.repository import Repository
 from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository
@@ -30,6 +30,6 @@ def peer(theirs: Repository) -> FakePeer:
 
 @pytest.fixture
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connect, "HONEYMOON_S", 0.01)
-    monkeypatch.setattr(connect, "BACK_OFF_S", 0.002)
+    monkeypatch.setattr(session, "HONEYMOON_S", 0.01)
+    monkeypatch.setattr(session, "BACK_OFF_S", 0.002)
     monkeypatch.setattr(link_module, "FLOOR_S", 0.001)

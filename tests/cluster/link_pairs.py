@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from aeorsync.cluster.links.connect import keep_connected
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.peers.records import Direction, LinkBook, LinkRecord
 from aeorsync.errors import ConflictError
 from aeorsync.runtime.concurrency.bus import Bus

@@ -317,7 +317,7 @@ def test_a_reference_to_nothing_is_refused(ours: Repository, liar: FakePeer, dep
 def test_a_file_cut_into_too_many_chunks_is_refused(
     ours: Repository, liar: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.pull.missing_chunks.MAX_FILE_CHUNKS", 100)
+    monkeypatch.setattr("aeorsync.cluster.pull.fetch.MAX_FILE_CHUNKS", 100)
     piece = pack_references([(i.to_bytes(32), 1) for i in range(1, 102)])
     tell(liar, item(content=Pieces(liar.repository).content(piece, 101)))
     report = cycle(ours, liar)

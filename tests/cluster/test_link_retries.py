@@ -8,8 +8,8 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.links import connect
 from aeorsync.cluster.links import link as link_module
+from aeorsync.cluster.links import session
 from aeorsync.runtime.concurrency.supervisor import backoff
 from aeorsync.storage.repository import Repository
 from tests.cluster.link_pairs import make_link, running
@@ -94,7 +94,7 @@ class Calling(FakePeer):
 def test_two_nodes_that_both_fail_do_not_talk_each_other_out_of_waiting(
     ours: Repository, theirs: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connect, "BACK_OFF_S", 0.1)
+    monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
     sides = (Calling(ours), Calling(theirs))
     for side in sides:
         side.status["/sync/diff"] = (500, b"{}")
@@ -117,8 +117,8 @@ def test_two_nodes_that_both_fail_do_not_talk_each_other_out_of_waiting(
 def test_calls_of_the_peer_shorten_a_pause_to_its_floor_and_not_the_next(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connect, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(connect, "BACK_OFF_CAP_S", 1000)
+    monkeypatch.setattr(session, "BACK_OFF_S", 1000)
+    monkeypatch.setattr(session, "BACK_OFF_CAP_S", 1000)
     monkeypatch.setattr(link_module, "FLOOR_S", 0.1)
     peer.down = True
 
@@ -153,7 +153,7 @@ def test_only_a_person_or_a_good_cycle_makes_pauses_short_again(
 
     async def main() -> None:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(connect, "backoff", noted)
+            patch.setattr(session, "backoff", noted)
             async with running(make_link(ours, peer)) as link:
                 for count in range(1, 5):
                     await until(lambda count=count: len(pauses) >= count)  # type: ignore[misc]

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from aeorsync.cluster import on_demand
-from aeorsync.cluster.links import greeting
+from aeorsync.cluster.links import registry
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import LinkBook, PeerState
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
@@ -218,7 +218,7 @@ def test_nonsense_is_refused_before_anybody_is_asked(
 def test_a_peer_that_hangs_does_not_hold_up_the_one_who_adds_it(
     ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(greeting, "INTRODUCE_S", 0.01)
+    monkeypatch.setattr(registry, "INTRODUCE_S", 0.01)
     peer.hang.add("/sync/clock")
 
     async def main() -> None:

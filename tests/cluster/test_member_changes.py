@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
-from aeorsync.cluster.links import greeting
+from aeorsync.cluster.links import registry
 from aeorsync.cluster.peers.records import Direction, LinkBook
 from aeorsync.errors import BadRequestError, ConflictError
 from aeorsync.storage.repository import Repository
@@ -157,7 +157,7 @@ def test_a_peer_that_cannot_be_told_does_not_keep_the_link(
     monkeypatch: pytest.MonkeyPatch,
     fault: str,
 ) -> None:
-    monkeypatch.setattr(greeting, "LEAVE_S", 0.05)
+    monkeypatch.setattr(registry, "LEAVE_S", 0.05)
 
     async def main() -> None:
         async with started(network.member(ours)) as member:

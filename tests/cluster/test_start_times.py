@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from aeorsync.cluster.repair.trees import run_repair
+from aeorsync.cluster.repair import run_repair
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.start_times import is_older
 from aeorsync.storage.repository import Repository

@@ -72,7 +72,7 @@ TRUSTED = {
 ANSWERS = {
     "client.call", "client.calls.events", "client.calls.reading", "client.calls.syncing",
     "client.calls.writing", "remote.peer", "remote.admin", "remote.connection",
-    "remote.messages", "remote.invitations", "cluster.push.receiver", "api.files.search",
+    "remote.messages", "remote.invitations", "cluster.push", "api.files.search",
 }  # fmt: skip
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from aeorsync.cluster.links import push_loop
+from aeorsync.cluster.links import loops
 from tests.support.nodes import NodeProcess, root_of, wait_until
 
 
@@ -80,7 +80,7 @@ def test_what_is_written_behind_the_wall_gets_out_and_the_reverse(
         began = time.monotonic()
         put(at_b, "/from/b.txt", b"soon")
         wait_until(lambda: read(at_a, "/from/b.txt") == b"soon")
-        assert time.monotonic() - began < push_loop.GRACE_S
+        assert time.monotonic() - began < loops.GRACE_S
         at_b.delete("/files/from/b.bin").raise_for_status()
         wait_until(lambda: read(at_a, "/from/b.bin") is None)
     settle(nodes)

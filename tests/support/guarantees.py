@@ -6,7 +6,7 @@ from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, T
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.rights import WriteRights
+from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import httpx
 import msgspec
 
-from aeorsync.cluster.push.receiver import PushPolicy, PushReceiver, read_offer
+from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.errors import AeorError
 from aeorsync.remote.connection import Connection

@@ -20,7 +20,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.cluster.peers.records import LinkRecord
-from aeorsync.cluster.pull.batches import batches
+from aeorsync.cluster.pull.fetch import batches
 from aeorsync.cluster.pull.plan import Problem
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id, parse_hash

@@ -32,8 +32,8 @@ from aeorsync.adapters.aeordb.batch import (
 from aeorsync.adapters.aeordb.book import Followed
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile
 from aeorsync.adapters.aeordb.states import KnownState, is_private
-from aeorsync.cluster.pull.batches import batches
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, Report
+from aeorsync.cluster.pull.fetch import batches
 from aeorsync.cluster.pull.plan import Problem
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, from_key, to_key

@@ -28,11 +28,11 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.api.cluster.diff_page import DiffPage
-from aeorsync.cluster.feed.reader import ReaderFilter, Step, is_done, is_usable, start, walk
+from aeorsync.cluster.feed import ReaderFilter, Step, is_done, is_usable, start, walk
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.cluster.peers.records import LinkBook
-from aeorsync.cluster.peers.rights import WriteRights
+from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, parse_hex

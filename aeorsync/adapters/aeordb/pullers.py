@@ -30,8 +30,7 @@ from aeorsync.adapters.aeordb.states import parse_token
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
-from aeorsync.cluster.peers.rights import WriteRights
-from aeorsync.cluster.peers.scope import PeerScope, scope_of_all
+from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger

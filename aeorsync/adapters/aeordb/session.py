@@ -11,9 +11,9 @@ from aeorsync.adapters.aeordb.batch import AeordbContext
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, refuse_shared
 from aeorsync.adapters.aeordb.cycle import run_aeordb_cycle
 from aeorsync.adapters.aeordb.health import AeordbPeer, greet
-from aeorsync.cluster.links.clock_check import ClockOffError
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.links.presence import ANSWER_S, SILENT_PULLS
+from aeorsync.cluster.links.session import ClockOffError
+from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.replication.peer_state import LinkEvent
 from aeorsync.remote.peer import Remote

@@ -9,7 +9,7 @@ from aeorsync.api.request.calling_node import caller_id, caller_run
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
 from aeorsync.cluster.on_demand import TriggerReport
-from aeorsync.cluster.peers.progress import CycleStopped
+from aeorsync.cluster.peers.sync_stats import CycleStopped
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.wire.headers import FROM_HEADER

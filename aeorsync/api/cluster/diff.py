@@ -29,9 +29,17 @@ from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
 from aeorsync.api.web.frames import ENCODING_PARAMETER, framed, wanted_encoding, wants_frames
-from aeorsync.cluster.feed.inline_files import inline_frames
-from aeorsync.cluster.feed.pages import chunks_in_scope, entry_frames, read_page
-from aeorsync.cluster.feed.reader import ReaderFilter, is_done, is_usable, start, walk
+from aeorsync.cluster.feed import (
+    ReaderFilter,
+    chunks_in_scope,
+    entry_frames,
+    inline_frames,
+    is_done,
+    is_usable,
+    read_page,
+    start,
+    walk,
+)
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.core.globs import Filter, read_globs, require_light
 from aeorsync.core.hashing import HASH_SIZE

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from aeorsync.api.request import etag_headers
-from aeorsync.cluster.feed.reader import Step, gone
+from aeorsync.cluster.feed import Step, gone
 from aeorsync.core import etags
 from aeorsync.core.merge import Visible, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
@@ -60,7 +60,7 @@ class DiffPage:
         Args:
             repository: The repository, for the manifests of files.
             secret: The key of ETags; see `Node.seal_secret`.
-            exact: Whether the client's state is known exactly; see `cluster.feed.reader`.
+            exact: Whether the client's state is known exactly; see `cluster.feed`.
             bounds_chunks: Whether the chunks of the page must fit into one answer.
             target: Returns the target that the client is told of a symlink, from path and target.
             packed: Whether the client wants chunks as raw ids.

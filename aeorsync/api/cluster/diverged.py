@@ -1,6 +1,6 @@
 """``GET /sync/diverged``: lists what was changed on this node and stays here.
 
-Where a node may not write (`cluster.peers.rights`), its changes go nowhere. It cannot tell these
+Where a node may not write (`cluster.peers.scope`), its changes go nowhere. It cannot tell these
 from older ones, which went everywhere. So it asks another node which of them that has ever seen.
 """
 
@@ -16,7 +16,7 @@ from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, answer
-from aeorsync.cluster.feed.reader import is_wanted
+from aeorsync.cluster.feed import is_wanted
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Version, decode_entry

@@ -14,7 +14,7 @@ from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.acknowledgements.figures import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.core.replication.failure_detector import Presence

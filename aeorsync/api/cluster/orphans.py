@@ -6,7 +6,7 @@ from aeorsync.api.cluster.placement import work_of_all
 from aeorsync.api.request import permissions
 from aeorsync.api.request.calling_node import parse_id
 from aeorsync.api.web.endpoint import Call, Json, Routes, answer
-from aeorsync.cluster.members.orphans import Orphans, find_orphans, told
+from aeorsync.cluster.members.leave import Orphans, find_orphans, told
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
 

@@ -18,7 +18,7 @@ from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Parameter, Routes
 from aeorsync.api.web.sse import PULSES, EventStream, Watch, print_event, pulse_of, require_room
-from aeorsync.cluster.feed.reader import is_news, senders
+from aeorsync.cluster.feed import is_news, senders
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import Hello, RootMoved
 

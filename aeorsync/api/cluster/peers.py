@@ -17,8 +17,7 @@ from aeorsync.api.request.session_cookies import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, answer
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.peers.records import PeerState
-from aeorsync.cluster.peers.settings import Removal
+from aeorsync.cluster.peers.records import PeerState, Removal
 from aeorsync.core.addresses import parse_address, seen_as
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.errors import (

@@ -1,6 +1,6 @@
 """``POST /sync/offer`` and ``/sync/offer/chunks``: take changes from a peer that we cannot reach.
 
-This module reads the frames; `cluster.push.receiver` decides what to do with them.
+This module reads the frames; `cluster.push` decides what to do with them.
 """
 
 from collections.abc import AsyncIterator
@@ -10,7 +10,7 @@ from starlette.requests import ClientDisconnect
 
 from aeorsync.api.cluster.members import admit_caller, require_not_away
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
-from aeorsync.cluster.push.receiver import read_offer
+from aeorsync.cluster.push import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
 from aeorsync.wire.framing import Decoder, Frame
 from aeorsync.wire.limits import KIB, MAX_CHUNK, MAX_FRAME

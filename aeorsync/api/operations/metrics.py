@@ -12,9 +12,9 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.counters import MEDIA_TYPE, Facts
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
-from aeorsync.cluster.acknowledgements.figures import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.health import SyncHealth, sync_health
+from aeorsync.cluster.peers.behind import SyncHealth, sync_health
 from aeorsync.cluster.peers.records import PeerState, is_id
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge

@@ -19,7 +19,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer
-from aeorsync.cluster.peers.health import SyncHealth, sync_health
+from aeorsync.cluster.peers.behind import SyncHealth, sync_health
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed

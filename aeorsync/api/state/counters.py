@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.figures import PeerProgress
-from aeorsync.cluster.peers.health import SyncHealth
+from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
+from aeorsync.cluster.peers.behind import SyncHealth
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.sync_stats import Sums as CycleSums
 from aeorsync.cluster.placement.keeper import NO_MOVES, Moves

@@ -25,7 +25,7 @@ from aeorsync.api.state.task_queue import TaskBoard
 from aeorsync.api.state.tree_walks import WalkLimit
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.sync_stats import SyncStats
-from aeorsync.cluster.push.receiver import PushReceiver
+from aeorsync.cluster.push import PushReceiver
 from aeorsync.cluster.srv_peers import SrvPeers
 from aeorsync.core import dots
 from aeorsync.core.auth.access import EVERYTHING, Access

@@ -40,9 +40,12 @@ def leave(
     aeorsync cluster leave.
     """
     # Imported here: help and refusals need not wait for it.
-    from aeorsync.cluster.members.leave import go_alone  # noqa: PLC0415
-    from aeorsync.cluster.members.merge_consent import contents_of_cluster  # noqa: PLC0415
-    from aeorsync.cluster.members.orphans import find_orphans, told  # noqa: PLC0415
+    from aeorsync.cluster.members.join import contents_of_cluster  # noqa: PLC0415
+    from aeorsync.cluster.members.leave import (  # noqa: PLC0415
+        find_orphans,
+        go_alone,
+        told,
+    )
     from aeorsync.errors import StartupError  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.identities import new_node_id  # noqa: PLC0415

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import say, say_json
-from aeorsync.cluster.members.merge_consent import contents_of_cluster
+from aeorsync.cluster.members.join import contents_of_cluster
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnavailableError

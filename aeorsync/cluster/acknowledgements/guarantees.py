@@ -5,6 +5,8 @@ here. Each node has one `Guarantees`; `Member` makes it.
 """
 
 import asyncio
+from bisect import bisect_left
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import reduce
@@ -12,10 +14,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.acknowledgements.figures import MAX_QUEUE, CommitTimes, PeerProgress
-from aeorsync.cluster.acknowledgements.own_vote import OwnVote
-from aeorsync.cluster.acknowledgements.positions import Positions
-from aeorsync.cluster.acknowledgements.voters import Voters, voters_of
+from aeorsync.cluster.acknowledgements.voters import OwnVote, Positions, Voters, voters_of
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, Writers
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
@@ -26,10 +25,15 @@ from aeorsync.core.replication.consistency import Level, is_enough, parse_level,
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import bridge
+from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.peers import Taken
+
+MAX_QUEUE: Final = 10_000
+"""Changes that are counted at most for one peer."""
+_MAX_COMMITS: Final = 4096
 
 
 class Terms(msgspec.Struct, frozen=True):
@@ -45,6 +49,20 @@ class Terms(msgspec.Struct, frozen=True):
 
 
 EVENTUAL: Final = Terms()
+
+
+class PeerProgress(msgspec.Struct, frozen=True):
+    """How far behind one peer is.
+
+    Attributes:
+        queue_size: Changes of this node that it has not acknowledged, at most `MAX_QUEUE`.
+        lag_ms: Milliseconds since the oldest of them was made; 0 without any.
+        pending_acks: Requests whose clients wait, and that it has not acknowledged.
+    """
+
+    queue_size: int = 0
+    lag_ms: int = 0
+    pending_acks: int = 0
 
 
 class Guarantees:
@@ -306,3 +324,27 @@ async def _pull(link: Link) -> int | None:
         if not report.is_partial and link.record.start_time is None:
             return link.record.node_id
     return None
+
+
+class CommitTimes:
+    """When the last commits were made. The writer thread adds them, any thread reads them."""
+
+    def __init__(self, wall: WallClock) -> None:
+        """Begin without any."""
+        self._wall = wall
+        self._began = wall.monotonic()
+        self._times: deque[tuple[int, float]] = deque(maxlen=_MAX_COMMITS)
+
+    def note(self, committed: Committed) -> None:
+        """Add a commit."""
+        if committed.changes:
+            self._times.append((committed.head.seq, self._wall.monotonic()))
+
+    def age_ms(self, seq: int) -> int:
+        """Return for how long a change has been there, as far as this run of the node knows."""
+        times = list(self._times)
+        at = bisect_left(times, (seq, 0.0))
+        when = times[at][1] if at < len(times) else self._wall.monotonic()
+        if at == 0 and times and times[0][0] > seq:
+            when = self._began
+        return max(0, round((self._wall.monotonic() - when) * 1000))

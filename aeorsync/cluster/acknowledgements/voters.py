@@ -1,4 +1,6 @@
-"""Knows which nodes vote on a write: all members that should hold it, also those that are away.
+"""Counts the votes on a write: who has one, how far each peer is, and whether this node votes.
+
+All members vote that should hold the write, also those that are away.
 
 A link with filters hides paths from a node, so that node has no vote on them. For other paths of
 the same request it may have one, so each kind of path in a request is decided apart.
@@ -7,18 +9,33 @@ Where a folder limits its copies, a write needs enough of all voters, which have
 enough of the nodes that keep its content.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple
 
 import msgspec
 
-from aeorsync.cluster.feed.reader import is_wanted
+from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import Filters, LinkRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope
+from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.replication.cursors import Phase, parse_cursor
+from aeorsync.core.replication.topology import Topology
+from aeorsync.runtime import bridge
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.records.members import JOINING
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.origin import CRASHED
+from aeorsync.wire.peers import Standing, Taken
 
 Nodes = frozenset[int]
 _NOBODY: Nodes = frozenset()
+
+_log = get_logger(__name__)
 
 
 class Gaps(NamedTuple):
@@ -141,3 +158,278 @@ def voters_of(
     }
     narrow = {node: both for node, both in filtered.items() if both}
     return Voters(own, members, narrow, is_joining, writable)
+
+
+class Position(msgspec.Struct, frozen=True):
+    """How far one peer has taken this node's feed.
+
+    Attributes:
+        run: The run of the peer that said so.
+        seq: It holds what was written up to this change.
+        filters: What it takes.
+        age: `Positions.age` when it began to take that.
+        votes: Whether it votes.
+        members: The members that it knows.
+        is_stuck: Whether it could not take everything when it last tried.
+        mark: The mark of what this node gave it then (`PeerScope.mark`).
+        hears: The nodes whose changes it takes from themselves.
+    """
+
+    run: int
+    seq: int
+    filters: Filters
+    age: int
+    votes: bool
+    members: Nodes
+    is_stuck: bool = False
+    mark: str = ""
+    hears: Nodes = frozenset()
+
+    def covers(self, seq: int, age: int) -> bool:
+        """Return whether the peer holds what was written with a change.
+
+        Args:
+            seq: The change.
+            age: `Positions.age` when it was found out which peers take that. A peer whose filters
+                changed since then does not count.
+        """
+        return self.votes and seq <= self.seq and self.age <= age
+
+
+class Positions:
+    """The positions of all peers. The event loop changes them; any thread may read them.
+
+    An acknowledgement is a *position* in the feed: a peer that has taken everything up to it
+    durably holds each version that was written before, or one that replaced it. So one number per
+    peer answers for all writes, and for all who wait.
+
+    A position holds for one run of the peer and under its filters:
+
+        the peer has restarted      it says anew how far it is: it may be an older copy of itself
+        its filters have changed    the same, and who waits already does not count it
+        this node has restarted     nothing is known until the peers say it again
+
+    Attributes:
+        age: How often the filters between this node and a peer have changed.
+    """
+
+    def __init__(self, repository: Repository, is_there: Callable[[int, bool], bool]) -> None:
+        """Begin without positions.
+
+        Args:
+            repository: This node's files.
+            is_there: Returns whether a peer gets changes now, given whether it listens to events.
+        """
+        self._repository = repository
+        self._is_there = is_there
+        self.age = 0
+        self._known: dict[int, Position] = {}
+        self._listening: Counter[int] = Counter()
+
+    @contextmanager
+    def listening(self, node_id: int) -> Iterator[None]:
+        """Count a peer as connected while it listens to this node's events."""
+        self._listening[node_id] += 1
+        try:
+            yield
+        finally:
+            self._listening[node_id] -= 1
+
+    def hear(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
+        """Take in what a peer says of itself.
+
+        Args:
+            node_id: The peer.
+            run: Its run.
+            taken: How far it is.
+            mark: The mark of the filters under which it gets changes (`PeerScope.mark`).
+        """
+        before = self._known.get(node_id)
+        filters = taken.sync_paths, taken.excludes
+        seq, age = self._seq(taken.cursor, mark), 0 if before is None else before.age
+        if before is not None and (before.filters, before.mark) != (filters, mark):
+            age = self.age = self.age + 1
+        elif before is not None and before.run == run:
+            seq = max(seq, before.seq)
+        self._known[node_id] = Position(
+            run=run,
+            seq=seq,
+            filters=filters,
+            age=age,
+            votes=taken.standing.votes,
+            members=frozenset(taken.standing.members),
+            is_stuck=taken.cursor is None,
+            mark=mark,
+            hears=frozenset(taken.hears),
+        )
+
+    def _seq(self, text: str | None, mark: str) -> int:
+        """Return the change that a cursor of this node names; 0 if it proves nothing."""
+        cursor = None if text is None else parse_cursor(text, mark)
+        if cursor is None or cursor.phase is not Phase.FEED:
+            return 0
+        is_ours = self._repository.has_given_out(cursor.epoch, cursor.seq)
+        return cursor.seq if is_ours else 0
+
+    def is_ahead(self, taken: Taken, mark: str) -> bool:
+        """Return whether a peer has taken changes from this node that it does not have any more.
+
+        Then this node was put back to an older copy of itself.
+        """
+        cursor = None if taken.cursor is None else parse_cursor(taken.cursor, mark)
+        if cursor is None or cursor.phase is not Phase.FEED:
+            return False
+        return not self._repository.has_given_out(cursor.epoch, cursor.seq)
+
+    def at(self, node_id: int) -> Position | None:
+        """Return the position of a peer; None if it has not said any."""
+        return self._known.get(node_id)
+
+    def hears(self, node_id: int, others: Collection[int]) -> bool:
+        """Return whether a peer takes the changes of some nodes from themselves.
+
+        Without any nodes, or while the peer has not said it, that is False.
+        """
+        position = self._known.get(node_id)
+        return position is not None and bool(others) and position.hears.issuperset(others)
+
+    def told_filters(self) -> Mapping[int, Filters]:
+        """Return the filters of the peers that have named theirs."""
+        return {node: position.filters for node, position in self._known.items()}
+
+    def told_members(self) -> Nodes:
+        """Return all members that any peer knows."""
+        return frozenset().union(*(position.members for position in self._known.values()))
+
+    def holders(self, seq: int, age: int, gaps: Gaps) -> Nodes:
+        """Return the peers that hold what was written with a change; see `Position.covers`."""
+        held = {node for node, position in self._known.items() if position.covers(seq, age)}
+        return frozenset(held - gaps.absent - gaps.unsure)
+
+    def voting(self) -> Nodes:
+        """Return the peers that vote, as they say."""
+        return frozenset(node for node, position in self._known.items() if position.votes)
+
+    def reachable(self) -> Nodes:
+        """Return the peers that can be expected to acknowledge what is written now."""
+        return frozenset(
+            node
+            for node, position in list(self._known.items())
+            if position.votes
+            and not position.is_stuck
+            and self._is_there(node, self._listening[node] > 0)
+        )
+
+
+class OwnVote:
+    """The vote of this node. Belongs to one event loop.
+
+    A node that joins a cluster has none of its files yet, and most members may not know of it. If
+    it voted, it could make up a majority that lacks what an earlier majority holds. So it votes
+    only once it has taken everything from more than half of the others that vote: one of these
+    holds each write that a majority held, and all of them know of this node from then on. Where
+    nobody votes any more, it votes once it has taken everything from all others.
+
+    The same holds for a node that may be an older copy of itself, and have forgotten what it held
+    when a majority was counted (`storage.store.origin`, `Positions.is_ahead`). One that was
+    switched off without warning cannot be told from a copy of a running machine. But where it can
+    reach nobody who votes, most likely all were switched off. Then it is enough that it and those
+    from whom it has taken everything are a majority.
+    """
+
+    def __init__(
+        self,
+        repository: Repository,
+        roster: Roster,
+        positions: Positions,
+        linked: Callable[[], Container[int]],
+        tell: Callable[[], None],
+    ) -> None:
+        """Prepare; the stored record is read when it is first needed.
+
+        Args:
+            repository: It holds the record.
+            roster: The members of the cluster.
+            positions: What the peers have said of their votes.
+            linked: Returns the nodes that this node has links to.
+            tell: Called when this node begins to vote, to let all peers know.
+        """
+        self._repository = repository
+        self._roster = roster
+        self._positions = positions
+        self._linked = linked
+        self._tell = tell
+        self._votes: bool | None = None
+        self._has_crashed = False
+        self._taken: set[int] = set()
+        self._lock = asyncio.Lock()
+
+    async def is_given(self) -> bool:
+        """Return whether this node votes."""
+        if self._votes is None:
+            said = await bridge.run(JOINING.read, self._repository)
+            self._votes, self._has_crashed = said is None, said == CRASHED
+        return self._votes and not self._repository.placement.has_lost
+
+    async def standing(self) -> Standing:
+        """Return what this node says of its vote."""
+        members = await self._roster.present()
+        return Standing(await self.is_given(), sorted(members))
+
+    async def doubt(self) -> None:
+        """Stop voting, since a peer has seen more of this node than there is."""
+        if await self.is_given():
+            _log.warning("this node is older than it was: it votes once it has caught up")
+            await self.begin_joining()
+
+    async def begin_joining(self) -> None:
+        """Note that this node joins a cluster, and does not vote for now; durable on return."""
+        await bridge.run(JOINING.write, self._repository, b"1")
+        self._votes = self._has_crashed = False
+        self._taken.clear()
+
+    async def take(self, link: LinkRecord, report: Report) -> Taken:
+        """Note the end of a pull cycle from the recorded cursor; return what to tell the peer."""
+        if not report.is_partial and link.start_time is None:
+            await self.note_taken(link.peer_id)
+        # All pages up to this cursor were recorded, so what they had is durable here.
+        is_whole = not (report.is_partial or self._repository.placement.owes)
+        cursor = report.reached if is_whole else None
+        paths, excludes = link.said_filters or (link.sync_paths, link.exceptions)
+        return Taken(cursor, paths, excludes, await self.standing())
+
+    async def note_taken(self, node_id: int) -> None:
+        """Note that this node has taken everything that a peer had."""
+        if not await self.is_given():
+            self._taken.add(node_id)
+            await self.reconsider()
+
+    async def _others(self) -> set[int]:
+        """Return the members that this node can take something from, sooner or later.
+
+        A node of a star or a chain never gets links to all the others.
+        """
+        facts, linked = await bridge.run(self._roster.facts.all), self._linked()
+        meshed = {node for node, fact in facts.items() if fact.topology is Topology.MESH}
+        present, own = await self._roster.present(), self._roster.node_id
+        return {node for node in present - {own} if node in linked or {node, own} <= meshed}
+
+    async def reconsider(self) -> None:
+        """Begin to vote if enough is taken from peers that vote."""
+        if await self.is_given():
+            return
+        async with self._lock:
+            others = await self._others()
+            told = {node: self._positions.at(node) for node in others}
+            joining = {node for node, one in told.items() if one is not None and not one.votes}
+            proven = self._taken & self._positions.voting() & others
+            is_enough = not others or 2 * len(proven) > len(others - joining)
+            # If nobody votes, since those who did were removed, no majority holds anything else.
+            known = await self._roster.present() - {self._roster.node_id}
+            is_enough = is_enough or known <= joining & self._taken
+            if self._has_crashed and not self._positions.voting() & known:
+                is_enough = is_enough or 2 * len(self._taken & known) + 2 > len(known) + 1
+            if is_enough and not self._votes:
+                await bridge.run(JOINING.remove, self._repository)
+                self._votes = True
+                self._tell()

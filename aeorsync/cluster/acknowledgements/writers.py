@@ -5,7 +5,7 @@
     note       in the writer thread, once it is durable here: its position in the feed
     wait       until enough voters are past that position, or the time is over
 
-Nothing is sent for one write. Peers say how far they are (`cluster.acknowledgements.positions`),
+Nothing is sent for one write. Peers say how far they are (`cluster.acknowledgements.voters`),
 which releases all writers at once whose positions they have passed.
 """
 
@@ -14,8 +14,7 @@ from collections.abc import Awaitable, Callable
 from functools import reduce
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.positions import Positions
-from aeorsync.cluster.acknowledgements.voters import Gaps, Nodes, Voters
+from aeorsync.cluster.acknowledgements.voters import Gaps, Nodes, Positions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.consistency import Level, count_needed, is_enough, strictest
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError

@@ -8,11 +8,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.absence import Absence
-from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.members.shut_out import ShutOut
-from aeorsync.cluster.peers.records import LinkRecord
-from aeorsync.cluster.peers.rights import WRITES_ALL, WriteRights
-from aeorsync.cluster.peers.settings import LinkDefaults
+from aeorsync.cluster.members.roster import Roster, ShutOut
+from aeorsync.cluster.peers.records import LinkDefaults, LinkRecord
+from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.remote.peer import Remote

@@ -1,8 +1,7 @@
 """One link to a peer: its stored record, its state, and the loop that pulls over it.
 
-`cluster.links.connect` connects the link and hands the connection to a session, which knows the
-peer's protocol (`cluster.links.session`). The session calls `Link.pull`, which decides when a pull
-cycle runs:
+`cluster.links.session` connects the link and hands the connection to a session, which knows the
+peer's protocol. The session calls `Link.pull`, which decides when a pull cycle runs:
 
 - The first news of a burst starts a cycle at once.
 - News that arrives during a cycle starts another one, `DEBOUNCE_S` after its end, so that the
@@ -20,15 +19,10 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.links.context import LinkContext
-from aeorsync.cluster.links.full_pull import FullPullTimer
-from aeorsync.cluster.links.presence import PeerPresence
-from aeorsync.cluster.links.push_loop import PushLoop
-from aeorsync.cluster.links.repair_loop import RepairLoop
-from aeorsync.cluster.links.status import LinkStatus
-from aeorsync.cluster.links.waiters import Waiters
-from aeorsync.cluster.peers.progress import StoppedError
+from aeorsync.cluster.links.loops import PushLoop, RepairLoop, Waiters
+from aeorsync.cluster.links.status import LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import Filters, LinkBook, LinkRecord, PeerState
-from aeorsync.cluster.peers.sync_stats import PeerChanged
+from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import LinkEvent, LinkState
@@ -37,21 +31,25 @@ from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.runtime.log import get_logger
+from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 
 FLOOR_S: Final = 0.25
 """Shortest pause between two attempts to connect, however often the peer wakes this node."""
 DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more news arrived."""
-
 ON_REQUEST: Final = "files are exchanged only on request, since --auto-sync is off"
 _INHERITED: Final = ("compression", "bandwidth_limit")
-
-_log = get_logger(__name__)
-
 Cycle = Callable[[str | None], Awaitable[Report]]
 """Runs one pull cycle, from the cursor that an earlier, partial cycle reached, or with None from
 the recorded cursor."""
+
+LOOK_S: Final = 2.0
+"""Seconds between two looks at the free space, while files wait for it."""
+_PATIENCE: Final = 10
+"""Most intervals between two full pulls, while files wait for room."""
+
+_log = get_logger(__name__)
 
 
 class Link:
@@ -336,7 +334,7 @@ class Link:
             if self.news.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 
-    async def _occasion(self, rounds: FullPullTimer) -> bool:
+    async def _occasion(self, rounds: "FullPullTimer") -> bool:
         """Wait until a cycle has to run; return whether an interval is over.
 
         After a person has stopped a cycle, news does not begin another one.
@@ -390,6 +388,76 @@ class Link:
         """Tell all who listen that the link or the presence of the peer has changed."""
         state, presence = self.standing.state.value, self.presence.state.value
         self.site.tally.tell("peers_changed", PeerChanged(self.record.peer_id, state, presence))
+
+
+class FullPullTimer:
+    """Times the full pulls of one connection. Belongs to one event loop.
+
+    After a partial cycle, the next ones go on behind the files that were left out. A *full pull*
+    begins at the recorded cursor again and so asks for these files, too. It runs every interval.
+    If files were left out because the disk is full, it runs as soon as there is room for the
+    smallest of them, and otherwise ever less often, since each full pull reads everything since
+    the cursor again.
+    """
+
+    def __init__(
+        self,
+        repository: Repository,
+        standing: LinkStatus,
+        interval_s: Callable[[], float],
+        *,
+        seeks_room: bool = True,
+    ) -> None:
+        """Begin with a connection; a full pull is due an interval after the last.
+
+        Args:
+            repository: This node's files.
+            standing: The status of the link.
+            interval_s: Returns the seconds between two full pulls.
+            seeks_room: Whether one is due as soon as there is room for files that wait for it.
+        """
+        self._seeks_room = seeks_room
+        self._repository = repository
+        self._standing = standing
+        self._patience = 1
+        self._interval_s = interval_s
+        self._clock = asyncio.get_running_loop().time
+        self._last_at = self._clock()
+        self._roots: tuple[str, str] | None = None
+
+    def due_in_s(self) -> float:
+        """Return the seconds until the next full pull; negative when it is overdue."""
+        return self._last_at + self._patience * self._interval_s() - self._clock()
+
+    async def wait(self, news: asyncio.Event) -> None:
+        """Wait until the peer has news, a full pull is due, or there is room for waiting files."""
+        while not news.is_set() and (rest := self.due_in_s()) > 0:
+            awaited = self._standing.awaited if self._seeks_room else 0
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(rest, LOOK_S) if awaited else rest):
+                    await news.wait()
+            if awaited and await bridge.run(self._repository.store.room.spare) >= awaited:
+                self._last_at, self._patience = -self._interval_s(), 1
+
+    def put_off(self) -> None:
+        """Wait a whole interval from now."""
+        self._last_at = self._clock()
+
+    def is_doubtful(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
+        """Take in the report of a full pull; return whether the trees have to be compared.
+
+        That is so when neither root changed for a whole interval and the peer sent everything
+        since the cursor, but the roots still differ: the cursor then probably skips a change.
+        """
+        self.put_off()
+        self._patience = min(2 * self._patience, _PATIENCE) if report.awaited else 1
+        if report.is_partial or record.is_filtered or not report.is_comparable:
+            self._roots = None
+            return False
+        roots = (self._repository.head.root.hex(), report.root)
+        is_stuck = is_due and roots == self._roots and roots[0] != roots[1]
+        self._roots = roots
+        return is_stuck
 
 
 def active_nodes(links: Iterable[Link]) -> list[Link]:

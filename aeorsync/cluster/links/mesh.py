@@ -27,7 +27,7 @@ from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.parted import PartedNodes, Remover
+from aeorsync.cluster.peers.records import PartedNodes, Remover
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.replication.topology import Topology, part_of
 from aeorsync.errors import AeorError

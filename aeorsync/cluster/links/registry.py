@@ -14,38 +14,59 @@ decides what happens:
 A link that no node has answered yet takes the first node that does. If that node has a link
 already, the two become one: it gets the new address and the settings of the new link.
 
-If the node of a link does not answer, `cluster.links.discovery` looks for its new address.
+If the node of a link does not answer, `PeerDiscovery` looks for its new address.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.cluster.links.connect import keep_connected
 from aeorsync.cluster.links.context import LinkContext
-from aeorsync.cluster.links.discovery import PeerDiscovery
 from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import LinkBook, LinkRecord, PeerState
+from aeorsync.cluster.peers.records import (
+    RESTARTING,
+    LinkBook,
+    LinkRecord,
+    PeerState,
+    Removal,
+    is_id,
+    news,
+)
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
-from aeorsync.cluster.peers.settings import RESTARTING, news
-from aeorsync.core.addresses import encrypted, is_weaker
+from aeorsync.core.addresses import encrypted, is_weaker, parse_address, seen_as
 from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.errors import AeorError, ConflictError, NotFoundError
+from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
+from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.identities import new_node_id
+from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 
 GIVEN_UP_MS: Final = 24 * 3_600_000
 """A link without settings is removed if its address was taken by another node and its own node
 has not been found for so long."""
+
+_MAX_HEARD: Final = 1000
+_MAX_HELPERS: Final = 3
+_MAX_VACANT: Final = 16
+_HERE: Final = ("localhost", "127.0.0.1", "::1")
+
+INTRODUCE_S: Final = 1.0
+"""Longest time this node waits for a peer to answer with its node id."""
+LEAVE_S: Final = 2.0
+"""Longest time spent on telling a peer that the link to it was removed."""
+_BACK: Final = {"pull": "push", "push": "pull"}
 
 _log = get_logger(__name__)
 
@@ -378,3 +399,211 @@ def _moved(link: LinkRecord, address: str) -> dict[str, object]:
 
 def _task_name(link: Link) -> str:
     return f"link {link.record.id}"
+
+
+class _Member(msgspec.Struct, frozen=True):
+    """The fields that are needed here of an item of ``GET /sync/members``."""
+
+    node_id: int
+    address: str | None = None
+
+
+class _Members(msgspec.Struct, frozen=True):
+    items: list[_Member] = []
+
+
+class PeerDiscovery:
+    """Finds the new addresses of nodes that moved. Belongs to one event loop.
+
+    These are tried first: the address that the node sent when it last connected to this node
+    (`wire.headers.AT_HEADER`), those that it tells all members (`storage.records.node_facts`), and
+    those at which it answered before (`LinkRecord.others`). Then those at which active peers reach
+    it, and those that other nodes have left, since addresses are swapped and reused.
+
+    A peer that now serves HTTPS closes connections by ``http``; then its address is tried with
+    ``https``, too.
+
+    An address is accepted only if the node with the right id answers there. An ``https`` address
+    is never replaced by an ``http`` one: an attacker who can redirect addresses could then read
+    along.
+    """
+
+    def __init__(self, site: LinkContext, helpers: Callable[[], list[Remote]]) -> None:
+        """Begin without known addresses.
+
+        Args:
+            site: Dependencies shared by all links.
+            helpers: Returns a new `Remote` for each active peer; the caller closes them.
+        """
+        self._site = site
+        self._helpers = helpers
+        self._heard: dict[int, str] = {}
+
+    def hear(self, node_id: int, address: str) -> None:
+        """Remember the address at which a node answers, or says that it does."""
+        self._heard.pop(node_id, None)
+        self._heard[node_id] = address
+        if len(self._heard) > _MAX_HEARD:
+            del self._heard[next(iter(self._heard))]
+
+    async def find(self, link: LinkRecord, vacant: list[str]) -> str | None:
+        """Return an address at which the node of a link answers; None if none is found.
+
+        Args:
+            link: The link.
+            vacant: Addresses at which the nodes of other links answered, but no longer do.
+        """
+        if link.node_id is None:
+            return None
+        known = [link.address, *await self._told(link.node_id), *link.others]
+        return await self._search(link.node_id, known, vacant)
+
+    async def locate(self, node_id: int) -> str | None:
+        """Return an address at which a member without a link answers; None if none is found."""
+        return await self._search(node_id, await self._told(node_id), [])
+
+    async def _search(self, node_id: int, known: list[str], vacant: list[str]) -> str | None:
+        """Try the addresses that are known here, then those that peers know; see `find`."""
+        best = next((one for one in known if one.startswith("https:")), "")
+        known = _fit(best, known)
+        found = await self._ask(node_id, known)
+        if found is None:
+            more = _fit(best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]])
+            found = await self._ask(node_id, [one for one in more if one not in known])
+        return found
+
+    async def _told(self, node_id: int) -> list[str]:
+        """Return the addresses at which a node says that it answers."""
+        heard = self._heard.get(node_id)
+        said = None
+        if self._site.roster is not None:
+            said = (await bridge.run(self._site.roster.facts.all)).get(node_id)
+        return [*([heard] if heard else []), *(said.addresses if said else ())]
+
+    async def _ask(self, node_id: int, addresses: list[str]) -> str | None:
+        """Return the first of some addresses at which a node answers; None without one."""
+        answers = await asyncio.gather(*(introduce(self._site, one) for one in addresses))
+        there = list(zip(addresses, answers, strict=True))
+        for address, answer in there:
+            if answer is not None:
+                self.hear(answer, address)  # that node may be missing as well
+        return next((address for address, answer in there if answer == node_id), None)
+
+    async def _ask_peers(self, node_id: int) -> list[str]:
+        """Return the addresses at which active peers reach a node."""
+        helpers = self._helpers()
+        try:
+            found = await asyncio.gather(*(_ask(one, node_id) for one in helpers[:_MAX_HELPERS]))
+        finally:
+            for helper in helpers:
+                await helper.close()
+        return [address for address in found if address is not None]
+
+
+async def _ask(helper: Remote, node_id: int) -> str | None:
+    """Return the address at which a peer reaches a node, as seen from this machine; or None."""
+    try:
+        answer = await helper.connection.call("GET", "/sync/members", deadline_s=INTRODUCE_S)
+        members = msgspec.json.decode(answer, type=_Members).items
+        address = next((one.address for one in members if one.node_id == node_id), None)
+        return None if address is None else _seen_from(helper.address, parse_address(address))
+    except (AeorError, *UNREADABLE):
+        return None
+
+
+def _seen_from(helper: str, address: str) -> str:
+    """Return an address given by a peer, with the peer's host in place of ``localhost``."""
+    parts = urlsplit(address)
+    if parts.hostname not in _HERE:
+        return address
+    return seen_as(address, urlsplit(helper).hostname or "")
+
+
+def _fit(known: str, addresses: Iterable[str]) -> list[str]:
+    """Return the addresses to try, each once; no ``http`` if ``https`` is known of the node."""
+    return [one for one in dict.fromkeys(addresses) if not is_weaker(one, known)]
+
+
+async def introduce(site: LinkContext, address: str) -> int | None:
+    """Return the id of the node that answers at an address; None without a prompt answer."""
+    remote = site.dial(address)
+    try:
+        reply = await remote.clock(site.wall.now_ms(), deadline_s=INTRODUCE_S)
+    except AeorError:
+        return None
+    finally:
+        await remote.close()
+    return reply.node_id if is_id(reply.node_id) else None
+
+
+def seen_back(direction: str) -> str:
+    """Return a direction as the node at the other end of the link sees it."""
+    return _BACK.get(direction, direction)
+
+
+async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
+    """Have a peer set its link to this node to the same direction, seen from there.
+
+    Nothing is to be done if it has no such link.
+
+    Args:
+        remote: The peer.
+        node_id: This node.
+        direction: The direction of the link here.
+    """
+    body = msgspec.json.encode(PeerPatch(direction=seen_back(direction)))
+    with suppress(NotFoundError):
+        await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
+
+
+async def notify_removal(site: LinkContext, record: LinkRecord) -> Removal:
+    """Ask a peer to remove its link to this node; a failure is told in the result, not raised."""
+    remote = site.dial(record.address)
+    try:
+        # Any answer will do: the peer has removed its link, or had none.
+        await remote.leave(site.node_id, record.node_id, LEAVE_S)
+    except AeorError as error:
+        _log.warning("peer was not told", peer=record.address, why=error.message)
+        return Removal(record.peer_id, peer_told=False, reason=error.message)
+    finally:
+        await remote.close()
+    return Removal(record.peer_id, peer_told=True)
+
+
+class PresenceWatch:
+    """Watches the peers of one node. Belongs to its event loop.
+
+    If this node did not listen, because it was suspended or had too much to do, the others are not
+    to blame: that time does not count.
+    """
+
+    def __init__(
+        self,
+        links: Callable[[], Iterable[Link]],
+        wall: WallClock,
+        heartbeat_s: int,
+    ) -> None:
+        """Prepare; `run` watches.
+
+        Args:
+            links: Returns the links of this node.
+            wall: The clock; it goes on while this machine is suspended, unlike the monotonic one.
+            heartbeat_s: Seconds between two looks.
+        """
+        self._links = links
+        self._wall = wall
+        self._heartbeat_s = heartbeat_s
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        clock = asyncio.get_running_loop().time
+        while True:
+            began, wall_ms = clock(), self._wall.now_ms()
+            await asyncio.sleep(self._heartbeat_s)
+            took_s = max(clock() - began, (self._wall.now_ms() - wall_ms) / 1000)
+            late_s = took_s - self._heartbeat_s
+            self._look(late_s if late_s > self._heartbeat_s else 0.0)
+
+    def _look(self, missed_s: float) -> None:
+        for link in self._links():
+            link.presence.look(missed_s, is_connected=link.is_active)

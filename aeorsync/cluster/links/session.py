@@ -1,46 +1,72 @@
-"""Runs one connection to an aeorsync node, from the first answer until it breaks.
+"""Keeps a link connected, and runs each connection to an aeorsync node until it breaks.
 
-Once the clocks agree, these tasks run at the same time:
+    disconnected    find out who answers; on failure wait, longer each time, look for the node's
+                    new address, and try again
+    honeymoon       compare the clocks until they agree; no data moves
+    active          exchange files until the clocks disagree or the connection breaks
+
+`core.replication.peer_state` decides which state follows. Each link has a task of its own, so a
+peer that does not respond delays no other.
+
+While a link is active, these tasks of its `NodeSession` run at the same time:
 
     listen       reads the peer's event stream; each event that reports news causes a pull
     relay        pulls news that the peer has from others, if these do not bring it themselves
     pull         pulls at news, and at every sync interval
     greet        tells the peer that this node is there, so that it need not sit out a pause
-    push         sends what the peer does not pull by itself (`cluster.links.push_loop`)
-    repair       compares the trees when they should be equal and are not
-                 (`cluster.links.repair_loop`)
-    rewrite      gives new stamps to versions from the future, once
-                 (`cluster.repair.future_versions`)
-    notes        tells the peer how the cycles went, and how far this node is
-                 (`cluster.links.cycle_notes`)
+    push         sends what the peer does not pull by itself (`cluster.links.loops`)
+    repair       compares the trees when they should be equal and are not (the same)
+    rewrite      gives new stamps to versions from the future, once (`rewrite_once`)
+    notes        tells the peer how the cycles went, and how far this node is (`CycleNotes`)
     calibrate    sends clock probes with heartbeats; if the clocks no longer agree, all tasks end
 """
 
 import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.clock_check import BURST, PATIENCE, ClockOffError, PeerClock
-from aeorsync.cluster.links.cycle_notes import CycleNotes
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.links.presence import ANSWER_S
-from aeorsync.cluster.peers.records import is_id
+from aeorsync.cluster.links.status import ANSWER_S
+from aeorsync.cluster.links.versionless import Session, VersionlessPeers
+from aeorsync.cluster.peers.records import LinkBook, LinkRecord, is_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
-from aeorsync.cluster.repair.first_cycle import run_first_cycle
-from aeorsync.cluster.repair.future_versions import rewrite_once
-from aeorsync.core.replication.peer_state import LinkEvent, unsettled
+from aeorsync.cluster.repair import run_first_cycle
+from aeorsync.core.replication.peer_state import (
+    ClockEstimate,
+    ClockSample,
+    LinkEvent,
+    estimate,
+    unsettled,
+)
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
+    NotFoundError,
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PROBE_S, Remote
+from aeorsync.runtime import bridge
+from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.concurrency.supervisor import backoff
 from aeorsync.runtime.concurrency.task_group import task_group
-from aeorsync.wire.peers import ClockReply, Heartbeat, RootMoved
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.maintenance.future_versions import is_ahead, rewrite_future_versions
+from aeorsync.storage.repository import Repository
+from aeorsync.wire.limits import MAX_CYCLES
+from aeorsync.wire.peers import ClockReply, CyclesTold, CycleTold, Heartbeat, RootMoved, Taken
+
+HONEYMOON_S: Final = 5.0
+"""Pause between two comparisons while the clocks do not agree."""
+BACK_OFF_S: Final = 0.5
+BACK_OFF_CAP_S: Final = 300.0
+Find = Callable[[LinkRecord], Awaitable[str | None]]
+"""Returns the address at which the node of a link answers; None if it is not known."""
 
 RELAY_S: Final = 5.0
 """Seconds in which changes have to come from the nodes from which the peer has them."""
@@ -49,6 +75,79 @@ LOOK_S: Final = 0.5
 STREAM_S: Final = 150.0
 """Age at which an event stream is replaced. The peer ends it with the token that opened it, which
 would end the whole connection, whatever is being transferred."""
+
+BURST: Final = 5
+"""Probes in a row when a connection begins."""
+PATIENCE: Final = 3
+"""Probes in a row without an answer, after which the clocks no longer count as compared."""
+REST_BEATS: Final = 4
+"""Heartbeats for each probe of a clock that goes as expected."""
+_TOLERANCE_MS: Final = 1_000
+_SAMPLES: Final = 8
+_MAX_READING: Final = (1 << 63) - 1
+
+PAUSE_S: Final = 1.0
+
+OTHERS_S: Final = 60.0
+"""Time that other nodes get to rewrite their own versions. Afterwards this node rewrites those
+that are left, since their writers may have left the cluster."""
+
+_log = get_logger(__name__)
+
+
+async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) -> None:
+    """Connect a link, and again whenever the connection is lost; runs until cancelled.
+
+    Args:
+        link: The link.
+        find: Called after each failure, to find the node's new address.
+        versionless: Speaks with peers that tell no versions.
+    """
+    mark = await bridge.run(LinkBook(link.site.repository).cursor, link.record)
+    link.standing.recall(mark.synced_at if mark else None)
+    while True:
+        link.note_attempt()
+        try:
+            if link.failures:
+                address = await find(link.record)
+                if address not in {None, link.record.address}:
+                    await link.amend(**link.record.moved(address))
+            await _connect(link, versionless)
+        except AeorError as error:
+            link.lose(error)
+            if link.site.shut_out is not None:
+                await link.site.shut_out.hear(link.record.peer_id, error)
+        except BaseException as error:
+            is_ours = isinstance(error, asyncio.CancelledError)
+            link.lose(UnavailableError("this node let go of the link"), is_ours=is_ours)
+            raise
+        await link.rest(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.site.jitter()))
+
+
+async def _connect(link: Link, versionless: VersionlessPeers) -> None:
+    """Run one session with the node at the address of a link, until the connection ends.
+
+    Raises:
+        AeorError: The reason why it ended.
+    """
+    remote = link.site.dial(link.record.address)
+    remote.throttle = link.throttle
+    link.remote = remote
+    session: Session = NodeSession(link, remote)
+    try:
+        while True:
+            try:
+                while not link.judge(await session.unsettled()):
+                    await link.rest(HONEYMOON_S)
+            except NotFoundError:
+                # Only a node that tells no versions knows no clock probe.
+                session = await versionless.connect(link, remote)
+                continue
+            with suppress(ClockOffError):
+                await session.exchange()
+    finally:
+        link.versionless = link.remote = None
+        await remote.close()
 
 
 class NodeSession:
@@ -303,3 +402,151 @@ class NodeSession:
             link, "pull", cycle, context.progress, is_enquiry=True, tell=context.tell
         )
         self._records_at = report.reached
+
+
+class ClockOffError(AeorError):
+    """The clocks no longer agree, though the link was active."""
+
+
+class PeerClock:
+    """The last `_SAMPLES` comparisons with one peer's clock. Belongs to the event loop.
+
+    There are several probes at first, then one each heartbeat. Most of these are left out if the
+    heartbeats of the peer tell the time that was expected, and if it pulls from this node: else
+    the probes tell it that this node is there.
+    """
+
+    def __init__(self, wall: WallClock) -> None:
+        """Begin without comparisons; ``wall`` is this node's clock."""
+        self._wall = wall
+        self._samples: deque[ClockSample] = deque(maxlen=_SAMPLES)
+        self._beats = REST_BEATS
+
+    @property
+    def estimate(self) -> ClockEstimate:
+        """Offset, round trip and jitter, estimated from all comparisons."""
+        return estimate(self._samples)
+
+    def forget(self) -> None:
+        """Drop all comparisons: those of another connection say little about this one."""
+        self._samples.clear()
+
+    def rests(self, told_ms: int) -> bool:
+        """Take in a heartbeat; return whether the clock needs no probe now.
+
+        Args:
+            told_ms: What the peer's clock showed.
+        """
+        self._beats += 1
+        ahead_ms = told_ms - self._wall.now_ms()
+        is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
+        return is_expected and self._beats < REST_BEATS
+
+    async def probe(self, remote: Remote) -> ClockReply:
+        """Compare the clocks once; return the answer, which names the peer's node id.
+
+        Raises:
+            UnavailableError: The peer did not answer in time.
+            BadRequestError: The answer makes no sense.
+        """
+        self._beats = REST_BEATS  # until it is answered
+        began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
+        reply = await remote.clock(int(sent))
+        if not all(0 < reading <= _MAX_READING for reading in (reply.t1, reply.t2)):
+            raise BadRequestError(f"{remote.address} answered with an impossible time")
+        # The round trip is measured by the monotonic clock, since the wall clock may be set.
+        returned = sent + (self._wall.monotonic() - began) * 1e3
+        self._samples.append(ClockSample(sent, reply.t1, reply.t2, returned))
+        self._beats = 0
+        return reply
+
+
+class CycleNotes:
+    """What the peer of one connection has not been told. Belongs to one event loop.
+
+    The history of both has the cycles that changed something. How far this node is, counts as its
+    acknowledgement of all that was written there before (`cluster.acknowledgements`).
+
+    Both are told up to `PAUSE_S` after the end of a cycle, so that those of a burst share one
+    request; but at once if a client of the peer waits for it. A peer of an older version does not
+    want to know.
+    """
+
+    def __init__(self) -> None:
+        """Begin without any."""
+        self._waiting: deque[CycleTold] = deque(maxlen=MAX_CYCLES)
+        self._taken: Taken | None = None
+        self._told: Taken | None = None
+        self._is_awaited = True  # the peer may have begun just now, and know of nobody
+        self._has_some = asyncio.Event()
+        self._is_urgent = asyncio.Event()
+
+    def add(self, cycle: CycleTold) -> None:
+        """Tell the peer of a cycle soon."""
+        self._waiting.append(cycle)
+        self._has_some.set()
+
+    def hurry(self) -> None:
+        """Tell the peer at once how far the next cycle takes this node."""
+        self._is_awaited = True
+
+    def begin(self) -> bool:
+        """Begin a cycle; return whether the peer waits for its result."""
+        is_awaited, self._is_awaited = self._is_awaited, False
+        return is_awaited
+
+    def take(self, taken: Taken, *, is_awaited: bool) -> None:
+        """Tell the peer how far this node is, if it has not been told that."""
+        if taken != self._told:
+            self._taken = taken
+            self._has_some.set()
+            if is_awaited:
+                self._is_urgent.set()
+
+    async def run(self, remote: Remote) -> None:
+        """Tell the peer of what is added, until it turns out that it does not want to know."""
+        while True:
+            await self._has_some.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PAUSE_S):
+                    await self._is_urgent.wait()
+            taken, body = self._taken, CyclesTold(list(self._waiting), self._taken)
+            self._waiting.clear()
+            self._taken = None
+            self._has_some.clear()
+            self._is_urgent.clear()
+            try:
+                await remote.connection.call(
+                    "POST", "/sync/cycles", msgspec.json.encode(body), deadline_s=PROBE_S
+                )
+            except NotFoundError:
+                return
+            except AeorError as error:
+                _log.info("cycles not told", peer=remote.address, why=error.message)
+                if taken is not None and self._taken is None:
+                    # Somebody may wait for it, and the next cycle may be long in coming.
+                    self._taken = taken
+                    self._has_some.set()
+            else:
+                self._told = taken or self._told
+
+
+async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
+    """Rewrite versions from the future, once a peer's clock agrees with this node's.
+
+    `storage.maintenance.future_versions` says which versions these are, and rewrites them.
+
+    Nothing is done if a person forced the link, since the clocks may then disagree.
+    """
+    if is_forced or not await bridge.run(is_ahead, repository, wall):
+        return
+    for node, pause_s in ((repository.head.node, 0.0), (None, OTHERS_S)):
+        await asyncio.sleep(pause_s)
+        try:
+            count = await bridge.run(rewrite_future_versions, repository, wall, node)
+        except AeorError as error:
+            # This is tried again at the next connection to a peer.
+            _log.warning("not written anew, though a clock had been ahead", reason=error.message)
+            return
+        if count:
+            _log.info("written anew: a clock had been far ahead", versions=count)

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from aeorsync.cluster.feed.reader import ReaderFilter
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.peers.rights import WriteRights
+from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.remote.peer import Remote
 from aeorsync.wire.sync import DiffReply
 

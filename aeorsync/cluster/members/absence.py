@@ -34,24 +34,27 @@ beyond the time for which the node ran.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 import msgspec
 
 from aeorsync.cluster.members.tombstones import interval_s
 from aeorsync.cluster.peers.records import LinkBook
-from aeorsync.cluster.repair.deletions import Entries, Found, find_deleted
 from aeorsync.core.dots import NOBODY
+from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
-from aeorsync.core.replication.knowledge import joined
-from aeorsync.core.versions import Dot, Vector
-from aeorsync.errors import AeorError, AwayError, ConflictError
+from aeorsync.core.replication.deleted_elsewhere import Fate, fate_of
+from aeorsync.core.replication.knowledge import Knowledge, is_within, joined
+from aeorsync.core.tree.diff import Descent, Difference
+from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
+from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
@@ -62,7 +65,8 @@ from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import FLAG, Note, packed
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.storage.tree.views import View, is_system_key
+from aeorsync.wire.tree_nodes import NodesHeader
 
 PATIENCE_S: Final = 60.0
 """Seconds to wait for a peer with a reliable answer."""
@@ -71,10 +75,21 @@ EXAMPLES: Final = 100
 APART: Final = Note("life", "apart", FLAG)
 """Local record of a node that joins another cluster with its files, until it has looked there."""
 _LAST: Final = Note("life", "last", packed(int))
-_FOUND: Final = Note("life", "found", packed(Entries))
 _DELETIONS: Final = Note("life", "deletions", packed(dict[bytes, Vector]))
 _BATCH: Final = 1000
+
+Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
+"""Dots of the versions of this node, by tree key."""
+_Judge: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
+"""`fate_of`, where it is known whether the two were apart."""
+_NODES: Final = 128
+_PASSES: Final = 10
+_BREATH_S: Final = 0.05
+
 _log = get_logger(__name__)
+
+
+_FOUND: Final = Note("life", "found", packed(Entries))
 
 
 class Return(msgspec.Struct, frozen=True):
@@ -92,6 +107,25 @@ class Return(msgspec.Struct, frozen=True):
     files: int | None
     examples: tuple[str, ...]
     apart: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """The result of comparing this node with a peer.
+
+    Attributes:
+        entries: Entries that are live here, and that the peer deleted.
+        deletions: For those whose deletion it still has, what the author of that had seen.
+        outlived: Tombstones here that do not count, since the peer was in another cluster and has
+            the files.
+        is_sure: Whether the answer is reliable: the peer knows every version of this node, and was
+            not away for long itself.
+    """
+
+    entries: Entries = field(default_factory=dict)
+    deletions: dict[bytes, Vector] = field(default_factory=dict)
+    outlived: list[tuple[bytes, Entry]] = field(default_factory=list)
+    is_sure: bool = True
 
 
 class Absence:
@@ -347,3 +381,156 @@ def _meaning(told: Return) -> str:
         " exchanged until somebody decides: aeorsync peers decide delete (delete them here, too)"
         " or aeorsync peers decide keep (bring them back on all nodes)"
     )
+
+
+class _MovedError(Exception):
+    """The peer's trees changed meanwhile; the comparison begins again."""
+
+
+async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = False) -> Found:
+    """Compare this node with a peer.
+
+        knowledge     request the peer's knowledge vector, without entries
+        live tree     find entries that only this node has; if the two were in different clusters,
+                      also those that only the peer has and this node has deleted
+        tombstones    find out which of these the peer has deleted
+
+    `core.replication.deleted_elsewhere` decides about each. The vector is requested first, so
+    every version it covers is in the trees that are compared afterwards. Nothing is taken over.
+    Each request is marked as a *look*, which a peer answers even while it exchanges nothing
+    itself.
+
+    Args:
+        repository: This node's files.
+        remote: The peer.
+        apart: Whether the two were in different clusters until now.
+
+    Raises:
+        AeorError: The peer does not answer, or its trees change faster than they can be read.
+    """
+    for attempt in range(_PASSES):
+        await asyncio.sleep(attempt * _BREATH_S)
+        try:
+            return await _look(repository, remote, apart=apart)
+        except _MovedError:
+            continue
+        except NotFoundError:
+            return Found(is_sure=False)  # the peer has no tree nodes to give, or filters them
+    raise UnavailableError(f"{remote.address} writes faster than can be read here")
+
+
+async def _look(repository: Repository, remote: Remote, *, apart: bool) -> Found:
+    header = (await remote.nodes([])).header
+    head = repository.head
+    if (head.root, head.graves) == _roots(header):
+        return Found(is_sure=not header.away)
+    known = await _knowledge(remote, _roots(header))
+    if known is None:
+        return Found(is_sure=False)
+    header = (await remote.nodes([])).header
+    lives, graves = _roots(header)
+    ours = repository.known()
+    is_sure = not header.away and (apart or is_within(ours, known))
+    found = Found(is_sure=is_sure)
+    judge = partial(fate_of, apart=apart)
+    await _descend(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
+    if found.entries or apart:
+        take = partial(_add_deleted, found, known, judge)
+        await _descend(repository, remote, graves, take, which=1)
+    return found
+
+
+async def _knowledge(remote: Remote, roots: tuple[bytes, bytes]) -> Knowledge | None:
+    """Return the peer's knowledge vector; None if it is too long to be sent."""
+    # The peer sends no entries to a node that claims to have the same trees.
+    page = await remote.diff(None, None, None, knowledge=True, held=roots)
+    if page.end.more or page.parts:
+        raise _MovedError
+    return None if page.end.knowledge is None else dict(page.end.knowledge)
+
+
+def _roots(header: NodesHeader) -> tuple[bytes, bytes]:
+    return parse_hash(header.root_hash), parse_hash(header.graves_hash)
+
+
+def _add(  # bound one after the other
+    found: Found,
+    known: Knowledge,
+    ours: Knowledge,
+    judge: _Judge,
+    view: View,
+    differences: Iterable[Difference],
+) -> None:
+    """Add the entries that only one of the two has, as if the other had no tombstones.
+
+    Only of this node's tombstones is it known already whether they count.
+    """
+    for key, here, there in differences:
+        if here is not None and there is None:
+            entry = decode_entry(here)
+            if judge(entry, None, known) is Fate.ASKED:
+                found.entries[key] = _dots(entry)
+        elif here is None and there is not None and not is_system_key(key):
+            buried = view.entry(key)
+            if buried is not None and judge(decode_entry(there), buried, ours) is Fate.ASKED:
+                found.outlived.append((key, buried))
+
+
+def _add_deleted(
+    found: Found, known: Knowledge, judge: _Judge, view: View, differences: Iterable[Difference]
+) -> None:
+    """Decide about the entries for which the peer still has a tombstone."""
+    for key, _, there in differences:
+        if there is None:
+            continue
+        found.entries.pop(key, None)
+        deletion, entry = decode_entry(there), view.entry(key)
+        if entry is None or not visible_versions(entry).is_live:
+            continue
+        if judge(entry, deletion, known) is Fate.ASKED:
+            found.entries[key] = _dots(entry)
+            found.deletions[key] = deletion.context
+
+
+def _dots(entry: Entry) -> tuple[Dot, ...]:
+    return tuple(version.dot for version in entry.versions)
+
+
+async def _descend(
+    repository: Repository,
+    remote: Remote,
+    root: bytes,
+    take: Callable[[View, Iterable[Difference]], None],
+    *,
+    which: int,
+) -> None:
+    """Pass all differences between one of this node's trees and the peer's to ``take``.
+
+    Args:
+        repository: This node's files.
+        remote: The peer.
+        root: Root of the peer's tree.
+        take: Called in a thread with a view of this node and the differences.
+        which: 0 for the live tree, 1 for tombstones.
+    """
+    descent = Descent(root)
+
+    def compare(bodies: dict[bytes, bytes]) -> None:
+        with repository.view() as view:
+            ours = repository.trees.ours(view.head)[which]
+            if not bodies:
+                take(view, descent.begin(ours))
+            for name, body in bodies.items():
+                take(view, descent.take(name, body, ours))
+
+    await bridge.run(compare, {})
+    async for bodies in _nodes(remote, descent):
+        await bridge.run(compare, bodies)
+
+
+async def _nodes(remote: Remote, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
+    while names := descent.wanted(_NODES):
+        answer = await remote.nodes(names)
+        if answer.missing:
+            raise _MovedError
+        yield answer.bodies

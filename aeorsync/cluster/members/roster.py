@@ -1,4 +1,4 @@
-"""Keeps the list of the cluster's members for a running node.
+"""Knows who belongs to the cluster, whom this node refuses, and whether it is refused itself.
 
 A node is recorded as a member before it gets any entries, and before any are taken from it. So a
 tombstone is dropped only when all nodes that could bring the deleted file back have seen it
@@ -8,26 +8,57 @@ data folder, or with its files after `cluster.members.leave`.
 """
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
-from aeorsync.cluster.members.duplicates import DuplicateNodes
-from aeorsync.errors import ConflictError, NotFoundError, RemovedError
+from aeorsync.errors import (
+    AeorError,
+    ConflictError,
+    CorruptError,
+    NotFoundError,
+    RemovedError,
+    RevokedError,
+    TwinError,
+)
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
+from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.records.followed import FollowedRecords
-from aeorsync.storage.records.members import MEMBERS, Members, Membership
+from aeorsync.storage.records.members import MEMBERS, REMOVED, Members, Membership
 from aeorsync.storage.records.node_facts import NODES, NodeFacts, NodeFactsBook
-from aeorsync.storage.records.revocations import REVOCATIONS, Revocations
+from aeorsync.storage.records.revocations import REVOCATIONS, REVOKED_UNTIL, Revocations
 from aeorsync.storage.records.roles import ROLES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 
-REMOVED: Final = (
+_WAY_BACK: Final = (
     "was removed from the cluster. It keeps its files: stop it, and make it a node of its own by"
     " aeorsync leave -D DATA; to bring them back here, start it with --join URL --merge after that"
 )
+
+TWIN_S: Final = 60.0
+"""Seconds for which requests of a run that ended may still arrive."""
+SILENT_S: Final = 300.0
+"""A run without a request for so many seconds has ended; a living one sends one each minute."""
+_REMEMBERED: Final = 100
+
+RENEW_S: Final = 5.0
+"""Seconds between two looks at what other processes were told."""
+OF_ITS_OWN: Final = (
+    "to make this one a node of its own, with all its files, stop it and say: aeorsync leave -D"
+    " DATA"
+)
+_WHY: Final[dict[type[AeorError], str]] = {
+    RemovedError: "this node was removed from its cluster",
+    TwinError: "two machines run as this node, since a data folder was copied: stop one of them",
+    RevokedError: "the certificate of this node was revoked",
+}
+
+_log = get_logger(__name__)
 
 
 class Roster:
@@ -134,7 +165,7 @@ class Roster:
         self.revocations.refuse(node_id, None)
         if await self.is_removed(node_id):
             who = "this node" if node_id == self.node_id else f"node {node_id}"
-            raise RemovedError(f"{who} {REMOVED}")
+            raise RemovedError(f"{who} {_WAY_BACK}")
 
     async def remove(self, node_id: int, by: Intent = OURS) -> Membership:
         """Remove a node from the cluster for ever; removing it again changes nothing.
@@ -159,3 +190,162 @@ class Roster:
         # If the event loop is closed, no task waits for this.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._moved.set)
+
+
+@dataclass(slots=True)
+class _Node:
+    """The runs of one node.
+
+    Attributes:
+        run: The accepted run.
+        since: When its first request came.
+        heard: When its last request came.
+        past: Earlier runs.
+        copies: Runs that are refused as copies.
+    """
+
+    run: int
+    since: float
+    heard: float
+    past: list[int] = field(default_factory=list)
+    copies: set[int] = field(default_factory=set)
+
+
+class DuplicateNodes:
+    """The runs of other nodes. Belongs to one event loop.
+
+    Two processes have the same node id if a data folder was copied, and the copy started. Each
+    start of a node is a *run* with an id of its own, which the node sends with every request. A
+    node that receives requests sees which runs are alive:
+
+        a request of                                     means
+        ------------                                     -----
+        a new run                                        it was restarted, maybe from a backup
+        an older run, at most `TWIN_S` after a newer     the request was on its way
+        one began
+        an older run, later than that                    both are alive; the newer one is the copy
+
+    The copy is refused, with the reason, for as long as the other run sends requests. Afterwards
+    it is accepted: a request that a broken network held up for very long must not lock out the
+    only process.
+
+    The versions of both processes are distinct, since each run writes under an incarnation of its
+    own. But peers do not send a node the changes that came from it, so neither process would get
+    what the other wrote, and the members of the cluster would be counted wrong.
+    """
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        """Begin without known runs.
+
+        Args:
+            now: Returns the seconds of a monotonic clock.
+        """
+        self._now = now
+        self._nodes: dict[int, _Node] = {}
+
+    def hear(self, node_id: int, run: int) -> None:
+        """Record that a run of a node sent a request.
+
+        Raises:
+            TwinError: The run is a copy.
+        """
+        now = self._now()
+        node = self._nodes.setdefault(node_id, _Node(run, now, now))
+        if run in node.copies and now - node.heard > SILENT_S:
+            node.copies.remove(run)
+        if run in node.copies:
+            raise TwinError(
+                f"node {node_id} runs twice, and this is the one that was started later, from a"
+                " copy of its data folder. Stop one of the two. To go on with both, stop this one,"
+                " make it a node of its own by aeorsync leave -D DATA, which keeps its files, and"
+                " start it with --join URL --merge"
+            )
+        if run == node.run:
+            node.heard = now
+        elif run not in node.past:
+            node.past = [*node.past, node.run][-_REMEMBERED:]
+            node.run, node.since, node.heard = run, now, now
+        elif now - node.since > TWIN_S:
+            node.past.remove(run)
+            node.copies.add(node.run)
+            node.run, node.heard = run, now
+
+
+class ShutOut:
+    """Whether this node is shut out. Belongs to one event loop.
+
+    Nothing that is written here can reach the cluster then.
+
+        another node says                   this node
+        -----------------                   ---------
+        it was removed from the cluster     refuses changes of files by clients, for good
+        it runs twice, or its certificate   refuses them until that other node accepts it again
+        was revoked
+
+    Who is merely cut off hears nothing of the kind. It takes changes, and passes them on later.
+    """
+
+    def __init__(self, repository: Repository) -> None:
+        """Begin without any refusal; `begin` reads whether there was a lasting one."""
+        self._repository = repository
+        self._node_id = repository.head.node
+        self._said: dict[int, str] = {}
+        self._is_removed = False
+        self._renew_at = 0.0
+
+    @property
+    def reason(self) -> str | None:
+        """Why this node takes no changes; None if it does. Safe from any thread."""
+        why = _WHY[RemovedError] if self._is_removed else next(iter([*self._said.values()]), None)
+        if why is None:
+            return None
+        return (
+            f"{why}. The others would never get what is written here, so nothing was changed."
+            f" Write to another node; {OF_ITS_OWN}"
+        )
+
+    async def begin(self) -> None:
+        """Read whether this node was removed."""
+        self._is_removed = await bridge.run(self._was_removed)
+
+    async def renew(self) -> None:
+        """Learn what another process was told that shares this node's store."""
+        now = asyncio.get_running_loop().time()
+        if self._repository.store.is_shared and not self._is_removed and now >= self._renew_at:
+            self._renew_at = now + RENEW_S
+            self._is_removed = bool(await bridge.run(REMOVED.read, self._repository))
+
+    async def hear(self, peer: int, error: AeorError) -> None:
+        """Take in why the connection to a peer ended; a removal is durable on return."""
+        kind = next((kind for kind in _WHY if isinstance(error, kind)), None)
+        # The peer may also say that it was removed itself. All releases name the node.
+        if kind is None or f"node {self._node_id} " not in error.told:
+            return
+        if self.reason is None:
+            _log.error("takes no more changes", reason=_WHY[kind], said_by=peer)
+        until = error.details.get("revoked_until")
+        if isinstance(until, int):
+            await bridge.run(self._note_revoked, until)
+        if kind is not RemovedError:
+            self._said[peer] = _WHY[kind]
+        elif not self._is_removed:
+            self._is_removed = True
+            await bridge.run(partial(REMOVED.write, self._repository, value=True))
+
+    def accept(self, peer: int) -> None:
+        """Take in that a peer accepts this node."""
+        self._said.pop(peer, None)
+
+    def _note_revoked(self, until: int) -> None:
+        if until > (REVOKED_UNTIL.read(self._repository) or 0):
+            REVOKED_UNTIL.write(self._repository, until)
+
+    def _was_removed(self) -> bool:
+        """Return whether a peer said so, or the record of the cluster does. Blocking."""
+        if REMOVED.read(self._repository):
+            return True
+        try:
+            own = Members(self._repository).all().get(self._node_id)
+        except CorruptError:
+            return False  # its peers mend the record, and refuse a node that was removed
+        return own is not None and own.is_removed

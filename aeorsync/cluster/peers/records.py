@@ -1,20 +1,31 @@
-"""Defines the records of links, which `LinkBook` stores, and the API's answers about links."""
+"""What is known of a link: its stored record, how a request changes it, and its state in the API.
 
+`LinkBook` stores the records, and with each how far this node has pulled and pushed over it.
+`parse_terms` checks what somebody says of a link. Of a link that somebody removed, `PartedNodes`
+remembers that no mesh may make it again.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec import UNSET
 from msgspec.structs import asdict
 
-from aeorsync.cluster.peers.progress import CycleProgress
-from aeorsync.core.globs import Filter
-from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.core.start_times import to_glob
+from aeorsync.core.addresses import parse_address
+from aeorsync.core.globs import Filter, Globs, read_globs
+from aeorsync.core.labels import MAX_LABEL, is_label
+from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
+from aeorsync.core.start_times import parse_start, to_glob
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import Notes, packed
+from aeorsync.storage.store.notes import TEXT, Notes, packed
 from aeorsync.wire.compression import Encoding
-from aeorsync.wire.limits import MAX_FILTERS
+from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
+from aeorsync.wire.peers import PeerTerms
 
 _LINKS: Final = Notes("links", packed(dict[str, Any]))
 """The fields of each `LinkRecord`, by its id; see `LinkBook.save`."""
@@ -24,6 +35,14 @@ _FORM: Final = {"form": 2}
 """Marks records in which only what somebody has said of the link has a value."""
 _PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
 """The values in older records of which nobody had said anything."""
+Filters = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
+"""Globs of the paths that pass, None for all; and globs of exceptions, None for no exception."""
+
+E = TypeVar("E", bound=Enum)
+RESTARTING: Final = frozenset({"address", "enabled"})
+"""Fields that a running connection cannot take over, so the link is restarted."""
+
+_PARTED: Final = Notes("parted", TEXT)
 
 
 class Direction(Enum):
@@ -56,7 +75,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         keeps_back: Whether these filters have hidden any entry from this node.
         start_time: Files last written before it are not pulled at first, see `core.start_times`;
             milliseconds since the Unix epoch, None for all files.
-        said_filters: In a link that was narrowed for a cycle (`cluster.peers.rights`) the filters
+        said_filters: In a link that was narrowed for a cycle (`cluster.peers.scope`) the filters
             that a person gave it; None in a stored one.
         meshed: Whether this node made the link by itself (`cluster.links.mesh`), and nobody has
             said anything about it.
@@ -195,10 +214,6 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-Filters = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
-"""Globs of the paths that pass, None for all; and globs of exceptions, None for no exception."""
-
-
 class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
     """How far this node has pushed to a peer.
 
@@ -230,6 +245,8 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 _CURSORS: Final = Notes("cursors", packed(CursorRecord))
+
+
 _PUSHES: Final = Notes("pushes", packed(PushRecord))
 
 
@@ -286,6 +303,28 @@ def _read(fields: dict[str, Any]) -> LinkRecord:
     if "form" not in fields:
         fields = {name: value for name, value in fields.items() if _PLAIN.get(name) != value}
     return msgspec.convert(fields, LinkRecord)
+
+
+class CycleProgress(msgspec.Struct, frozen=True):
+    """How far a running cycle is.
+
+    Attributes:
+        direction: ``pull`` or ``push``.
+        files_done: Files whose bytes have all arrived.
+        files_total: Files to transfer, as far as known.
+        bytes_done: Bytes of the files that the receiver has, those it had before included.
+        bytes_total: Bytes of all these files.
+        path: The file that is transferred now; None for a record of the cluster.
+        started_at: When the cycle began, in milliseconds since the Unix epoch.
+    """
+
+    direction: str
+    files_done: int
+    files_total: int
+    bytes_done: int
+    bytes_total: int
+    path: str | None
+    started_at: int
 
 
 class SyncStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -401,3 +440,154 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
 def is_id(number: int) -> bool:
     """Return whether a number can be the id of a node or of a database."""
     return 0 < number <= _MAX_ID
+
+
+@dataclass(frozen=True, slots=True)
+class LinkDefaults:
+    """What this node's settings say about all its links.
+
+    Attributes:
+        compression: How a peer compresses its answers, if its link does not say.
+        bandwidth_limit: Thousands of bytes a second over a link that does not say; 0 for no limit.
+        auto_sync: Whether files are exchanged without anybody asking for it.
+        detector: The numbers by which a peer that is silent is suspected.
+        replace_after_s: Seconds after which others take over the copies of a node that is away.
+    """
+
+    compression: Encoding = Encoding.ZSTD
+    bandwidth_limit: int = 0
+    auto_sync: bool = True
+    detector: DetectorSettings = field(default_factory=DetectorSettings)
+    replace_after_s: float = 600.0
+
+
+def parse_terms(terms: PeerTerms, now_ms: int) -> dict[str, object]:
+    """Return the fields of a `LinkRecord` that ``terms`` sets, with their values.
+
+    Args:
+        terms: What was said of the link.
+        now_ms: The time, in milliseconds since the Unix epoch.
+
+    Raises:
+        BadRequestError: A value is not allowed; the text names those that are.
+    """
+    parsers: dict[str, Callable[[Any], object]] = {
+        **_PARSERS,
+        "start_time": partial(parse_start, now_ms=now_ms),
+    }
+    given = ((name, getattr(terms, name, UNSET)) for name in parsers)
+    return {
+        name: None if value is None else parsers[name](value)
+        for name, value in given
+        if value is not UNSET
+    }
+
+
+def news(record: LinkRecord, changes: dict[str, object]) -> dict[str, object]:
+    """Return the changes whose values differ from those of the record."""
+    return {name: value for name, value in changes.items() if getattr(record, name) != value}
+
+
+def parse_label(text: str | None) -> str | None:
+    """Return a checked label; None for an empty one.
+
+    Raises:
+        BadRequestError: The label is too long or not printable.
+    """
+    if text is not None and not is_label(text):
+        raise BadRequestError(f"a label has at most {MAX_LABEL} printable characters")
+    return text or None
+
+
+def parse_filters(globs: Sequence[str] | None) -> tuple[str, ...] | None:
+    """Return checked globs; None and an empty list both mean all paths.
+
+    Raises:
+        BadRequestError: One is malformed, or there are too many.
+    """
+    if not globs:
+        return None
+    read = read_globs(globs)
+    if max(len(globs), len(read)) > MAX_FILTERS:
+        raise BadRequestError(
+            f"a link has at most {MAX_FILTERS} filters; a path without any * counts as two"
+        )
+    Globs.parse(read)
+    return read
+
+
+def _word(name: str, words: type[E], text: str) -> E:
+    try:
+        return words(text)
+    except ValueError as error:
+        known = ", ".join(str(word.value) for word in words)
+        raise BadRequestError(f"{name} must be one of {known}; nothing was changed") from error
+
+
+def _bandwidth(limit: int) -> int:
+    if not 0 <= limit <= MAX_BANDWIDTH:
+        raise BadRequestError(
+            f"bandwidth_limit is in KB/s, 0 (no limit) to {MAX_BANDWIDTH}; nothing was changed"
+        )
+    return limit
+
+
+def _unchanged(value: bool) -> bool:  # noqa: FBT001  # a parser like the others
+    return value
+
+
+_PARSERS: Final[dict[str, Callable[[Any], object]]] = {
+    "address": parse_address,
+    "label": parse_label,
+    "sync_paths": parse_filters,
+    "excludes": parse_filters,
+    "direction": partial(_word, "direction", Direction),
+    "enabled": _unchanged,
+    "compression": partial(_word, "compression", Encoding),
+    "bandwidth_limit": _bandwidth,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Removal:
+    """The result of removing a link.
+
+    Attributes:
+        node_id: The peer's node id.
+        peer_told: Whether the peer has removed its link to this node, too.
+        reason: Why the peer could not be told; None if it was.
+    """
+
+    node_id: int
+    peer_told: bool
+    reason: str | None = None
+
+
+class Remover(Enum):
+    """Who removed the link."""
+
+    HERE = "here"
+    THERE = "there"
+
+
+class PartedNodes:
+    """The nodes from which this one was parted. Blocking; safe from any thread."""
+
+    def __init__(self, repository: Repository) -> None:
+        """Store them as local records of ``repository``."""
+        self._repository = repository
+
+    def all(self) -> dict[int, Remover]:
+        """Return who removed the link, by node id."""
+        notes = _PARTED.all(self._repository)
+        return {int(node_id): Remover(who) for node_id, who in notes.items()}
+
+    def add(self, node_id: int, remover: Remover) -> None:
+        """Store that the link to a node was removed; durable on return."""
+        _PARTED.at(str(node_id)).write(self._repository, remover.value)
+
+    def remove(self, node_id: int) -> None:
+        """Forget that the link to a node was removed; durable on return."""
+        note = _PARTED.at(str(node_id))
+        if note.read(self._repository) is not None:
+            note.remove(self._repository)

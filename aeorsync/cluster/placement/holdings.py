@@ -27,9 +27,8 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.placement.past import PAST_FOR
 from aeorsync.cluster.placement.survey import Spare, survey
-from aeorsync.cluster.pull.batches import batches
+from aeorsync.cluster.pull.fetch import batches
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.placement import partition_of
@@ -48,6 +47,7 @@ from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.roots import kept_roots
 from aeorsync.storage.store.base import PERMIT
+from aeorsync.storage.store.notes import TEXT, Note
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.holding import HeldFile, HoldingReply, HoldingRequest
 from aeorsync.wire.limits import MIB
@@ -58,6 +58,10 @@ RELEASE_S: Final = 1200.0
 """After so long, what other nodes confirmed is not relied on any more."""
 MAX_ASKED: Final = 2000
 """Files that one request may ask for, and trees."""
+PAST_FOR: Final = Note("placement", "past", TEXT)
+"""Local record of the placement for which all of the past is here that could be had."""
+
+
 _ASKED_BYTES: Final = 256 * MIB
 _log = get_logger(__name__)
 

@@ -18,9 +18,9 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed.inline_files import NOTHING, InlineFiles, store_inline
-from aeorsync.cluster.peers.progress import Progress
+from aeorsync.cluster.feed import NOTHING, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, Filters, LinkBook, LinkRecord
+from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
     Complete,
@@ -37,8 +37,7 @@ from aeorsync.cluster.pull.plan import (
 )
 from aeorsync.core.globs import Filter
 from aeorsync.errors import BadRequestError, UnavailableError
-from aeorsync.remote.answers import DiffPage
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import DiffPage, Remote
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prepared
 from aeorsync.storage.commit.results import Applied

@@ -15,36 +15,33 @@ are released. Memory is bounded whatever the peer sends: the number of batches i
 handed to the store every few MiB.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from itertools import islice
+from typing import Final, TypeVar
 
 import msgspec
 
-from aeorsync.cluster.peers.progress import Progress
-from aeorsync.cluster.pull.batches import batches, groups
-from aeorsync.cluster.pull.delta_bases import find_bases
-from aeorsync.cluster.pull.disk_space import SpaceCheck
+from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.file_hashes import FileHashes, is_long
-from aeorsync.cluster.pull.missing_chunks import (
-    MissingChunks,
-    Spoiled,
-    find_missing_that_fit,
-    missing_text,
-)
-from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Content
+from aeorsync.core.chunks.delta_bases import Reference, find_replaced
+from aeorsync.core.chunks.manifest import check_references
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Content, Entry, Kind
 from aeorsync.errors import CorruptError, FullError
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.disk_space import no_room
 from aeorsync.storage.transfer.deltas import made
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.limits import MAX_CHUNK, MIB
+from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 
 BATCH_IDS: Final = 1000
 BATCH_BYTES: Final = 8 * MIB
@@ -52,6 +49,20 @@ IN_FLIGHT: Final = 3
 PROVE_BYTES: Final = 64 * MIB
 _PIECE_BYTES: Final = 5 * 1024
 _NO_PAST: Final[Mapping[Content, Content]] = {}
+
+# As many as the largest file needs, and no more than that many references in memory.
+_MAX_PIECES: Final = MAX_FILE_CHUNKS // 128
+_MISSING: Final = "the peer does not hold chunk"
+Spoiled = dict[Content, str]
+"""Files that cannot be completed, and why."""
+
+MIN_SIZE: Final = 4096
+"""Smaller files are fetched without deltas."""
+_MAX_CHUNKS: Final = 1 << 17
+"""Chunks of a file that are compared; those after them, which few files have, get no bases."""
+
+_GROUP_BYTES: Final = GIB
+T = TypeVar("T")
 
 
 class Fetched(msgspec.Struct, frozen=True):
@@ -135,6 +146,76 @@ async def fetch_manifests(
         haul = _Haul(repository, remote, group, {}, fitting, progress, 0, needs_data=False)
         haul.proven.update(group)
         await haul.bring()
+
+
+class SpaceCheck:
+    """Checks the files of one cycle against the free disk space.
+
+    The smallest files come first, so a file that is too large does not keep the others out.
+    Records of the cluster (keys, members, knowledge vectors) always fit: they may use the disk
+    space that other files have to leave free. Blocking.
+
+    Attributes:
+        awaited: Free bytes needed for the smallest file that did not fit; 0 if all fitted.
+        are_ours: Whether only records of the cluster are being fetched.
+    """
+
+    def __init__(self, repository: Repository, ours: Collection[Content] = ()) -> None:
+        """Begin without refused files.
+
+        Args:
+            repository: Where the files will be stored.
+            ours: Those that are records of the cluster.
+        """
+        self.awaited = 0
+        self.are_ours = False
+        self._repository = repository
+        self._ours = ours
+        self._refused: set[Content] = set()
+
+    def misfits(
+        self, contents: Sequence[Content], wanted: Mapping[bytes, int]
+    ) -> dict[Content, str]:
+        """Return the files that do not fit, with the reason for each.
+
+        Args:
+            contents: The files.
+            wanted: The chunks that all of them lack, with the size of each.
+        """
+        spare = self._repository.store.room.spare()
+        self.are_ours = False
+        if sum(wanted.values()) <= spare and self._refused.isdisjoint(contents):
+            return {}
+        needs = {c: self._need(c) for c in contents if c not in self._ours}
+        found: dict[Content, str] = {}
+        self.are_ours = True
+        for content, need in sorted(needs.items(), key=lambda item: item[1]):
+            if need <= spare and content not in self._refused:
+                spare -= need
+                self.are_ours = self.are_ours and not need
+                continue
+            found[content] = no_room(need, spare)
+            self.awaited = min(self.awaited or need, need)
+            if need < content.size:
+                # Some of its chunks are stored already: garbage, unless another file has them.
+                self._repository.store.room.is_pressed = True
+        return found
+
+    def give_up(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:
+        """Refuse all incomplete files, since the disk is full, and release the chunks that came.
+
+        Returns:
+            Whether any file was refused, so that trying again without it makes sense.
+        """
+        given_up = {c for c in contents if c not in self._ours and self._need(c)}
+        self._refused |= given_up
+        self._repository.store.let_go(wanted)
+        return bool(given_up)
+
+    def _need(self, content: Content) -> int:
+        lacking, are_pieces = self._repository.lacking([content])
+        # While manifest pieces are missing, the sizes of the data chunks are not known.
+        return len(lacking) if are_pieces else sum(lacking.values())
 
 
 @dataclass(slots=True)
@@ -338,3 +419,155 @@ def _singles(contents: Iterable[Content]) -> dict[bytes, list[Content]]:
         if content.depth == 0 and len(content.refs) == REF_SIZE:
             found.setdefault(content.refs[:HASH_SIZE], []).append(content)
     return found
+
+
+class MissingChunks(msgspec.Struct, frozen=True):
+    """The chunks that some files lack.
+
+    Attributes:
+        wanted: Chunk ids with the expected size of each (0 for a manifest piece), in the order of
+            the files.
+        kept: The files that may still be completed.
+        spoiled: The files that cannot.
+        are_pieces: Whether the wanted chunks are manifest pieces; the data chunks are then not
+            known yet.
+    """
+
+    wanted: dict[bytes, int]
+    kept: list[Content]
+    spoiled: Spoiled
+    are_pieces: bool
+
+
+def find_missing(
+    repository: Repository, contents: list[Content], lost: dict[bytes, str]
+) -> MissingChunks:
+    """Ask the store which chunks some files lack, and keep the others. Blocking."""
+    try:
+        wanted, are_pieces = repository.touch(contents)
+    except CorruptError:
+        pass  # one file is damaged; the loop below finds out which
+    else:
+        if lost.keys().isdisjoint(wanted) and len(wanted) <= _most(are_pieces=are_pieces):
+            return MissingChunks(wanted, contents, {}, are_pieces)
+    spoiled = {}
+    for content in contents:
+        reason = _why_spoiled(repository, content, lost)
+        if reason is not None:
+            spoiled[content] = reason
+    kept = [content for content in contents if content not in spoiled]
+    wanted, are_pieces = repository.touch(kept)
+    return MissingChunks(wanted, kept, spoiled, are_pieces)
+
+
+def find_missing_that_fit(
+    repository: Repository, contents: list[Content], lost: dict[bytes, str], fitting: SpaceCheck
+) -> MissingChunks:
+    """Find the missing chunks of the files that fit on the disk; spoil the others. Blocking."""
+    found = find_missing(repository, contents, lost)
+    misfits = fitting.misfits(found.kept, found.wanted)
+    if not misfits:
+        return found
+    rest = find_missing(repository, [c for c in found.kept if c not in misfits], lost)
+    return msgspec.structs.replace(rest, spoiled=found.spoiled | misfits | rest.spoiled)
+
+
+def _why_spoiled(repository: Repository, content: Content, lost: dict[bytes, str]) -> str | None:
+    try:
+        wanted, are_pieces = repository.lacking([content])
+    except CorruptError as error:
+        return error.message
+    if len(wanted) > _most(are_pieces=are_pieces):
+        return "the file is cut into more chunks than any file needs"
+    return next((lost[name] for name in wanted if name in lost), None)
+
+
+def _most(*, are_pieces: bool) -> int:
+    return _MAX_PIECES if are_pieces else MAX_FILE_CHUNKS
+
+
+def missing_text(name: bytes) -> str:
+    """Return why a file is spoiled of which the peer has not all chunks."""
+    return f"{_MISSING} {name.hex()}"
+
+
+def is_missing(reason: str) -> bool:
+    """Return whether a file is spoiled only because the peer has not all of it."""
+    return reason.startswith(_MISSING)
+
+
+def past_of(entry: Entry | None) -> Content | None:
+    """Return the file that readers see at an entry; None if there is none or it is too small."""
+    if entry is None:
+        return None
+    shown = visible_versions(entry).winner
+    is_file = shown.kind == Kind.FILE and not shown.deleted
+    return shown.content if is_file and shown.content.size >= MIN_SIZE else None
+
+
+def find_bases(
+    repository: Repository,
+    contents: Iterable[Content],
+    pasts: Mapping[Content, Content],
+    wanted: Mapping[bytes, int],
+) -> dict[bytes, tuple[bytes, ...]]:
+    """Return delta bases for some wanted chunks, by the ids of these. Blocking.
+
+    A changed file shares most chunks with the file it replaces. For each of the others, this node
+    names the old chunks at the same place in the file (`core.chunks.delta_bases`), and the peer
+    may send a delta against these instead of the whole chunk.
+
+    Args:
+        repository: Holds the old files.
+        contents: Files that lack the wanted chunks.
+        pasts: For some of these files, the one that this node has at the same path now.
+        wanted: The chunks, with the expected size of each: either all data, or all manifest
+            pieces, whose size is given as 0.
+    """
+    found: dict[bytes, tuple[bytes, ...]] = {}
+    for content in contents if pasts else ():
+        past = pasts.get(content)
+        if past is None or content.size < MIN_SIZE:
+            continue
+        # A damaged manifest is found and reported by the survey.
+        with suppress(CorruptError):
+            if any(wanted.values()):
+                old, new = _data(repository, past), _data(repository, content)
+            elif content.depth == past.depth:
+                old, new = check_references(past.refs), check_references(content.refs)
+            else:
+                continue
+            found.update(find_replaced(old, new, wanted.keys()))
+    return found
+
+
+def _data(repository: Repository, content: Content) -> list[Reference]:
+    some = islice(repository.references(content), _MAX_CHUNKS)
+    return [(name, size) for _, name, size in some]
+
+
+def groups(contents: Iterable[Content], most: int = _GROUP_BYTES) -> Iterator[list[Content]]:
+    """Cut a list of files into groups of at most ``most`` bytes, or of one larger file."""
+    return batches(((content, content.size) for content in contents), most)
+
+
+def batches(
+    sized: Iterable[tuple[T, int]], most_bytes: int, most: int | None = None
+) -> Iterator[list[T]]:
+    """Cut a list into batches, each within these limits, or of one larger item.
+
+    Args:
+        sized: The items, each with its size in bytes.
+        most_bytes: Most bytes of a batch.
+        most: Most items of a batch; None for no limit.
+    """
+    batch: list[T] = []
+    size = 0
+    for item, its_bytes in sized:
+        if batch and (len(batch) == most or size + its_bytes > most_bytes):
+            yield batch
+            batch, size = [], 0
+        batch.append(item)
+        size += its_bytes
+    if batch:
+        yield batch

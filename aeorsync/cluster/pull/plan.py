@@ -9,10 +9,8 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed.pages import contents_of
-from aeorsync.cluster.feed.reader import is_wanted
-from aeorsync.cluster.pull.delta_bases import past_of
-from aeorsync.cluster.pull.missing_chunks import Spoiled
+from aeorsync.cluster.feed import contents_of, is_wanted
+from aeorsync.cluster.pull.fetch import Spoiled, past_of
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import fresh_versions

@@ -1,6 +1,6 @@
 """Decides whether a file counts as deleted since another node has deleted it. Pure.
 
-`cluster.repair.deletions` asks this for a node that was away for long, or joins another cluster
+`cluster.members.absence` asks this for a node that was away for long, or joins another cluster
 with its files, before it exchanges anything. From then on causality decides (`core.merge`).
 
 A deletion counts where its author could be heard. Two nodes that were in different clusters could

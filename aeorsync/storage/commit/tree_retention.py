@@ -30,7 +30,7 @@ EVERYTHING = (1 << 63) - 1
 _WHOLE = Notes("whole trees", FLAG)
 """Roots of trees whose nodes are all here. It saves checking again."""
 COMPLETE = Notes("past trees", FLAG)
-"""Roots whose files are all here, too; see `cluster.repair.snapshots`."""
+"""Roots whose files are all here, too; see `cluster.snapshot_trees`."""
 LOST = Notes("lost trees", FLAG)
 """Roots that were complete, and have missing or damaged parts since."""
 

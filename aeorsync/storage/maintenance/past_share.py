@@ -5,7 +5,7 @@ those first that were replaced longest ago. Only bytes go: the list of versions 
 another node that still has them gives them back (`api.snapshots.bring_back`).
 
 The node notes what it has let go, so that it does not fetch that again by itself
-(`cluster.placement.past`).
+(`cluster.placement.keeper`).
 """
 
 import sys

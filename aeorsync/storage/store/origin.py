@@ -13,7 +13,7 @@ the database notes which one, and the start of the machine:
     another one                                            `COPIED`: put back, or moved elsewhere
 
 What may be an older copy does not vote, since it may have forgotten what it once confirmed
-(`cluster.acknowledgements.own_vote`).
+(`cluster.acknowledgements.voters`).
 """
 
 from contextlib import suppress

@@ -17,7 +17,7 @@ from aeorsync.adapters.aeordb.cycle import run_aeordb_cycle
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.remote import AeordbDiff
 from aeorsync.adapters.aeordb.states import parse_token
-from aeorsync.cluster.feed.reader import ReaderFilter
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.versions import Kind

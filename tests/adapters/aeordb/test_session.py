@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from aeorsync.adapters.aeordb.book import AeordbPeerBook
 from aeorsync.adapters.aeordb.session import AeordbSession
-from aeorsync.cluster.links.presence import PeerPresence
+from aeorsync.cluster.links.status import PeerPresence
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock

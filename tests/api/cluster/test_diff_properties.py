@@ -5,9 +5,8 @@ from unittest.mock import patch
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.cluster.feed import pages
-from aeorsync.cluster.feed import reader as walk
-from aeorsync.cluster.feed.reader import ReaderFilter
+from aeorsync.cluster import feed
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.storage.commit.given_up import is_place
 from aeorsync.storage.store.base import Change
 from aeorsync.wire import limits
@@ -33,7 +32,7 @@ def test_json_pages_lead_every_reader_to_the_tree(
 ) -> None:
     repository = memory_repository()
     readers = [JsonReader(repository, ReaderFilter(shows_system=system))]
-    with patch.object(limits, "MAX_PAGE", page), patch.object(walk, "MAX_SCAN", scan):
+    with patch.object(limits, "MAX_PAGE", page), patch.object(feed, "MAX_SCAN", scan):
         for number, event in enumerate(history):
             reader = readers[number % len(readers)]
             match event:
@@ -61,7 +60,7 @@ def test_frames_tell_a_node_of_every_key_while_others_write(
 ) -> None:
     repository = memory_repository()
     readers = [FrameReader(repository)]
-    with patch.object(pages, "PAGE_ITEMS", page), patch.object(walk, "MAX_SCAN", scan):
+    with patch.object(feed, "PAGE_ITEMS", page), patch.object(feed, "MAX_SCAN", scan):
         for number, event in enumerate(history):
             reader = readers[number % len(readers)]
             match event:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.feed import pages
+from aeorsync.cluster import feed
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.core.auth.serials import Serial, parse_serial, print_serial
 from aeorsync.storage.repository import Repository
@@ -48,7 +48,7 @@ def test_who_is_told_a_part_only_is_not_told_what_the_whole_is_worth(
                 put(made.node.repository, f"/{name}", b"1")
             assert await knowledge(made, paths=["/a"]) is None
             assert await knowledge(made, is_peer=False) is None
-            monkeypatch.setattr(pages, "PAGE_ITEMS", 2)
+            monkeypatch.setattr(feed, "PAGE_ITEMS", 2)
             assert await knowledge(made) is None
 
     run(main())
@@ -122,7 +122,7 @@ def test_a_copy_of_a_node_that_runs_beside_it_is_refused(
     async def main() -> None:
         async with running(tmp_path) as made:
             object.__setattr__(made.node, "member", WithRoster(made.node.repository))
-            monkeypatch.setattr("aeorsync.cluster.members.duplicates.TWIN_S", -1.0)
+            monkeypatch.setattr("aeorsync.cluster.members.roster.TWIN_S", -1.0)
             async with made.peer() as client:
 
                 async def call(run_id: str) -> Any:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.api.web import sse
-from aeorsync.cluster.feed.reader import is_news
+from aeorsync.cluster.feed import is_news
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed

@@ -15,9 +15,8 @@ import pytest
 
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.on_demand import TriggerReport
-from aeorsync.cluster.peers.records import Direction, PeerState, SyncStatus
-from aeorsync.cluster.peers.settings import Removal, parse_terms
-from aeorsync.cluster.push.receiver import PushPolicy
+from aeorsync.cluster.peers.records import Direction, PeerState, Removal, SyncStatus, parse_terms
+from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.errors import NotFoundError

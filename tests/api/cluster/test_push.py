@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.cluster.push.receiver import PushPolicy
+from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp

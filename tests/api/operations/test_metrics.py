@@ -14,7 +14,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from aeorsync.api.state.counters import SIZES_S, Counters
-from aeorsync.cluster.acknowledgements.figures import PeerProgress
+from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.cluster.peers.sync_stats import Sums, SyncCompleted, SyncStats
 from aeorsync.cluster.placement.keeper import Moves

@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 import pytest
 
-from aeorsync.cluster.acknowledgements.own_vote import OwnVote
-from aeorsync.cluster.acknowledgements.voters import NO_GAPS
+from aeorsync.cluster.acknowledgements.voters import NO_GAPS, OwnVote
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import LinkRecord

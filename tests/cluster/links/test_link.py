@@ -6,8 +6,8 @@ from functools import partial
 import msgspec
 import pytest
 
-from aeorsync.cluster.links import connect, session
-from aeorsync.cluster.links.clock_check import BURST
+from aeorsync.cluster.links import session
+from aeorsync.cluster.links.session import BURST
 from aeorsync.cluster.peers.records import LinkBook
 from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.core.replication.peer_state import LinkState
@@ -193,8 +193,8 @@ def test_a_peer_that_is_down_is_tried_again_and_the_reason_is_told(
 def test_a_long_pause_ends_when_the_peer_wakes_us(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(connect, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(connect, "BACK_OFF_CAP_S", 1000)
+    monkeypatch.setattr(session, "BACK_OFF_S", 1000)
+    monkeypatch.setattr(session, "BACK_OFF_CAP_S", 1000)
     peer.down = True
     put(peer.repository, "/a", b"one")
 

@@ -8,9 +8,8 @@ from typing import Any, cast
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import PATIENCE_S, Absence
+from aeorsync.cluster.members.absence import PATIENCE_S, Absence, Found
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
-from aeorsync.cluster.repair.deletions import Found
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import AwayError, ConflictError

@@ -6,8 +6,9 @@ from aeorsync.cluster.peers.records import (
     LinkBook,
     LinkRecord,
     is_id,
+    parse_filters,
+    parse_label,
 )
-from aeorsync.cluster.peers.settings import parse_filters, parse_label
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding

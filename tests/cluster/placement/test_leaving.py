@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.peers.rights import WRITES_ALL
+from aeorsync.cluster.peers.scope import WRITES_ALL
 from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.storage.records.roles import Roles
 from tests.support.repositories import memory_repository

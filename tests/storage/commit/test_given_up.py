@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.cluster.feed.reader import is_wanted
+from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.members.tombstones import Tombstones
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.cluster.feed.reader import is_wanted
+from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id

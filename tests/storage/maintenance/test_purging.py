@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.feed.reader import is_wanted
+from aeorsync.cluster.feed import is_wanted
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key

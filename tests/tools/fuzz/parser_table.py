@@ -27,10 +27,10 @@ from aeorsync.api.events import events
 from aeorsync.api.request import calling_node, parameters, positions
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.signs import parse_sign
-from aeorsync.cluster.peers import settings as terms
-from aeorsync.cluster.peers.settings import parse_filters, parse_label
+from aeorsync.cluster import push
+from aeorsync.cluster.peers import records as terms
+from aeorsync.cluster.peers.records import parse_filters, parse_label
 from aeorsync.cluster.pull import plan
-from aeorsync.cluster.push import receiver
 from aeorsync.config import folders, profiles, values
 from aeorsync.config import settings as config
 from aeorsync.config.values import Given
@@ -70,8 +70,8 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
-from aeorsync.remote.answers import read_nodes, read_page, read_same
 from aeorsync.remote.framed import told_error
+from aeorsync.remote.peer import read_nodes, read_page, read_same
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, old_office, rich_text, web_page
@@ -744,21 +744,21 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "page",
         page,
         [STREAM, HEADER + END],
-        ("remote.answers:read_page", "cluster.pull.plan:_parse_items"),
+        ("remote.peer:read_page", "cluster.pull.plan:_parse_items"),
     ),
     Parser(
         "page that says little",
         lambda data: read_same([framing.Frame(framing.Kind.END, data)]),
         [PACK(brief.Same(7, 1, same=True))],
-        ("remote.answers:read_same", "remote.framed:read_chunk"),
+        ("remote.peer:read_same", "remote.framed:read_chunk"),
         PACK,
     ),
-    Parser("nodes answer", node_answer, [NODES], ("remote.answers:read_nodes",)),
+    Parser("nodes answer", node_answer, [NODES], ("remote.peer:read_nodes",)),
     Parser(
         "offer header",
-        lambda data: receiver.parse_header([framing.Frame(framing.Kind.HEADER, data)]),
+        lambda data: push.parse_header([framing.Frame(framing.Kind.HEADER, data)]),
         [OFFER],
-        ("cluster.push.receiver:parse_header",),
+        ("cluster.push:parse_header",),
         PACK,
     ),
     Parser(
@@ -839,7 +839,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
                 )
             )
         ],
-        ("cluster.peers.settings:parse_terms", "core.start_times:parse_start"),
+        ("cluster.peers.records:parse_terms", "core.start_times:parse_start"),
     ),
     # compression
     Parser(
@@ -1092,7 +1092,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             "core.auth.users:check_tags",
             "core.auth.delegation:check_label",
             "storage.snapshots.snapshots:check_name",
-            "cluster.peers.settings:parse_label",
+            "cluster.peers.records:parse_label",
         ),
     ),
     # paths and patterns
@@ -1132,7 +1132,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "link filters",
         lambda data: parse_filters(words(data)),
         GLOBS,
-        ("cluster.peers.settings:parse_filters",),
+        ("cluster.peers.records:parse_filters",),
     ),
     Parser(
         "ignore file",

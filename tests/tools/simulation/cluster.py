@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from aeorsync.api.cluster import diff
-from aeorsync.cluster.feed.reader import ReaderFilter
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.members.tombstones import Tombstones
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
@@ -19,8 +19,7 @@ from aeorsync.core.merge import join, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Dot, Entry, Version, covers, decode_entry
-from aeorsync.remote.answers import DiffPage
-from aeorsync.remote.peer import Remote, Take
+from aeorsync.remote.peer import DiffPage, Remote, Take
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members

@@ -9,11 +9,11 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Any
 from unittest.mock import patch
 
-from aeorsync.cluster.acknowledgements.positions import Position
+from aeorsync.cluster.acknowledgements.voters import Position
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members import tombstones
-from aeorsync.cluster.placement.handover import Handover
 from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.leaving import Handover
 from aeorsync.cluster.pull import cycle as cycles
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from aeorsync.cluster.acknowledgements.voters import Voters
-from aeorsync.cluster.peers.rights import WRITES_ALL
+from aeorsync.cluster.peers.scope import WRITES_ALL
 from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.errors import AeorError, QuorumError
 from aeorsync.storage.tree.views import is_system_key

@@ -12,7 +12,7 @@ from aeorsync.api.state.files import Files
 from aeorsync.api.state.node import Node as Answering
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.settings import LinkDefaults
+from aeorsync.cluster.peers.records import LinkDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey

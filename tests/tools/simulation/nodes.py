@@ -5,7 +5,7 @@ from copy import copy
 from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.tombstones import Tombstones
-from aeorsync.cluster.push.receiver import PushReceiver
+from aeorsync.cluster.push import PushReceiver
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import EMPTY, Reader

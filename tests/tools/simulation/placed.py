@@ -21,12 +21,12 @@ from unittest.mock import patch
 import msgspec
 
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.placement import past
+from aeorsync.cluster.placement import keeper as keeper_module
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.keeper import Keeper
 from aeorsync.cluster.placement.leaving import Leaving
-from aeorsync.cluster.push.receiver import PushPolicy
-from aeorsync.cluster.repair.snapshots import SnapshotTrees
+from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.cluster.source import Source
 from aeorsync.core.chunks import manifest
 from aeorsync.core.chunks.manifest import ReferenceList
@@ -221,7 +221,7 @@ class Placed(Small):
     def scaled(cls) -> Iterator[None]:
         """Two chunks make a manifest, three entries a tree node, and nobody pauses."""
         with (
-            patch.object(past, "PAUSE_S", 0.0),
+            patch.object(keeper_module, "PAUSE_S", 0.0),
             patch.object(manifest, "INLINE", 1),
             patch.object(merkle, "_BOUNDARY", (1 << 32) // 3),
         ):

@@ -16,7 +16,7 @@ from unittest.mock import patch
 
 import msgspec
 
-from aeorsync.cluster.feed import pages
+from aeorsync.cluster import feed
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
 from tests.tools.simulation.confirming import make_confirming
@@ -85,7 +85,7 @@ def play(schedule: Schedule) -> Ended:
 
 def _short_pages() -> AbstractContextManager[object]:
     """Have nodes tell each other little at a time, so that a cycle is of many pages."""
-    return patch.object(pages, "PAGE_ITEMS", 3)
+    return patch.object(feed, "PAGE_ITEMS", 3)
 
 
 def run_small(schedule: Schedule) -> Small:

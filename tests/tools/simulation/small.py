@@ -15,11 +15,10 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from aeorsync.cluster.links.repair_loop import mend
+from aeorsync.cluster.links.loops import mend
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
-from aeorsync.cluster.push.receiver import PushPolicy
-from aeorsync.cluster.push.sender import run_push
+from aeorsync.cluster.push import PushPolicy, run_push
 from aeorsync.core.versions import Content, Vector, Version
 from aeorsync.errors import AeorError
 from aeorsync.remote.peer import Remote

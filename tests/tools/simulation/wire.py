@@ -15,15 +15,14 @@ from typing import Literal, TypeVar
 import msgspec
 
 from aeorsync.api.cluster import diff
-from aeorsync.cluster.feed.reader import ReaderFilter
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.scope import PeerScope
-from aeorsync.cluster.push.receiver import PushPolicy, PushReceiver, read_offer
+from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.errors import NotFoundError, UnavailableError
-from aeorsync.remote.answers import DiffPage, NodesAnswer, read_nodes
-from aeorsync.remote.peer import Take
+from aeorsync.remote.peer import DiffPage, NodesAnswer, Take, read_nodes
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import Maker

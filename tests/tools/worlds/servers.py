@@ -15,7 +15,7 @@ from typing import Any, Final, Self, TypeVar
 import uvicorn
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.cluster.peers.rights import WriteRights
+from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import SYNC, SigningKey
 from aeorsync.core.merge import visible_versions

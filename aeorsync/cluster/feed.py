@@ -1,0 +1,498 @@
+"""Tells a reader what changed on this node: first a listing of all entries, then the feed.
+
+A reader is a peer that pulls or is pushed to, or a client that follows the changes. `walk` yields
+the entries that it gets, each with the cursor from which it can go on. For a peer, `read_page`
+collects them up to `PAGE_ITEMS` or `PAGE_BYTES`.
+
+All rows of the feed about one path, between two positions, make up a *span*. A reader may have to
+be told that something is gone. An exact reader is known to have the state at the beginning of the
+span. A reader of pages may have received any state in between, so it is told that each of them is
+gone:
+
+    first      then             now        exact reader                 reader of pages
+    -----      ----             ---        ------------                 ---------------
+    -          file             -          nothing                      file gone
+    -          file, symlink    file       file added                   symlink gone, file added
+    file       -                file       file modified                file modified
+    file       -                symlink    file gone, symlink added     file gone, symlink added
+    file       symlink          -          file gone                    file gone, symlink gone
+
+Small files travel *inline*, inside the page, which saves a round trip. That is only so for files
+that were written on the sending node: one that it got from a peer, the receiver may get from that
+peer, too, and should get only once.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from aeorsync.cluster.peers.scope import ALL, PeerScope
+from aeorsync.core.auth.access import EVERYTHING, Access, Op
+from aeorsync.core.globs import Filter
+from aeorsync.core.paths import from_key
+from aeorsync.core.replication.cursors import Cursor, Phase
+from aeorsync.core.versions import (
+    HASH_SIZE,
+    REF_SIZE,
+    Content,
+    Entry,
+    Kind,
+    Version,
+    decode_entry,
+    encode_entry,
+)
+from aeorsync.errors import CorruptError, FullError, StaleError
+from aeorsync.runtime.concurrency.bus import Batch
+from aeorsync.storage.chunk_access.readable import chunks_of
+from aeorsync.storage.commit.writer import Committed
+from aeorsync.storage.content.files import is_content_of
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import Change, Head, StoredChunk
+from aeorsync.storage.tree.snapshot_records import (
+    OF_PATHS,
+    is_record_key,
+    path_in_fork,
+    path_in_purge,
+)
+from aeorsync.storage.tree.views import View, is_system_key
+from aeorsync.wire import framing
+from aeorsync.wire.framing import Chunk
+from aeorsync.wire.limits import KIB, MIB
+from aeorsync.wire.sync import Item, pack
+
+PAGE_ITEMS: Final = 4_000
+PAGE_BYTES: Final = 8 * MIB
+_FRAME_ITEMS: Final = 500
+_FRAME_BYTES: Final = 512 * KIB
+
+_EVERYTHING = Filter()
+MAX_SCAN = 20_000
+"""Most entries of a listing, or rows of the feed, that are read for one page."""
+
+MOST_ALONG: Final = 16
+"""About how many files one page includes; for more, a further request costs little."""
+_FEW: Final = 4 * MOST_ALONG
+"""Most small files of a page that are looked up in the store, unless all of them came inline."""
+LARGEST_ALONG: Final = 4 * KIB
+"""Bytes of the largest inline file: of the same order of magnitude as its entry."""
+
+
+class Page(msgspec.Struct, frozen=True):
+    """One page of changes.
+
+    Attributes:
+        items: Pairs of a tree key and the entry's bytes as stored.
+        cursor: The reader's cursor once it has taken the page.
+        has_more: Whether more pages follow.
+        head: The head that was read.
+        fresh: The first files, about `MOST_ALONG`, that were written on this node since the
+            reader's cursor. They are sent inline, since the reader can seldom have them yet.
+        kept_back: Whether the filters of this node hid any change from the reader.
+    """
+
+    items: list[Item]
+    cursor: Cursor
+    has_more: bool
+    head: Head
+    fresh: list[Content] = []
+    kept_back: bool = False
+
+
+class ReaderFilter(msgspec.Struct, frozen=True):
+    """Decides which changes a reader gets.
+
+    Attributes:
+        wanted: The filter that the reader asks for.
+        shows_system: Whether the reader gets the system namespace. No filter hides it then, except
+            for snapshots and forks.
+        asker: Node id of the reader, which does not get back the changes that it sent; 0 to send
+            these as well.
+        shows_graves: Whether a listing includes tombstones.
+        access: What the reader's key allows it to read.
+        given: What the filters of this node allow the reader to get.
+    """
+
+    wanted: Filter = _EVERYTHING
+    shows_system: bool = False
+    asker: int = 0
+    shows_graves: bool = False
+    access: Access = EVERYTHING
+    given: PeerScope = ALL
+
+    @property
+    def rules(self) -> Access:
+        """The access rules that apply to the reader."""
+        return self.access if self.given.is_everything else self.given.access
+
+    def keeps_back(self, key: bytes) -> bool:
+        """Return whether the filters of this node hide a path from the reader."""
+        return not (self.given.is_everything or is_wanted(self.given.filter, key))
+
+    def passes(self, key: bytes) -> bool:
+        """Return whether the reader gets the changes of a path."""
+        if is_system_key(key) and not self.shows_system:
+            return False
+        may_read = self.access.is_everything or self.access.may(from_key(key), Op.READ)
+        return may_read and is_wanted(self.wanted, key) and is_wanted(self.given.filter, key)
+
+
+def read_page(
+    repository: Repository,
+    cursor: Cursor | None,
+    sieve: ReaderFilter,
+    max_content: int | None = None,
+    held: tuple[str, str] | None = None,
+) -> Page:
+    """Read the next page from one view. Blocking.
+
+    Args:
+        repository: This node's files.
+        cursor: The reader's cursor. With None, or one that is no longer usable, a listing of all
+            entries begins.
+        sieve: Decides which changes the reader gets.
+        max_content: End the page before its files have more than so many bytes together; a single
+            file may have more. None for no such limit.
+        held: Hex roots of the reader's own trees, of live entries and of tombstones. If this node
+            has the same, no listing is needed, and the reader goes on in the feed.
+
+    Raises:
+        StaleError: The feed was trimmed meanwhile; the request can be repeated.
+    """
+    items: list[Item] = []
+    fresh: list[Content] = []
+    size = content = 0
+    kept_back = False
+    with repository.view() as view:
+        head = view.head
+        if cursor is None or not is_usable(cursor, head, repository):
+            cursor = start(repository, head)
+            if held == (head.root.hex(), head.graves.hex()):
+                cursor = Cursor(repository.epoch, head.seq)
+        for step in walk(repository, view, cursor, sieve):
+            if max_content is not None:
+                content += _content_size(step)
+                if items and content > max_content:
+                    break
+            cursor = step.cursor
+            kept_back = kept_back or step.kept_back
+            if step.key is not None and step.data is not None:
+                items.append((step.key, step.data))
+                size += len(step.key) + len(step.data)
+                fresh += _written_here(step) if len(fresh) < MOST_ALONG else ()
+            if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
+                break
+    return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
+
+
+def entry_frames(items: Sequence[Item]) -> list[bytes]:
+    """Return the ENTRIES frames that carry some items."""
+    frames: list[bytes] = []
+    first = size = 0
+    for at, (key, data) in enumerate(items):
+        if at > first and (at - first >= _FRAME_ITEMS or size + len(data) > _FRAME_BYTES):
+            frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:at]))))
+            first, size = at, 0
+        size += len(key) + len(data)
+    if items:
+        frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:]))))
+    return frames
+
+
+def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]:
+    """Return the ids of all chunks of the files in some entries. Blocking."""
+    versions = (version for _, data in items for version in decode_entry(data).versions)
+    files = set(contents_of(versions))
+    return {name for content in files for name in chunks_of(repository, content)}
+
+
+def contents_of(versions: Iterable[Version]) -> list[Content]:
+    """Return the files among some versions; those of deleted versions need not be stored."""
+    return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
+
+
+class FeedRange(msgspec.Struct, frozen=True):
+    """A span: all rows about one path in a range of the feed, put together.
+
+    Attributes:
+        key: The tree key of the path.
+        first: Number of the first row.
+        was: Kind of the entry before that row; 0 if there was none.
+        kinds: Every kind that the entry had before, between and after the rows.
+        via: Node id of the peer that sent the last change; 0 if it was made on this node.
+    """
+
+    key: bytes
+    first: int
+    was: int
+    kinds: frozenset[int]
+    via: int
+
+
+class Step(msgspec.Struct, frozen=True, dict=True):
+    """One entry for the reader, or only a new cursor.
+
+    Attributes:
+        cursor: The reader's cursor after this step.
+        key: Tree key of the entry; None if the step only moves the cursor.
+        span: The span of the feed about it; None in a listing.
+        stored: The bytes of the entry as stored, in a listing.
+        found: The present entry, in the feed; None also if it was deleted and its tombstone has
+            been dropped.
+        kept_back: Whether the filters of this node have hidden any change so far.
+    """
+
+    cursor: Cursor
+    key: bytes | None = None
+    span: FeedRange | None = None
+    stored: bytes | None = None
+    found: Entry | None = None
+    kept_back: bool = False
+
+    @cached_property
+    def entry(self) -> Entry | None:
+        """The entry, live or deleted."""
+        return self.found if self.stored is None else decode_entry(self.stored)
+
+    @cached_property
+    def data(self) -> bytes | None:
+        """The canonical bytes of the entry."""
+        if self.stored is None and self.found is not None:
+            return encode_entry(self.found)
+        return self.stored
+
+
+def _content_size(step: Step) -> int:
+    """Return the size of all files that a reader may have to fetch for one step."""
+    return sum(content.size for content in _contents(step))
+
+
+def _written_here(step: Step) -> list[Content]:
+    """Return the files of a step of the feed, if they were written on this node."""
+    return _contents(step) if step.span is not None and not step.span.via else []
+
+
+def _contents(step: Step) -> list[Content]:
+    return [] if step.entry is None else contents_of(step.entry.versions)
+
+
+def spans(rows: Iterable[Change]) -> list[FeedRange]:
+    """Return one span for each path, in the order of their first rows."""
+    found: dict[bytes, tuple[Change, set[int], Change]] = {}
+    for row in rows:
+        first, kinds, _ = found.get(row.key, (row, {row.was}, row))
+        kinds.add(row.now)
+        found[row.key] = (first, kinds, row)
+    return [
+        FeedRange(first.key, first.seq, first.was, frozenset(kinds - {0}), last.via)
+        for first, kinds, last in found.values()
+    ]
+
+
+def gone(span: FeedRange, now: int, *, exact: bool) -> set[int]:
+    """Return the kinds that a reader may have and that are gone; ``now`` is the present kind."""
+    had = {span.was} if exact else span.kinds
+    return set(had - {0, now})
+
+
+def is_wanted(wanted: Filter, key: bytes) -> bool:
+    """Return whether the filter of a link lets a path pass.
+
+    Most of the system namespace always passes. Snapshots and forks never pass a filter, since each
+    names a tree of all files. A node that got the record but not the tree would wait for the tree
+    for ever, and would keep every replaced tree node meanwhile.
+    """
+    if wanted.is_everything:
+        return True
+    if not is_system_key(key):
+        return wanted.passes(from_key(key))
+    if is_record_key(key):
+        return False
+    # So does the record of a purge if the path does, or something in it.
+    purged = path_in_purge(key)
+    if purged is not None:
+        return wanted.passes(purged) or wanted.leads_through(purged)
+    # What is kept of the past of a path passes if the path does.
+    path = path_in_fork(key)
+    return path is None or (key.startswith(OF_PATHS) and wanted.passes(path))
+
+
+def is_usable(cursor: Cursor, head: Head, repository: Repository) -> bool:
+    """Return whether a reader can go on from ``cursor``; if not, it needs a new listing."""
+    return cursor.seq <= head.seq and repository.has_feed_since(cursor.epoch, cursor.seq)
+
+
+def start(repository: Repository, head: Head) -> Cursor:
+    """Return the cursor at which a reader without any entries begins."""
+    return Cursor(repository.epoch, head.seq, Phase.LIVE)
+
+
+def is_done(cursor: Cursor, head: Head) -> bool:
+    """Return whether a reader with this cursor has everything up to ``head``."""
+    return cursor.phase == Phase.FEED and cursor.seq >= head.seq
+
+
+def walk(
+    repository: Repository, view: View, cursor: Cursor, sieve: ReaderFilter
+) -> Iterator[Step]:
+    """Yield what a reader gets from ``cursor`` on, reading at most `MAX_SCAN` entries or rows.
+
+    The last step only moves the cursor, and comes even if there was no entry for the reader. The
+    caller may stop after any step. Blocking.
+
+    Raises:
+        StaleError: The feed no longer reaches back to the cursor.
+    """
+    # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
+    cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)
+    if cursor.phase == Phase.FEED:
+        yield from _follow(repository, view, cursor, sieve)
+    else:
+        yield from _list(view, cursor, sieve)
+
+
+def _list(view: View, cursor: Cursor, sieve: ReaderFilter) -> Iterator[Step]:
+    scanned, kept_back = 0, False
+    for phase in (Phase.LIVE, Phase.GRAVES):
+        if phase < cursor.phase or (phase is Phase.GRAVES and not sieve.shows_graves):
+            continue
+        if phase != cursor.phase:
+            cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
+        read = view.walk if phase is Phase.LIVE else view.tombstones
+        for key, data in read(system=True, after=cursor.key):
+            here = msgspec.structs.replace(cursor, key=key)
+            kept_back = kept_back or sieve.keeps_back(key)
+            if sieve.passes(key):
+                yield Step(here, key, stored=data, kept_back=kept_back)
+            scanned += 1
+            if scanned >= MAX_SCAN:
+                yield Step(here, kept_back=kept_back)
+                return
+    yield Step(Cursor(cursor.epoch, cursor.seq), kept_back=kept_back)
+
+
+def _follow(
+    repository: Repository, view: View, cursor: Cursor, sieve: ReaderFilter
+) -> Iterator[Step]:
+    last = view.head.seq
+    rows = [row for row in repository.changes(cursor.seq, MAX_SCAN) if row.seq <= last]
+    if cursor.seq < last and (not rows or rows[0].seq != cursor.seq + 1):
+        raise StaleError("the feed was cut short while it was read; ask again")
+    end = rows[-1].seq if rows else cursor.seq
+    found = spans(rows)
+    kept_back = any(sieve.keeps_back(span.key) for span in found)
+    for at, span in enumerate(found):
+        is_echo = sieve.asker != 0 and span.via == sieve.asker
+        if is_echo or not sieve.passes(span.key):
+            continue
+        # All rows before the first one of the next span are about paths that were yielded.
+        reached = found[at + 1].first - 1 if at + 1 < len(found) else end
+        here = msgspec.structs.replace(cursor, seq=reached)
+        yield Step(here, span.key, span, found=view.entry(span.key), kept_back=kept_back)
+    yield Step(msgspec.structs.replace(cursor, seq=end), kept_back=kept_back)
+
+
+def senders(batch: Batch[Committed], asker: int) -> tuple[int, ...]:
+    """Return the nodes that sent all changes of a batch, but for the one that asks.
+
+    Nothing is returned if any change was made on this node, or is not known any more.
+    """
+    found = {change.via for committed in batch.events for change in committed.changes}
+    return () if batch.lagged or 0 in found else tuple(sorted(found - {asker}))
+
+
+def is_news(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool:
+    """Return whether a batch has any change that a node may get and did not send itself."""
+    return batch.lagged or any(
+        (change.via != asker or not asker) and is_wanted(given.filter, change.key)
+        for committed in batch.events
+        for change in committed.changes
+    )
+
+
+class InlineFiles(msgspec.Struct, frozen=True):
+    """The inline files of one page that were stored.
+
+    Attributes:
+        chunks: Number of their chunks.
+        bytes: Bytes of these chunks as they were sent.
+        is_all: Whether all files that the page needs are now here and proven.
+    """
+
+    chunks: int = 0
+    bytes: int = 0
+    is_all: bool = False
+
+
+NOTHING: Final = InlineFiles()
+
+
+def inline_frames(repository: Repository, contents: Iterable[Content]) -> list[bytes]:
+    """Return the CHUNK frames of the files that are small enough. Blocking."""
+    names = [content.refs[:HASH_SIZE] for content in contents if _is_small(content)]
+    return [
+        framing.encode_chunk(chunk.id, framing.Codec(chunk.codec), chunk.size, chunk.data)
+        for chunk in (repository.stored_chunks(list(dict.fromkeys(names))) if names else ())
+    ]
+
+
+def store_inline(
+    repository: Repository,
+    contents: Collection[Content],
+    chunks: Sequence[Chunk],
+    held: Collection[Content] = (),
+) -> InlineFiles:
+    """Store the inline chunks that are missing here. Blocking; readable on return.
+
+    On any error the result is `NOTHING`, and the chunks are requested like all others. If a page
+    needs only a few small files, those that are stored here already are read and proven at once,
+    so that no request and no survey is left to do.
+
+    Args:
+        repository: Where the chunks are stored.
+        contents: Files that the page needs.
+        chunks: The chunks that came inline.
+        held: Files that this node's tree holds, which are proven.
+    """
+    names = {chunk.id for chunk in chunks}
+    inline = [content for content in contents if content.refs[:HASH_SIZE] in names]
+    are_small = all(map(_is_small, contents))
+    may_be_all = are_small and (len(contents) <= _FEW or len(inline) == len(contents))
+    if not may_be_all:
+        contents = inline  # the others are looked up before they are requested
+    if not contents:
+        return NOTHING
+    try:
+        lacking, are_pieces = repository.touch(list(contents))
+        came = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
+        stored = [StoredChunk(*chunk) for chunk in came.values()]
+        plain = dict(zip(came, repository.receive(stored), strict=True))
+    except (CorruptError, FullError):
+        return NOTHING
+    is_all = (
+        may_be_all
+        and plain.keys() >= lacking.keys()
+        and all(content in held or _is_proven(repository, content, plain) for content in contents)
+    )
+    return InlineFiles(len(came), sum(len(chunk.stored) for chunk in came.values()), is_all)
+
+
+def _is_proven(
+    repository: Repository, content: Content, came: Mapping[bytes, bytes | memoryview]
+) -> bool:
+    """Return whether the chunk of a small file, sent or stored here, matches its content hash."""
+    plain = came.get(content.refs[:HASH_SIZE])
+    if plain is not None:
+        return is_content_of(content, plain)
+    try:
+        repository.check_content(content)
+    except CorruptError:
+        return False
+    return True
+
+
+def _is_small(content: Content) -> bool:
+    """Return whether a file consists of one small chunk."""
+    is_one = content.depth == 0 and len(content.refs) == REF_SIZE
+    return is_one and content.size <= LARGEST_ALONG

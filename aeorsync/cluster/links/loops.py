@@ -1,0 +1,457 @@
+"""Decides when a link pushes and when it repairs. Both loops run beside its pulls.
+
+Only a peer that accepts changes and does not pull them itself needs pushes. A push runs
+
+    a person asks      at once, even if the peer pulls
+    interval           `GRACE_S` after the link became active, then every interval, unless the
+                       peer has pulled meanwhile; an empty offer asks whether it does by now
+    local commit       at once, if the peer did not pull when it was last asked
+    after a failure    after a pause that grows with each failure
+
+A failed push does not end the connection, since pulling may still work.
+
+A repair compares the peer's trees with this node's, and takes over what differs:
+
+    reason           pause since the last run
+    ------           ------------------------
+    a person asks    none; the repair then runs as fast as possible
+    the peer asks    `ASKED_PAUSE_S`; the peer found something that this node lacks
+    doubt            `PAUSE_S`; nothing changes, the peer has sent everything, and the trees still
+                     differ
+    routine          `INTERVAL_S`
+
+The pause before a run that no person waits for doubles after each run that failed or changed
+nothing. So two peers that can never become equal, since one takes nothing from the other, cost
+little. A link with filters repairs only on request, since its trees are not meant to be equal. If
+the connection breaks during a run, the reasons for it are kept and the run is repeated.
+
+In both, a person who asks waits for a whole run that begins afterwards (`Waiters`).
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, Generic, TypeVar
+
+import msgspec
+
+from aeorsync.cluster.feed import is_news
+from aeorsync.cluster.links.context import LinkContext
+from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.scope import scope_of_all
+from aeorsync.cluster.peers.sync_stats import StoppedError
+from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
+from aeorsync.cluster.push import Pushed, run_push
+from aeorsync.cluster.repair import RepairReport, run_repair
+from aeorsync.errors import AeorError, ConflictError, NotFoundError, UnavailableError
+from aeorsync.runtime.concurrency.bus import Listener
+from aeorsync.runtime.concurrency.supervisor import backoff
+from aeorsync.runtime.concurrency.task_group import task_group
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.commit.writer import Committed
+
+GRACE_S: Final = 2.0
+"""Time that the peer has to activate its own link before this node pushes."""
+DEBOUNCE_S: Final = 0.05
+"""Pause before a push, so that local commits close together are pushed together."""
+BACK_OFF_S: Final = 1.0
+BACK_OFF_CAP_S: Final = 300.0
+_MAX_WAITING: Final = 16
+Begin = Callable[[], PeerContext]
+"""Returns the context for a cycle that begins now."""
+
+INTERVAL_S: Final = 6 * 3600.0
+PAUSE_S: Final = 300.0
+"""Pause between two runs because of doubt, before it doubles."""
+ASKED_PAUSE_S: Final = 2.0
+"""Pause between two runs that the peer asked for, before it doubles."""
+
+R = TypeVar("R")
+
+_log = get_logger(__name__)
+
+
+class PushLoop:
+    """Pushes over one link. Belongs to one event loop.
+
+    Attributes:
+        pushed_at: When the peer last acknowledged everything this node has, in milliseconds since
+            the Unix epoch; None if it never did, or pulls itself.
+        error: Why the last push failed or was incomplete; None when nothing is wrong.
+    """
+
+    def __init__(self, site: LinkContext) -> None:
+        """Prepare; `run` pushes.
+
+        Args:
+            site: Dependencies shared by all links.
+        """
+        self.pushed_at: int | None = None
+        self.error: str | None = None
+        self._site = site
+        self._rests = True
+        self._is_pushing = False
+        self._pulls_until = 0.0
+        self._offers_echo = True
+        self._failures = 0
+        self._due_at = 0.0
+        self._tells_at = 0.0
+        self._ahead: tuple[LinkRecord, str] | None = None
+        self._news = asyncio.Event()
+        self._waiters = Waiters[Report]("cycle")
+
+    async def pushed(self) -> Report:
+        """Wait for a whole push cycle that begins after this call, and return its report.
+
+        Raises:
+            AeorError: The cycle failed, or the connection was lost.
+        """
+        waiter = self._waiters.add()
+        self._news.set()
+        return await waiter
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether the peer takes what this node pushes, and does not pull by itself."""
+        return not self._rests
+
+    @property
+    def is_pulled_from(self) -> bool:
+        """Whether the peer pulls from this node by itself, as far as its calls tell."""
+        return asyncio.get_running_loop().time() < self._pulls_until
+
+    def note_pull(self) -> None:
+        """Put the next push off until the peer has had time to pull again."""
+        now = asyncio.get_running_loop().time()
+        self._pulls_until = now + self._site.sync_interval_s + GRACE_S
+        if not self._failures:
+            self._due_at = self._pulls_until
+
+    def lose(self, error: BaseException) -> None:
+        """Raise an error in the callers of `pushed`, since the connection is lost."""
+        self._waiters.take().fail(error)
+
+    async def run(self, begin: Begin) -> None:
+        """Push for as long as the connection lasts."""
+        self._rests, self._is_pushing, self._ahead = True, False, None
+        # The peer may have been restored from a backup that is older than its last receipt. So
+        # one whole push of each connection also offers what this node once got from the peer.
+        self._offers_echo = True
+        self._tells_at = asyncio.get_running_loop().time()
+        self._due_at = self._tells_at + GRACE_S
+        if self._site.commits is None:
+            await self._turns(begin)
+            return
+        with self._site.commits.listen(limit=_MAX_WAITING) as heard:
+            await task_group(self._hear(heard, begin), self._turns(begin))
+
+    async def _hear(self, heard: Listener[Committed], begin: Begin) -> None:
+        async for batch in heard:
+            if self._rests and not self._is_pushing:
+                continue  # the next push, when it is due, begins with all that is here
+            link = begin().link
+            if is_news(batch, link.peer_id, scope_of_all([link])):
+                self._news.set()
+
+    async def _turns(self, begin: Begin) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(self._due_at):
+                    await self._news.wait()
+            await asyncio.sleep(DEBOUNCE_S)
+            self._news.clear()
+            is_due = loop.time() >= self._due_at
+            may_push = self._site.defaults.auto_sync and begin().link.pushes
+            if not (self._waiters or may_push):
+                self._due_at = loop.time() + self._site.sync_interval_s
+            elif is_due or self._waiters or not self._rests:
+                self._is_pushing = True
+                await self._turn(begin(), is_due=is_due)
+                self._is_pushing = False
+
+    async def _turn(self, context: PeerContext, *, is_due: bool) -> None:
+        waiters = self._waiters.take()
+        try:
+            if not context.link.pushes:
+                raise ConflictError("this link only pulls; nothing was pushed")  # noqa: TRY301
+            # Changes that the peer did not take are offered again only when an interval is over.
+            ahead = None if is_due or waiters else self._mark(context)
+            if self._site.roster is not None:
+                await self._site.roster.admit(context.link.peer_id)
+            now = asyncio.get_running_loop().time()
+            context = msgspec.structs.replace(
+                context,
+                asker=None if self._offers_echo else context.asker,
+                asks_knowledge=now >= self._tells_at,
+            )
+            push = partial(run_push, context, ahead, is_asked_for=bool(waiters))
+            is_enquiry = self._rests and not waiters
+            pushed = await self._site.tally.watch(
+                context.link,
+                "push",
+                push,
+                context.progress,
+                is_enquiry=is_enquiry,
+                tell=context.tell,
+            )
+        except AeorError as error:
+            waiters.fail(error)
+            self._note_failure(context, error)
+        except BaseException as error:
+            waiters.fail(error)
+            raise
+        else:
+            self._note(context, pushed, is_whole=ahead is None)
+            if pushed.taken is not None and self._site.hear is not None:
+                await self._site.hear(context.link.peer_id, pushed.taken)
+            waiters.tell(pushed)
+
+    def _mark(self, context: PeerContext) -> str | None:
+        """Return the cursor a partial cycle reached; None if the link's record changed since."""
+        link, cursor = self._ahead or (None, None)
+        return cursor if link is context.link else None
+
+    def _note(self, context: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
+        self._failures = 0
+        self._rests = pushed.is_linked or not pushed.takes
+        if is_whole and not (self._rests or pushed.is_partial):
+            self._offers_echo = False
+        if is_whole and context.asks_knowledge:
+            self._tells_at = asyncio.get_running_loop().time() + self._site.knowledge_s
+        if is_whole:
+            self._due_at = asyncio.get_running_loop().time() + self._site.sync_interval_s
+        is_behind = not is_whole or pushed.is_partial
+        has_mark = is_behind and pushed.reached is not None
+        self._ahead = (context.link, pushed.reached) if has_mark and pushed.reached else None
+        if pushed.complaint is not None or is_whole:
+            self.error = pushed.complaint
+        if is_whole and not self._rests and self.error is None:
+            self.pushed_at = self._site.wall.now_ms()
+        if pushed.changed or pushed.is_partial:
+            _log.info(
+                "pushed",
+                peer=context.link.address,
+                changed=pushed.changed,
+                chunks=pushed.chunks,
+                why=pushed.complaint,
+            )
+
+    def _note_failure(self, context: PeerContext, error: AeorError) -> None:
+        self._failures += 1
+        self._rests = True
+        wait = backoff(self._failures, BACK_OFF_S, BACK_OFF_CAP_S, self._site.jitter())
+        if isinstance(error, StoppedError):
+            self._failures, wait = 0, self._site.sync_interval_s
+        self._due_at = asyncio.get_running_loop().time() + wait
+        self.error = error.message
+        _log.info("not pushed", peer=context.link.address, why=error.message)
+
+
+class RepairLoop:
+    """Collects the reasons to repair over one link, and repairs. Belongs to one event loop.
+
+    Attributes:
+        report: What the last repair did.
+    """
+
+    def __init__(self, note_failure: Callable[[str], None], *, auto_sync: bool = True) -> None:
+        """Begin without a reason to repair.
+
+        Args:
+            note_failure: Called with the complaint when a repair left something out.
+            auto_sync: Whether to repair also when the peer asks, and as a routine.
+        """
+        self._auto_sync = auto_sync
+        self._note_failure = note_failure
+        self.report: RepairReport | None = None
+        self._wish = asyncio.Event()
+        self._is_doubted = False
+        self._peer_asks = False
+        self._waiters = Waiters[RepairReport]("repair")
+        self._vain = 0
+        self._began: float | None = None
+        self._ran_at: float | None = None
+
+    def doubt(self) -> None:
+        """Request a repair because the trees differ although they should be equal."""
+        self._is_doubted = True
+        self._wish.set()
+
+    def ask(self) -> None:
+        """Request a repair because the peer asked for one."""
+        self._peer_asks = True
+        self._wish.set()
+
+    async def repaired(self) -> RepairReport:
+        """Wait for a whole repair that begins after this call, and return its report.
+
+        Raises:
+            AeorError: The repair failed, or the connection was lost.
+        """
+        waiter = self._waiters.add()
+        self._wish.set()
+        return await waiter
+
+    def fail(self, error: BaseException) -> None:
+        """Raise an error in the callers of `repaired`, since the connection is lost."""
+        self._waiters.take().fail(error)
+
+    async def run(self, context: Callable[[], PeerContext]) -> None:
+        """Repair whenever there is a reason to, until a repair fails.
+
+        Args:
+            context: Returns the context for a repair that begins now.
+
+        Raises:
+            AeorError: A repair failed.
+        """
+        if self._began is None:
+            self._began = asyncio.get_running_loop().time()
+        while True:
+            await self._until_due(self._began)
+            self._ran_at = asyncio.get_running_loop().time()
+            wishes, current = self._take(), context()
+            if not (self._auto_sync or wishes.waiters or wishes.is_doubted):
+                continue
+            if not current.link.pulls:
+                text = "nothing is taken over a link that only pushes"
+                wishes.waiters.fail(ConflictError(text))
+            elif not (wishes.is_routine and current.link.is_filtered):
+                await self._serve(wishes, current)
+
+    def _take(self) -> "_Request":
+        wishes = _Request(self._is_doubted, self._peer_asks, self._waiters.take())
+        self._is_doubted = self._peer_asks = False
+        return wishes
+
+    async def _serve(self, wishes: "_Request", context: PeerContext) -> None:
+        """Run one repair.
+
+        Raises:
+            AeorError: The repair failed; its reasons are kept for the next run.
+        """
+        is_gentle = not wishes.waiters
+        # A node that was asked by its peer must not ask back: two that cannot agree would go on
+        # for ever.
+        asks_peer = bool(wishes.waiters) or not wishes.peer_asks
+        try:
+            report = await mend(context, is_gentle=is_gentle, asks_peer=asks_peer)
+        except BaseException as error:
+            self._is_doubted |= wishes.is_doubted
+            self._peer_asks |= wishes.peer_asks
+            if isinstance(error, AeorError) and not isinstance(error, UnavailableError):
+                # The error ends the connection, and would probably end the next one, too.
+                self._vain += 1
+            wishes.waiters.fail(error)
+            raise
+        finally:
+            self._ran_at = asyncio.get_running_loop().time()
+        self.report = report
+        self._vain = 0 if report.pulled.changed else self._vain + 1
+        if report.pulled.changed or report.regained:
+            _log.info(
+                "trees repaired",
+                peer=context.link.address,
+                entries=report.pulled.changed,
+                tree_nodes=report.regained,
+                round_trips=report.round_trips,
+            )
+        if report.pulled.complaint is not None:
+            self._note_failure(report.pulled.complaint)
+        wishes.waiters.tell(report)
+
+    async def _until_due(self, began: float) -> None:
+        while (seconds := self._due_in_s(began)) > 0:
+            self._wish.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    await self._wish.wait()
+
+    def _due_in_s(self, began: float) -> float:
+        if self._waiters:
+            return 0
+        pause = INTERVAL_S
+        if self._is_doubted:
+            pause = PAUSE_S
+        if self._peer_asks:
+            pause = ASKED_PAUSE_S
+        is_first = self._ran_at is None
+        if is_first and pause < INTERVAL_S:
+            return 0
+        since = began if self._ran_at is None else self._ran_at
+        pause = min(pause * 2.0 ** min(self._vain, 64), INTERVAL_S)
+        return since + pause - asyncio.get_running_loop().time()
+
+
+class Waiters(Generic[R]):
+    """Callers that wait for a run; each gets the report of one run that began after its call.
+
+    Belongs to one event loop.
+    """
+
+    def __init__(self, what: str) -> None:
+        """Begin without waiting callers; ``what`` names a run in error messages."""
+        self._what = what
+        self._futures: list[asyncio.Future[R]] = []
+
+    def __bool__(self) -> bool:
+        """Return whether any caller waits."""
+        return bool(self._futures)
+
+    def add(self) -> asyncio.Future[R]:
+        """Return a future for the report of the next run; AeorError if the run or link fails."""
+        waiter: asyncio.Future[R] = asyncio.get_running_loop().create_future()
+        self._futures.append(waiter)
+        return waiter
+
+    def take(self) -> "Waiters[R]":
+        """Move the callers that wait now into an object of their own, for the run that begins."""
+        taken = Waiters[R](self._what)
+        taken._futures, self._futures = self._futures, []
+        return taken
+
+    def tell(self, report: R) -> None:
+        """Give the report of the run to all waiting callers."""
+        for waiter in self._futures:
+            if not waiter.done():
+                waiter.set_result(report)
+
+    def fail(self, error: BaseException) -> None:
+        """Raise an error in all waiting callers; anything but AeorError means "stopped"."""
+        reason = error
+        if not isinstance(error, AeorError):
+            reason = UnavailableError(f"the {self._what} was stopped")
+        for waiter in self._futures:
+            if not waiter.done():
+                waiter.set_exception(reason)
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """The reasons for one repair."""
+
+    is_doubted: bool
+    peer_asks: bool
+    waiters: Waiters[RepairReport]
+
+    @property
+    def is_routine(self) -> bool:
+        """Whether the interval is the only reason."""
+        return not (self.is_doubted or self.peer_asks or self.waiters)
+
+
+async def mend(context: PeerContext, *, is_gentle: bool, asks_peer: bool) -> RepairReport:
+    """Compare trees with a peer (`run_repair`), or list all its entries if it hides its tree."""
+    try:
+        return await run_repair(context, is_gentle=is_gentle, asks_peer=asks_peer)
+    except NotFoundError:
+        # The peer filters what it gives to this node, and so refuses tree nodes. It lists the
+        # entries that pass its filters instead.
+        report = await run_cycle(context, lists_all=True)
+    if asks_peer:
+        with suppress(AeorError):
+            await context.remote.wake(context.repository.head.node, repair=True)
+    return RepairReport(compared=report.told, pulled=report, asked_peer=asks_peer)

@@ -1,0 +1,123 @@
+"""Tells from the state of its links how far this node is behind, and what may still come.
+
+    the link is paused by a person                           not rated
+    up to date                                               good
+    behind for `LAGGY_MS`, data flows                        laggy
+    behind for `UNHEALTHY_MS`, and data does not flow        unhealthy
+
+A node is *behind* from the moment when the peer reported news, or when the connection that would
+have reported it broke. So a cluster without changes is up to date for as long as that lasts. Data
+does not flow if the link is not active or its cycles fail.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from aeorsync.cluster.peers.records import Direction, PeerState
+from aeorsync.core.globs import Filter
+from aeorsync.core.replication.peer_state import LinkState
+
+LAGGY_MS: Final = 5_000
+UNHEALTHY_MS: Final = 10_000
+
+PATIENCE_MS: Final = 60_000
+"""For so long after it was lost, a peer is expected to be back in a moment."""
+
+
+@dataclass(frozen=True, slots=True)
+class SyncHealth:
+    """How well this node keeps up with its peers.
+
+    Attributes:
+        unhealthy: Node ids of peers from which data should come, but does not.
+        laggy: Node ids of peers from which data comes too slowly.
+        mean_lag_ms: For how long this node is behind the peers from which data comes, on average.
+    """
+
+    unhealthy: tuple[int, ...]
+    laggy: tuple[int, ...]
+    mean_lag_ms: int
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether data comes from every peer from which it should."""
+        return not self.unhealthy
+
+
+def lag_ms(peer: PeerState, now_ms: int) -> int:
+    """Return for how long this node has been behind a peer; 0 if it is up to date.
+
+    Time in which it could ask for what it lacks, and nobody wanted it to, does not count.
+    """
+    is_meant = peer.state == LinkState.ACTIVE.value and not peer.auto_sync
+    return 0 if peer.behind_since is None or is_meant else max(0, now_ms - peer.behind_since)
+
+
+def sync_health(peers: Iterable[PeerState], now_ms: int, started_ms: int) -> SyncHealth:
+    """Rate the links of this node.
+
+    Args:
+        peers: The state of each link.
+        now_ms: The present time, in milliseconds since the Unix epoch.
+        started_ms: When this node was ready, in milliseconds since the Unix epoch. Earlier time
+            does not count, since no peer could reach it.
+    """
+    unhealthy: list[int] = []
+    laggy: list[int] = []
+    lags: list[int] = []
+    for peer in peers:
+        if not peer.enabled:
+            continue
+        lag = lag_ms(peer, now_ms)
+        waited = min(lag, max(0, now_ms - started_ms))
+        flows = peer.state == LinkState.ACTIVE.value
+        flows = flows and peer.sync_status.consecutive_failures == 0
+        if flows:
+            lags.append(lag)
+        if not flows and waited >= UNHEALTHY_MS:
+            unhealthy.append(peer.node_id)
+        elif flows and waited >= LAGGY_MS:
+            laggy.append(peer.node_id)
+    return SyncHealth(tuple(unhealthy), tuple(laggy), sum(lags) // len(lags) if lags else 0)
+
+
+def pending_paths(
+    paths: Collection[str], peers: Sequence[PeerState], now_ms: int, ahead: Collection[str] = ()
+) -> list[str]:
+    """Return the paths of which a peer may have versions that it has not sent to this node yet.
+
+    A folder client may hold a version that this node has never seen. Either a peer is about to
+    send it, or this node was restored from a backup and has lost it.
+
+    Args:
+        paths: Paths at which a client holds a version that this node has never seen.
+        peers: The state of this node's links.
+        now_ms: Milliseconds since the Unix epoch.
+        ahead: Those of the paths at which the client's version replaces all that this node has. If
+            only this node's own filters hide it, there is nothing to wait for: the client can
+            upload it.
+    """
+    if any(_has_more(peer, now_ms) for peer in peers):
+        return list(paths)
+    ours = [Filter.parse(peer.sync_paths, peer.excludes) for peer in peers]
+    # A peer whose filters have hidden nothing so far has no more than it sends.
+    rich = [peer for peer in peers if peer.keeps_back]
+    theirs = [Filter.parse(peer.given_paths, peer.given_excludes) for peer in rich]
+    return [
+        path
+        for path in paths
+        if not _pass(theirs, path) or (path not in ahead and not _pass(ours, path))
+    ]
+
+
+def _pass(filters: Sequence[Filter], path: str) -> bool:
+    return all(one.is_everything or one.passes(path) for one in filters)
+
+
+def _has_more(peer: PeerState, now_ms: int) -> bool:
+    """Return whether the link is paused or pushes only, or changes are on their way."""
+    if not peer.enabled or peer.direction is Direction.PUSH:
+        return True
+    is_soon = peer.state == LinkState.ACTIVE.value or now_ms - peer.since < PATIENCE_MS
+    return peer.behind_since is not None and is_soon

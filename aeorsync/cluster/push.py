@@ -1,0 +1,672 @@
+"""Pushes changes to a peer that cannot reach this node, and receives such pushes.
+
+    read      read what changed here since the peer's last receipt         a page of the feed
+    offer     send the page; the peer names the chunks it lacks            one round trip or more
+    send      send these chunks, several batches at the same time
+    offer     send the page again: now the peer applies it
+    record    store how far the peer is, last, so that repeating any step is harmless
+
+The receiver treats an *offer* like a page that it pulled: the same functions plan it, invalid
+entries are refused one by one, and the others are applied in one commit that names the sender as
+their origin, so that they are not sent back. Between two offers, it only remembers which chunks it
+requested from each peer. It accepts no others, since no entry would ever refer to them. Sending
+anything twice is harmless.
+
+A refused entry becomes a problem in the sender's report, and the position is not recorded past it.
+Each answer has a *receipt*. A peer that does not recognise its own receipt was restored from an
+older copy, and is offered everything.
+"""
+
+from collections import deque
+from collections.abc import AsyncIterator, Collection, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from aeorsync import __version__
+from aeorsync.cluster.feed import (
+    Page,
+    ReaderFilter,
+    chunks_in_scope,
+    contents_of,
+    entry_frames,
+    read_page,
+)
+from aeorsync.cluster.peers.records import Filters, LinkBook, PushRecord
+from aeorsync.cluster.peers.scope import scope_of_all
+from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
+from aeorsync.cluster.pull.fetch import (
+    BATCH_IDS,
+    IN_FLIGHT,
+    PROVE_BYTES,
+    SpaceCheck,
+    Spoiled,
+    find_missing_that_fit,
+    groups,
+    prove,
+    receive,
+)
+from aeorsync.cluster.pull.plan import (
+    RECORD,
+    Complete,
+    Plan,
+    Problem,
+    held_of,
+    make_plan,
+    needed_of,
+    ours_of,
+    serious,
+    without_spoiled,
+)
+from aeorsync.core.globs import Filter
+from aeorsync.core.hashing import Buffer, parse_hash
+from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
+from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
+from aeorsync.core.versions import Content, Vector, decode_entry
+from aeorsync.errors import (
+    UNREADABLE,
+    BadRequestError,
+    ConflictError,
+    CorruptError,
+    StaleError,
+    TooLargeError,
+    UnavailableError,
+)
+from aeorsync.runtime import bridge
+from aeorsync.runtime.concurrency.task_group import task_group
+from aeorsync.runtime.redact import redact
+from aeorsync.storage.repository import Repository
+from aeorsync.wire import limits
+from aeorsync.wire.framing import (
+    Chunk,
+    Codec,
+    Frame,
+    Kind,
+    encode_chunk_head,
+    parse_chunk,
+    parse_missing,
+)
+from aeorsync.wire.limits import GIB, MAX_LACKING, MIB
+from aeorsync.wire.peers import Taken
+from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, OfferReply
+
+MAX_CONTENT: Final = GIB
+"""Most bytes of the files of one page, so that the peer acknowledges at least every so many."""
+SEND_BYTES: Final = 4 * MIB
+_READ_IDS: Final = 16
+_MAX_RESTARTS: Final = 2
+_MAX_RECEIPT: Final = 16_384
+
+TAKE_BYTES: Final = 2 * limits.MIB
+"""Least bytes of chunks that are handed to the store at a time, except for the last ones."""
+_TOLD_PROBLEMS: Final = 20
+_MAX_PATH: Final = 1000
+_MAX_TEXT: Final = 500
+
+
+class Pushed(Report, frozen=True):
+    """What a push cycle did, and whether the peer needs pushes.
+
+    Attributes:
+        is_linked: Whether the peer pulls from this node by itself.
+        takes: Whether the peer accepts any changes from this node.
+        taken: How far the peer has taken this node's changes; None if it does not say so.
+    """
+
+    is_linked: bool = False
+    takes: bool = True
+    taken: Taken | None = None
+
+
+async def run_push(
+    context: PeerContext, ahead: str | None = None, *, is_asked_for: bool = False
+) -> Pushed:
+    """Send every change that the peer lacks.
+
+    Args:
+        context: This node and the peer.
+        ahead: Go on from this cursor, which an earlier, partial cycle reached, instead of the
+            recorded one, and record nothing: what the peer did not take must be offered again.
+        is_asked_for: Push even if the peer pulls by itself, because a person asked for it.
+
+    Raises:
+        AeorError: The peer broke the protocol or cannot be reached.
+    """
+    mark = await bridge.run(_recorded, context)
+    push = _Push(context, mark, ahead, is_asked_for=is_asked_for)
+    reply: OfferReply | None = None
+    has_more = True
+    while has_more:
+        # The knowledge is read before the page, so the trees contain all that it covers.
+        known = await bridge.run(context.repository.known)
+        page = await bridge.run(
+            read_page, context.repository, push.cursor, push.sieve, MAX_CONTENT
+        )
+        has_more = page.has_more
+        if has_more and not page.items:
+            push.cursor = page.cursor
+            continue
+        reply, sent = await push.offer(page, known)
+        if push.is_vain(reply):
+            break
+        if push.must_restart(reply):
+            has_more = True
+        else:
+            await push.note(page, reply, sent)
+    # The last page is offered even if it is empty, to learn whether the peer pulls by itself.
+    if reply is None:
+        return push.report
+    return msgspec.structs.replace(
+        push.report, is_linked=reply.linked, takes=reply.takes, taken=push.acknowledged(reply)
+    )
+
+
+class _Push:
+    """One running push cycle. Belongs to one task and those it starts.
+
+    Attributes:
+        cursor: Where the next page begins.
+        sieve: Decides which changes are offered.
+        report: What was sent so far.
+    """
+
+    def __init__(
+        self,
+        context: PeerContext,
+        mark: PushRecord | None,
+        ahead: str | None,
+        *,
+        is_asked_for: bool,
+    ) -> None:
+        begin = ahead or (None if mark is None else mark.cursor)
+        self.cursor = None if begin is None else parse_cursor(begin)
+        self.sieve = _filter(context)
+        self.report = Pushed()
+        self._context = context
+        self._is_asked_for = is_asked_for
+        self._receipt = None if mark is None else mark.receipt
+        self._taken = None if mark is None else mark.taken
+        self._records = ahead is None
+        self._restarts = 0
+        self._bytes = 0
+
+    async def offer(self, page: Page, known: Knowledge) -> tuple[OfferReply, int]:
+        """Offer a page and send its chunks; return the last answer and the number of chunks.
+
+        Raises:
+            UnavailableError: Another node, or another database, answers at this address now, or
+                the peer requests chunks again that it was sent.
+        """
+        context = self._context
+        remote, link = context.remote, context.link
+        header = OfferHeader(
+            node_id=page.head.node,
+            database=context.repository.database_id,
+            root_hash=page.head.root.hex(),
+            version=__version__,
+            receipt=self._receipt,
+            knowledge=self._knowledge(page, known),
+            sync_paths=link.sync_paths,
+            excludes=link.exceptions,
+            kept_back=page.kept_back,
+            said_filters=link.said_filters,
+        )
+        frames = entry_frames(page.items)
+        sent: set[bytes] = set()
+        missing: set[bytes] = set()
+        while True:
+            reply = await remote.offer(header, frames, missing)
+            context.check_peer(reply.node_id, reply.database)
+            wanted = _names(reply.lacking)
+            if not wanted or self.is_vain(reply):
+                return reply, len(sent)
+            if not sent:
+                context.progress.plan(await bridge.run(_files, page))
+            if not (sent | missing).isdisjoint(wanted):
+                text = f"{link.address} asks again for chunks it was sent; what it has is kept"
+                raise UnavailableError(text)
+            if link.leaves_out:
+                # A peer may request a chunk of a file that the filters hide from it.
+                allowed = await bridge.run(chunks_in_scope, context.repository, page.items)
+                missing |= {name for name in wanted if name not in allowed}
+                wanted = [name for name in wanted if name in allowed]
+            lost = await self._send(header, wanted)
+            missing |= lost
+            sent.update(name for name in wanted if name not in lost)
+
+    def _knowledge(self, page: Page, known: Knowledge) -> Vector | None:
+        """Return the knowledge that the peer has once it took this page; None if it lacks some."""
+        context = self._context
+        is_whole = self._records and not (self.report.is_partial or page.has_more)
+        is_asked = context.asks_knowledge and not context.link.leaves_out
+        # A peer with filters has not taken everything. If it drops them, `must_restart` offers
+        # everything again.
+        was_narrow = any(self._taken or ())
+        return to_vector(known) if is_whole and is_asked and not was_narrow else None
+
+    def acknowledged(self, reply: OfferReply) -> Taken | None:
+        """Return how far the peer is after the last page; None if it does not say so."""
+        if reply.standing is None or not self._records or self.is_vain(reply):
+            return None
+        cursor = None if self.report.is_partial else self.report.reached
+        return Taken(cursor, reply.sync_paths, reply.excludes, reply.standing)
+
+    def is_vain(self, reply: OfferReply) -> bool:
+        """Return whether the peer accepts nothing, or pulls by itself and no person asked."""
+        return not reply.takes or (reply.linked and not self._is_asked_for)
+
+    def must_restart(self, reply: OfferReply) -> bool:
+        """Return whether everything has to be offered again; if so, go back to the beginning.
+
+        That is so when the peer lost data or changed its filters.
+
+        Raises:
+            UnavailableError: Beginning again did not help before.
+        """
+        has_changed = self._receipt is not None and _taken(reply) != self._taken
+        if reply.known and not has_changed:
+            return False
+        self._restarts += 1
+        if self._restarts > _MAX_RESTARTS or self._receipt is None:
+            text = f"{self._context.link.address} forgets what it was told; it is tried again"
+            raise UnavailableError(text)
+        self.cursor, self._receipt, self._taken, self._records = None, None, None, True
+        self.report = Pushed()
+        return True
+
+    async def note(self, page: Page, reply: OfferReply, sent: int) -> None:
+        """Add an acknowledged page to the report, and record how far the peer is."""
+        if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
+            raise BadRequestError(f"{self._context.link.address} gave no receipt")
+        report = _plus(self.report, reply, len(page.items), sent)
+        self.report = msgspec.structs.replace(
+            report,
+            bytes=report.bytes + self._bytes,
+            reached=print_cursor(page.cursor),
+            root=page.head.root.hex(),
+        )
+        self._bytes = 0
+        has_moved = page.cursor != self.cursor
+        self.cursor = page.cursor
+        self._receipt, self._taken = reply.receipt, _taken(reply)
+        if self._records and has_moved and not self.report.is_partial:
+            await bridge.run(_record, self._context, reply, page.cursor)
+
+    async def _send(self, header: OfferHeader, wanted: Sequence[bytes]) -> set[bytes]:
+        """Send chunks; return those that are missing here, or that the peer refused as damaged."""
+        repository, remote = self._context.repository, self._context.remote
+        waiting = deque(wanted)
+        lost: set[bytes] = set()
+
+        async def work() -> None:
+            while waiting:
+                count = min(BATCH_IDS, -(-len(waiting) // IN_FLIGHT))
+                names = [waiting.popleft() for _ in range(count)]
+                batch = await bridge.run(_read_batch, repository, names)
+                waiting.extendleft(reversed(names[batch.read :]))
+                lost.update(batch.missing)
+                if batch.frames:
+                    self._bytes += batch.bytes
+                    reply = await remote.offer_chunks(header, batch.frames)
+                    self._context.progress.note(batch.size, batch.bytes)
+                    lost.update(await bridge.run(_damaged, repository, reply))
+
+        await task_group(*(work() for _ in range(IN_FLIGHT)))
+        return lost
+
+
+@dataclass(frozen=True, slots=True)
+class _Batch:
+    """Chunks to send together.
+
+    Attributes:
+        frames: The frames of the chunks in parts, to be joined once.
+        missing: Ids of chunks that are missing here.
+        read: How many of the requested ids were dealt with.
+        bytes: Bytes of the chunks as they are sent.
+        size: Bytes of the chunks.
+    """
+
+    frames: list[Buffer]
+    missing: list[bytes]
+    read: int
+    bytes: int = 0
+    size: int = 0
+
+
+def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
+    """Read chunks, `SEND_BYTES` or a little more. Blocking."""
+    batch = _Batch([], [], 0)
+    read = size = plain = 0
+    while read < len(names) and size < SEND_BYTES:
+        part = names[read : read + _READ_IDS]
+        found = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
+        for name in part:
+            if name not in found:
+                batch.missing.append(name)
+                continue
+            chunk = found[name]
+            stored = len(chunk.data)
+            head = encode_chunk_head(name, Codec(chunk.codec), chunk.size, stored)
+            batch.frames.extend((head, chunk.data))
+            size += stored
+            plain += chunk.size
+        read += len(part)
+    return replace(batch, read=read, bytes=size, size=plain)
+
+
+def _files(page: Page) -> dict[Content, bytes]:
+    """Return the files of a page, each with a key at which it lies. Blocking."""
+    entries = ((key, decode_entry(data)) for key, data in page.items)
+    return {file: key for key, entry in entries for file in contents_of(entry.versions)}
+
+
+def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
+    """Return the chunks that a peer refused; they are read here to find those that are damaged."""
+    names = _names(reply.refused)
+    for name in names:
+        try:
+            repository.plain_chunk(name)
+        except CorruptError:
+            continue
+    return names
+
+
+def _names(texts: Sequence[str]) -> list[bytes]:
+    """Parse the chunk ids that a peer sent.
+
+    Raises:
+        BadRequestError: One is malformed, or there are too many.
+    """
+    if len(texts) > MAX_LACKING:
+        raise BadRequestError(f"a peer asks for more than {MAX_LACKING} chunks at a time")
+    return list(dict.fromkeys(map(parse_hash, texts)))
+
+
+def _filter(context: PeerContext) -> ReaderFilter:
+    link = context.link
+    return ReaderFilter(
+        given=scope_of_all([link]),
+        shows_system=True,
+        asker=0 if context.asker is None else link.peer_id,
+        shows_graves=True,
+    )
+
+
+def _taken(reply: OfferReply) -> Filters:
+    return reply.sync_paths, reply.excludes
+
+
+def _plus(report: Pushed, reply: OfferReply, told: int, sent: int) -> Pushed:
+    problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
+    return msgspec.structs.replace(
+        report,
+        told=report.told + told,
+        skipped=report.skipped + max(0, told - reply.applied - len(reply.problems)),
+        files=report.files + (reply.applied if reply.files is None else reply.files),
+        changed=report.changed + reply.applied,
+        conflicts=report.conflicts + reply.conflicts,
+        chunks=report.chunks + sent,
+        problems=(*report.problems, *problems)[:MAX_PROBLEMS],
+        problem_count=report.problem_count + max(reply.problem_count, len(reply.problems)),
+    )
+
+
+def _recorded(context: PeerContext) -> PushRecord | None:
+    mark = LinkBook(context.repository).pushed(context.link)
+    return mark if mark is not None and mark.fits(context.link, context.database) else None
+
+
+def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
+    """Store how far the peer is. Blocking; durable on return."""
+    mark = PushRecord(
+        node_id=context.link.peer_id,
+        database=context.database,
+        offered=(context.link.sync_paths, context.link.exceptions),
+        taken=_taken(reply),
+        cursor=print_cursor(cursor),
+        receipt=reply.receipt,
+        pushed_at=context.now_ms,
+    )
+    LinkBook(context.repository).save_pushed(context.link, mark)
+
+
+class PushPolicy(msgspec.Struct, frozen=True):
+    """What this node accepts from a peer that pushes.
+
+    Attributes:
+        is_linked: Whether this node has an active link to the peer, and so pulls by itself.
+        takes: Whether this node accepts any changes from the peer.
+        sync_paths: Globs of the paths it accepts; None for all.
+        excludes: Globs of exceptions, which it does not accept; None for no exception.
+    """
+
+    is_linked: bool = False
+    takes: bool = True
+    sync_paths: tuple[str, ...] | None = None
+    excludes: tuple[str, ...] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """One page as it was sent.
+
+    Attributes:
+        header: Names the sender, and its state and filters.
+        parts: msgpack arrays of `wire.sync.Item`, not decoded yet.
+        missing: Ids of requested chunks that the sender does not have.
+    """
+
+    header: OfferHeader
+    parts: Sequence[bytes]
+    missing: Collection[bytes] = ()
+
+
+class PushReceiver:
+    """Takes offers and their chunks from all peers. Belongs to one event loop."""
+
+    def __init__(self) -> None:
+        """Begin without requested chunks."""
+        self._expected: dict[int, frozenset[bytes]] = {}
+
+    async def take(self, repository: Repository, offer: Offer, stance: PushPolicy) -> OfferReply:
+        """Apply an offer, or request the missing chunks first.
+
+        If the offer was applied, that is durable on return.
+
+        Raises:
+            BadRequestError: The page breaks the protocol.
+            ConflictError: The sender is this node itself.
+        """
+        sender, head = offer.header.node_id, repository.head
+        if sender == head.node:
+            raise ConflictError("this node cannot offer anything to itself; nothing was changed")
+        reply = OfferReply(
+            node_id=head.node,
+            database=repository.database_id,
+            linked=stance.is_linked,
+            takes=stance.takes,
+            known=is_known(repository, offer.header.receipt),
+            sync_paths=stance.sync_paths,
+            excludes=stance.excludes,
+        )
+        if not (reply.takes and reply.known):
+            return reply
+        plan = await bridge.run(_plan, repository, offer.parts, stance)
+        complete, lacking = await _complete(repository, plan, offer.missing)
+        if lacking:
+            self._expect(sender, lacking)
+            return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
+        items = [(item.key, item.entry) for item in complete.news]
+        applied = await bridge.await_result(repository.apply(items, sender))
+        self._expected.pop(sender, None)
+        knowledge = offer.header.knowledge
+        takes_everything = not (stance.sync_paths or stance.excludes or complete.problems)
+        if knowledge is not None and takes_everything and is_vector(knowledge):
+            await bridge.run(repository.learn, dict(knowledge))
+        return msgspec.structs.replace(
+            reply,
+            receipt=print_cursor(Cursor(repository.epoch, repository.head.seq)),
+            applied=applied.changed,
+            files=applied.files,
+            conflicts=applied.conflicts,
+            problems=[
+                OfferProblem(problem.path[:_MAX_PATH], problem.text[:_MAX_TEXT])
+                for problem in complete.problems[:_TOLD_PROBLEMS]
+            ],
+            problem_count=len(complete.problems),
+        )
+
+    async def take_chunks(
+        self, repository: Repository, frames: AsyncIterator[list[Frame]]
+    ) -> OfferedChunksReply:
+        """Check and store chunks while they arrive.
+
+        Raises:
+            BadRequestError: The frames break the protocol; chunks stored before that stay.
+            StaleError: A chunk was not requested; chunks stored before that stay.
+        """
+        intake: _Intake | None = None
+        async for batch in frames:
+            for frame in batch:
+                if intake is None:
+                    sender = parse_header([frame]).node_id
+                    intake = _Intake(repository, self._expected.get(sender, frozenset()))
+                elif frame.kind is Kind.CHUNK:
+                    intake.add(parse_chunk(frame.payload))
+                elif frame.kind is not Kind.END:
+                    raise BadRequestError("a frame does not belong among chunks")
+            if intake is not None and intake.size >= TAKE_BYTES:
+                await intake.store()
+        if intake is None:
+            raise BadRequestError("the chunks have no header")
+        await intake.store()
+        return OfferedChunksReply(intake.stored, [name.hex() for name in intake.refused])
+
+    def _expect(self, sender: int, names: Sequence[bytes]) -> None:
+        self._expected.pop(sender, None)
+        self._expected[sender] = frozenset(names)
+        if len(self._expected) > limits.MAX_OFFERERS:
+            # The peer whose request is oldest offers its page again, and gets a new request.
+            del self._expected[next(iter(self._expected))]
+
+
+async def read_offer(frames: AsyncIterator[list[Frame]]) -> Offer:
+    """Collect the frames of an offer.
+
+    Raises:
+        BadRequestError: They break the protocol.
+        TooLargeError: They are larger than a page may be.
+    """
+    found: list[Frame] = []
+    size = 0
+    async for batch in frames:
+        found += batch
+        size += sum(limits.FRAME_COST + len(frame.payload) for frame in batch)
+        if size > limits.MAX_PAGE_BYTES:
+            raise TooLargeError(f"an offer has at most {limits.MAX_PAGE_BYTES} bytes")
+    header, between = parse_header(found), found[1:-1]
+    if any(frame.kind not in {Kind.ENTRIES, Kind.MISSING} for frame in between):
+        raise BadRequestError("a frame does not belong into an offer")
+    parts = [frame.payload for frame in between if frame.kind is Kind.ENTRIES]
+    lost = (parse_missing(frame.payload) for frame in between if frame.kind is Kind.MISSING)
+    return Offer(header, parts, {name for names in lost for name in names})
+
+
+def parse_header(frames: Sequence[Frame]) -> OfferHeader:
+    """Decode the first of some frames as a header.
+
+    Raises:
+        BadRequestError: It is no header.
+    """
+    if not frames or frames[0].kind is not Kind.HEADER:
+        raise BadRequestError("the frames do not begin with a header")
+    try:
+        return msgspec.msgpack.decode(frames[0].payload, type=OfferHeader)
+    except UNREADABLE as error:
+        raise BadRequestError(f"the header is broken: {error}") from error
+
+
+def is_known(repository: Repository, receipt: str | None) -> bool:
+    """Return whether this database still has everything it had when it issued a receipt."""
+    if receipt is None:
+        return True
+    mark = parse_cursor(receipt)
+    return mark is not None and repository.has_feed_since(mark.epoch, mark.seq)
+
+
+@dataclass(slots=True)
+class _Intake:
+    """Collects the chunks of one request. Belongs to one task.
+
+    Attributes:
+        repository: Where they are stored.
+        expected: Ids of the requested chunks.
+        size: Bytes that wait to be stored.
+        stored: Number of chunks that were stored.
+        refused: Ids of chunks whose bytes were wrong.
+    """
+
+    repository: Repository
+    expected: frozenset[bytes]
+    size: int = 0
+    stored: int = 0
+    refused: list[bytes] = field(default_factory=list)
+    _seen: set[bytes] = field(default_factory=set)
+    _waiting: list[Chunk] = field(default_factory=list)
+
+    def add(self, chunk: Chunk) -> None:
+        """Add a chunk to those that wait to be stored.
+
+        Raises:
+            BadRequestError: The chunk was sent twice.
+            StaleError: The chunk was not requested.
+        """
+        if chunk.id not in self.expected:
+            raise StaleError("a chunk was not asked for; offer the entries that need it first")
+        if chunk.id in self._seen:
+            raise BadRequestError("a chunk comes twice")
+        self._seen.add(chunk.id)
+        self._waiting.append(chunk)
+        self.size += len(chunk.stored)
+
+    async def store(self) -> None:
+        """Check and store the waiting chunks."""
+        ready, self._waiting, size, self.size = self._waiting, [], self.size, 0
+        if not ready:
+            return
+        # There was room when they were requested. A few bytes may use the space that files leave
+        # free, since they can belong to a record of the cluster.
+        received = await bridge.run(
+            partial(receive, are_plain=False, is_ours=size <= RECORD), self.repository, ready, {}
+        )
+        self.refused += received.bad
+        self.stored += len(ready) - len(received.bad)
+
+
+def _plan(repository: Repository, parts: Sequence[bytes], stance: PushPolicy) -> Plan:
+    return make_plan(repository, parts, Filter.parse(stance.sync_paths, stance.excludes))
+
+
+async def _complete(
+    repository: Repository, plan: Plan, missing: Collection[bytes]
+) -> tuple[Complete, list[bytes]]:
+    """Return the part of a plan that can be applied; or nothing, and chunks that are missing."""
+    lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
+    spoiled: Spoiled = {}
+    whole: list[Content] = []
+    fitting = SpaceCheck(repository, ours_of(plan))
+    for group in groups(needed_of(plan)):
+        found = await bridge.run(find_missing_that_fit, repository, group, lost, fitting)
+        if found.wanted:
+            return Complete([], []), list(islice(found.wanted, limits.MAX_LACKING))
+        spoiled.update(found.spoiled)
+        whole += found.kept
+    held = held_of(plan)
+    unproven = [content for content in whole if content not in held]
+    for group in groups(unproven, PROVE_BYTES):
+        spoiled.update(await bridge.run(prove, repository, group))
+    return without_spoiled(plan, await bridge.run(serious, repository, plan, spoiled)), []

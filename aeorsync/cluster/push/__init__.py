@@ -1,1 +1,0 @@
-"""Sends changes to a peer that cannot call back, and receives them there."""

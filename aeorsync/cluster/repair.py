@@ -1,0 +1,321 @@
+"""Compares the trees of this node with those of a peer, and takes over what this node lacks.
+
+    roots      exchange them; if they are equal, nothing is left to do
+    descend    request the tree nodes that differ, level by level (`core.tree.diff`)
+    heal       merge the entries that differ, like a page of a pull (`cluster.pull.cycle`)
+
+This repairs what the feed cannot tell: a feed that was cut, a database restored from an older
+copy, a bug. It costs O(differences * height) tree nodes in about as many
+exchanges as the trees have levels, and no more memory than one answer.
+
+The peer may write meanwhile and drop a tree node before this node has requested it. The
+differences below that tree node are then not seen, so the descent begins again at the peer's
+present roots; differences that were repaired before no longer show up. A tree node that is missing
+from this node's *own* tree is requested as well: where the trees are equal, the peer has it.
+
+If the peer lacks entries of this node, it is asked to run a repair itself. Over a link with
+filters, entries that do not match are skipped.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+import msgspec
+
+from aeorsync.cluster.feed import is_wanted
+from aeorsync.cluster.pull.cycle import (
+    NOTHING_PULLED,
+    PeerContext,
+    Report,
+    apply,
+    fetch,
+    run_cycle,
+)
+from aeorsync.cluster.pull.plan import Problem, make_plan
+from aeorsync.core.hashing import parse_hash
+from aeorsync.core.tree.diff import Descent, Difference, Ours
+from aeorsync.core.tree.nodes import Node, Reader
+from aeorsync.errors import AeorError, BadRequestError, CorruptError, NotFoundError
+from aeorsync.remote.peer import NodesAnswer
+from aeorsync.runtime import bridge
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.tree.views import View
+from aeorsync.wire.sync import Item
+
+BATCH: Final = 128
+"""Tree nodes per request."""
+PASSES: Final = 5
+"""Most descents of one repair, if the peer keeps dropping tree nodes."""
+_PAGE: Final = 4_000
+_MAX_LOST: Final = 1_000
+_MAX_PAUSE_S: Final = 1.0
+_BREATH_S: Final = 0.05
+_encode = msgspec.msgpack.Encoder().encode
+Roots = tuple[bytes, bytes]
+"""Hashes of a tree of live entries and of its tree of tombstones."""
+
+_FEW: Final = 1_000
+"""Entries that are always cheap to list."""
+
+
+@dataclass(frozen=True, slots=True)
+class RepairReport:
+    """What a repair did.
+
+    Attributes:
+        round_trips: Requests for tree nodes.
+        nodes: Tree nodes received.
+        bytes: Bytes of those requests and answers.
+        compared: Entries of either node that were compared.
+        regained: Missing nodes of this node's own tree that were fetched.
+        pulled: The entries that were taken over, and those that were refused.
+        is_equal: Whether both nodes have the same trees now.
+        is_ahead: Whether the peer seems to lack entries of this node.
+        asked_peer: Whether the peer was asked to run a repair itself.
+        taken: Roots of the peer's trees, live entries and tombstones, of which this node has
+            everything that passes its filter; None if something was refused.
+    """
+
+    round_trips: int = 0
+    nodes: int = 0
+    bytes: int = 0
+    compared: int = 0
+    regained: int = 0
+    pulled: Report = NOTHING_PULLED
+    is_equal: bool = False
+    is_ahead: bool = False
+    asked_peer: bool = False
+    taken: Roots | None = None
+
+
+async def run_repair(
+    context: PeerContext,
+    *,
+    is_gentle: bool = True,
+    asks_peer: bool = True,
+    most: int | None = None,
+) -> RepairReport:
+    """Compare the trees of both nodes, and take over every entry of the peer that differs.
+
+    Args:
+        context: This node and the peer.
+        is_gentle: Pause between two steps for as long as a step took.
+        asks_peer: If the peer lacks entries of this node, ask it to run a repair itself.
+        most: Give up after so many differences.
+
+    Raises:
+        NotFoundError: The peer gives this node no tree nodes.
+        BadRequestError: The peer sent bytes that are no part of its tree; none were stored.
+        AeorError: The peer cannot be reached, or the disk reported an error.
+    """
+    work = _Repair(context, is_gentle=is_gentle, most=most)
+    report = await work.run()
+    if report.is_ahead and asks_peer:
+        # This node's repair is done, even if the peer cannot be asked now.
+        with suppress(AeorError):
+            await context.remote.wake(context.repository.head.node, repair=True)
+            report = replace(report, asked_peer=True)
+    return report
+
+
+class _LostNodeError(CorruptError):
+    """A node of this node's own tree is missing or damaged; ``name`` is its id."""
+
+    def __init__(self, name: bytes, cause: CorruptError) -> None:
+        super().__init__(cause.message)
+        self.name = name
+
+
+@dataclass(slots=True)
+class _Repair:
+    """One running repair. Belongs to one task."""
+
+    context: PeerContext
+    is_gentle: bool
+    most: int | None = None
+    report: RepairReport = field(default_factory=RepairReport)
+    lives: Descent = field(init=False)
+    graves: Descent = field(init=False)
+
+    async def run(self) -> RepairReport:
+        """Descend until all differences were seen, or `PASSES` times."""
+        passes = 0
+        while True:
+            try:
+                is_whole = await self._pass()
+            except _LostNodeError as error:
+                await self._regain(error)
+                continue
+            passes += 1
+            if is_whole or self._is_too_much():
+                return self.report
+            if passes == PASSES:
+                return self._cut_short()
+            await asyncio.sleep(_BREATH_S * passes)
+
+    def _cut_short(self) -> RepairReport:
+        text = (
+            "it does not hold the tree that it names: it writes faster than can be read here, or "
+            "its tree is damaged; what was found is repaired, and the rest is tried again"
+        )
+        return replace(self.report, pulled=self.report.pulled.refusing(Problem("/", text)))
+
+    async def _pass(self) -> bool:
+        """Descend once from the peer's present roots; return whether all tree nodes were there."""
+        answer = await self._ask([])
+        header = answer.header
+        theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
+        self.lives, self.graves = Descent(theirs[0]), Descent(theirs[1])
+        self.report = replace(self.report, is_ahead=False)
+        await bridge.run(self._begin)
+        is_whole = True
+        while not self._is_too_much() and (names := self._wanted()):
+            began = asyncio.get_running_loop().time()
+            answer = await self._ask(names)
+            items = await bridge.run(self._compare, answer)
+            is_whole = is_whole and not answer.missing
+            for at in range(0, len(items), _PAGE):
+                await self._heal(items[at : at + _PAGE])
+            if self.is_gentle:
+                spent = asyncio.get_running_loop().time() - began
+                await asyncio.sleep(min(spent, _MAX_PAUSE_S))
+        is_whole = is_whole and not self._is_too_much()
+        head = self.context.repository.head
+        is_equal = (head.root, head.graves) == theirs
+        is_ahead = not is_equal and (self.report.is_ahead or not self.context.link.is_filtered)
+        taken = theirs if is_whole and not self.report.pulled.is_partial else None
+        self.report = replace(self.report, is_equal=is_equal, is_ahead=is_ahead, taken=taken)
+        return is_whole
+
+    def _is_too_much(self) -> bool:
+        return self.most is not None and self.report.compared > self.most
+
+    def _wanted(self) -> list[bytes]:
+        names = self.lives.wanted(BATCH)
+        # No honest peer has the same tree node in both trees. If one does, request it once.
+        return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
+
+    async def _ask(self, names: list[bytes]) -> NodesAnswer:
+        context = self.context
+        answer = await context.remote.nodes(names)
+        header = answer.header
+        context.check_peer(header.node_id, header.database)
+        self.report = replace(
+            self.report,
+            round_trips=self.report.round_trips + 1,
+            nodes=self.report.nodes + len(answer.bodies),
+            bytes=self.report.bytes + answer.size,
+        )
+        return answer
+
+    # Comparing, in a thread
+
+    def _begin(self) -> None:
+        with self.context.repository.view() as view:
+            ours = _ours(self.context.repository, view)
+            for descent, tree in zip((self.lives, self.graves), ours, strict=True):
+                self._sift(descent.begin(tree))
+
+    def _compare(self, answer: NodesAnswer) -> list[Item]:
+        """Take the tree nodes of an answer; return the peer's entries that differ from ours."""
+        found: list[Item] = []
+        with self.context.repository.view() as view:
+            ours = _ours(self.context.repository, view)
+            for descent, tree in zip((self.lives, self.graves), ours, strict=True):
+                for name in filter(descent.wants, answer.missing):
+                    descent.forget(name)
+                for name, body in answer.bodies.items():
+                    if descent.wants(name):
+                        try:
+                            found += self._sift(descent.take(name, body, tree))
+                        except BadRequestError as error:
+                            text = f"{self.context.link.address} lies about its tree: "
+                            raise BadRequestError(text + error.message) from error
+        return found
+
+    def _sift(self, differences: Iterator[Difference]) -> list[Item]:
+        """Return those of some differences that have an entry of the peer and pass the filters."""
+        wanted = self.context.link.filter
+        found: list[Item] = []
+        compared, is_ahead = 0, self.report.is_ahead
+        for key, ours, theirs in differences:
+            compared += 1
+            if not is_wanted(wanted, key):
+                continue
+            is_ahead = is_ahead or ours is not None
+            if theirs is not None:
+                found.append((key, theirs))
+        self.report = replace(
+            self.report, compared=self.report.compared + compared, is_ahead=is_ahead
+        )
+        return found
+
+    # Healing
+
+    async def _heal(self, items: list[Item]) -> None:
+        repository = self.context.repository
+        plan = await bridge.run(make_plan, repository, [_encode(items)], self.context.link.filter)
+        complete = await fetch(self.context, plan)
+        applied = await apply(self.context, complete.news)
+        pulled = self.report.pulled.plus(complete, applied, plan.told)
+        self.report = replace(self.report, pulled=pulled)
+
+    async def _regain(self, lost: _LostNodeError) -> None:
+        """Fetch a missing node of this node's own tree from the peer.
+
+        Raises:
+            CorruptError: The peer does not hold it, or too many are missing.
+        """
+        answer = await self._ask([lost.name])
+        body = answer.bodies.get(lost.name)
+        if body is None or self.report.regained >= _MAX_LOST:
+            text = f"{lost.message}, and {self.context.link.address} does not hold it"
+            raise CorruptError(text) from lost
+        await bridge.run(self.context.repository.trees.regain, lost.name, body)
+        self.report = replace(self.report, regained=self.report.regained + 1)
+
+
+def _ours(repository: Repository, view: View) -> tuple[Ours, Ours]:
+    """Return this node's trees; a missing tree node raises `_LostNodeError` with its id."""
+    lives, graves = repository.trees.ours(view.head)
+    return Ours(lives.root, _named(lives.read)), Ours(graves.root, _named(graves.read))
+
+
+def _named(read: Reader) -> Reader:
+    def read_named(name: bytes) -> Node:
+        try:
+            return read(name)
+        except CorruptError as error:
+            raise _LostNodeError(name, error) from error
+
+    return read_named
+
+
+async def run_first_cycle(context: PeerContext) -> Report:
+    """Take over every change that the peer has and this node lacks, as `run_cycle` does.
+
+    That is the first cycle with a peer, without a cursor. Where this node has nearly the same
+    files, comparing the trees costs far less than a list of all entries, which the peer then
+    leaves out. That is so in a mesh, between copies of a data folder, and after a cursor has
+    become void. With few files or many differences, the list is cheaper.
+    """
+    count = await bridge.run(_count, context.repository)
+    if count < _FEW and not context.link.meshed:
+        return await run_cycle(context)
+    try:
+        repair = await run_repair(
+            context, is_gentle=False, asks_peer=False, most=max(count // 10, _FEW)
+        )
+    except NotFoundError:  # the peer has a filter for this node, and so shows no tree
+        return await run_cycle(context)
+    # What was refused is in the list, too, and may be had by then.
+    before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, awaited=0)
+    return await run_cycle(msgspec.structs.replace(context, held=repair.taken), before=before)
+
+
+def _count(repository: Repository) -> int:
+    with repository.view() as view:
+        return view.count()

@@ -1,1 +1,0 @@
-"""Finds what two nodes disagree on, and fetches what one of them lost."""

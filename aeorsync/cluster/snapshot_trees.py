@@ -1,0 +1,209 @@
+"""Fetches the trees of snapshots that were made on other nodes.
+
+The record of a snapshot (`storage.snapshots.snapshots`) replicates like any file, but the tree it
+names may not be here. This node requests the missing tree nodes by id, checks each against its
+position (`core.tree.diff`), and then fetches the bytes of the files. All of it is stored as
+it arrives, so an interrupted fetch goes on where it stopped. Until a tree is complete, reading it
+answers 503.
+
+Links with filters are not asked, because a tree holds everything. There is no hurry: between two
+steps the task rests for as long as a step took.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from aeorsync.cluster.feed import contents_of
+from aeorsync.cluster.source import Source
+from aeorsync.core.paths import ROOT, parse_key
+from aeorsync.core.tree.diff import Descent
+from aeorsync.core.tree.nodes import EMPTY
+from aeorsync.core.versions import Content, parse_entry
+from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
+from aeorsync.remote.peer import Remote
+from aeorsync.runtime import bridge
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.roots import kept_roots
+
+PAUSE_S: Final = 5.0
+"""Pause between two checks for new records."""
+RETRY_S: Final = 60.0
+"""Pause between two attempts to complete a tree."""
+BATCH: Final = 128
+"""Tree nodes of one step."""
+_MAX_BYTES: Final = 6 << 20
+_MAX_PAUSE_S: Final = 1.0
+
+_log = get_logger(__name__)
+
+
+class SnapshotTrees:
+    """Completes the trees that must stay readable. Belongs to one event loop."""
+
+    def __init__(self, repository: Repository, source: Source) -> None:
+        """Prepare; `run` fetches the trees.
+
+        Args:
+            repository: This node's files.
+            source: Fetches files from the peers that may be asked for trees, too.
+        """
+        self._repository = repository
+        self._source = source
+        self._seen: bytes | None = None
+        self._is_blind = False
+        self._is_alone = False
+
+    async def run(self) -> None:
+        """Find incomplete trees and complete them; runs until cancelled."""
+        while True:
+            root = self._repository.head.root
+            is_whole = root == self._seen or await self.complete()
+            if is_whole:
+                self._seen = root
+            await (asyncio.sleep(PAUSE_S) if is_whole else self._rest())
+
+    async def _rest(self) -> None:
+        """Wait before the next attempt; if there was no active peer, only until there is one.
+
+        So a node that has just started, and has no connections yet, does not lose a minute.
+        """
+        loop = asyncio.get_running_loop()
+        end = loop.time() + RETRY_S
+        while (left := end - loop.time()) > 0:
+            await asyncio.sleep(min(PAUSE_S, left))
+            if self._is_alone and self._source.peers():
+                return
+
+    async def bring(self, contents: Sequence[Content]) -> None:
+        """Fetch files that are in no current tree: those of deleted and of given-up versions.
+
+        Raises:
+            UnavailableError: No reachable peer has all of them.
+        """
+        if not (await bridge.run(self._repository.touch, contents))[0]:
+            return
+        await self._fetch_files(list(contents))
+
+    async def complete(self) -> bool:
+        """Complete every tree as far as the peers allow; return whether all are complete."""
+        try:
+            wanted = await bridge.run(self._unknown)
+        except AeorError as error:
+            _log.warning("records cannot be read", reason=error.message)
+            self._is_blind = True
+            return False
+        if self._is_blind:
+            self._is_blind = False
+            await bridge.await_result(self._repository.recheck_trees())
+        left = set(wanted)
+        self._is_alone = not self._source.peers()
+        for root, name in wanted.items():
+            try:
+                await self._complete(root)
+            except AeorError as error:
+                _log.info("tree not complete yet", tree=name, reason=error.message)
+            else:
+                _log.info("tree is complete", tree=name, root=root.hex())
+                left.discard(root)
+        return not left
+
+    def _unknown(self) -> dict[bytes, str]:
+        """Return the roots of trees that may be incomplete, with their names.
+
+        Local records about trees that no snapshot or fork names any more are removed.
+        """
+        repository = self._repository
+        roots = kept_roots(repository)
+        whole = COMPLETE.all(repository).keys()
+        named = {root.hex() for root in roots}
+        for kind in (COMPLETE, LOST):
+            for text in kind.all(repository).keys() - named:
+                kind.at(text).remove(repository)
+        return {root: name for root, name in roots.items() if root.hex() not in whole}
+
+    async def _complete(self, root: bytes) -> None:
+        """Complete one tree.
+
+        Raises:
+            UnavailableError: No reachable peer has all of it.
+        """
+        descent = Descent(root)
+        while names := descent.wanted(BATCH):
+            began = asyncio.get_running_loop().time()
+            await self._fetch_nodes(descent, names)
+            contents = await bridge.run(self._enter, descent, names)
+            await self._fetch_files(contents)
+            spent = asyncio.get_running_loop().time() - began
+            await asyncio.sleep(min(spent, _MAX_PAUSE_S))
+        if root != EMPTY:
+            await bridge.run(self._note_whole, root)
+            await bridge.await_result(self._repository.recheck_trees())
+
+    def _note_whole(self, root: bytes) -> None:
+        COMPLETE.at(root.hex()).write(self._repository, value=True)
+        LOST.at(root.hex()).remove(self._repository)
+
+    async def _fetch_nodes(self, descent: Descent, names: Sequence[bytes]) -> None:
+        missing = set((await bridge.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing)
+        for remote in self._source.peers():
+            missing = await self._fetch_from(remote, descent, missing)
+            if not missing:
+                return
+        if missing:
+            raise UnavailableError(f"{len(missing)} tree nodes are with nobody who can be asked")
+
+    async def _fetch_from(
+        self, remote: Remote, descent: Descent, missing: set[bytes]
+    ) -> set[bytes]:
+        """Fetch tree nodes from one peer; return those that it does not have."""
+        while missing:
+            try:
+                answer = await remote.nodes(sorted(missing))
+                for name, body in answer.bodies.items():
+                    descent.check(name, body)
+            except AeorError as error:
+                _log.info("no nodes from a peer", peer=remote.address, reason=error.message)
+                break
+            await bridge.run(self._keep, answer.bodies)
+            missing = missing - answer.bodies.keys()
+            if missing <= answer.missing:
+                break
+        return missing
+
+    def _keep(self, bodies: dict[bytes, bytes]) -> None:
+        trees = self._repository.trees
+        for name in bodies.keys() - trees.missing(bodies):
+            trees.regain(name, bodies[name])  # the stored copy is damaged
+        trees.put(bodies)
+
+    def _enter(self, descent: Descent, names: Sequence[bytes]) -> list[Content]:
+        """Descend through tree nodes that are here; return the files that their entries need.
+
+        Raises:
+            CorruptError: A tree node is damaged.
+            BadRequestError: A tree node is no part of that tree, or has a malformed entry.
+        """
+        found: list[Content] = []
+        with self._repository.view() as view:
+            ours, _ = self._repository.trees.ours(view.head)
+            bodies = self._repository.trees.bodies(names, _MAX_BYTES).found
+            if not bodies:
+                raise CorruptError(f"tree node {names[0].hex()} is damaged here")
+            for name, body in bodies.items():
+                for key, _, data in descent.take(name, body, ours):
+                    if data is not None:
+                        # Checked here, since later readers of the tree trust its paths.
+                        if parse_key(key, allow_system=True) == ROOT:
+                            raise BadRequestError("the root is no entry")
+                        versions = parse_entry(data).versions
+                        if self._repository.placement.keeps(key):
+                            found += contents_of(versions)
+        return list(dict.fromkeys(found))
+
+    async def _fetch_files(self, contents: list[Content]) -> None:
+        left, _ = await self._source.files(contents)
+        if left and (await bridge.run(self._repository.touch, left))[0]:
+            raise UnavailableError(f"{len(left)} files are whole with nobody who can be asked")
