@@ -55,7 +55,7 @@ _MODULES: Final = {
         "start": "start",
         "console": "admin.console",
         "shell": "shell.command",
-        "top": "top.command",
+        "top": "cluster.top",
         "status": "status",
         "cluster": "cluster.command",
         "peers": "admin.peers",
@@ -71,9 +71,9 @@ _MODULES: Final = {
         "export": "admin.maintenance",
         "import": "admin.maintenance",
         "move": "admin.move",
-        "key": "admin.signing_key",
-        "leave": "admin.leave",
-        "emergency-reset": "admin.reset",
+        "key": "admin.identity",
+        "leave": "admin.identity",
+        "emergency-reset": "admin.identity",
     },
 }
 """The module of each command, in the order of the help."""

@@ -25,7 +25,7 @@ OWN = {
     "cluster.members.absence:Absence._last": "a note of our own database",
     "storage.records.exposed_keys:ExposedKeys._known": "a note of our own database",
     "remote.proxies:_parse": "a variable that who starts the program sets",
-    "cli.admin.codes:parse_code": "hands it to `Code.parse`",
+    "cli.admin.trusting:parse_code": "hands it to `Code.parse`",
     "cli.amounts:parse_moment": "what who calls the command types",
     "cli.amounts:parse_size": "what who calls the command types",
     "config.shared:_parse": "what who starts the program says",

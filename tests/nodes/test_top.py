@@ -8,8 +8,7 @@ import pytest
 from textual.pilot import Pilot
 from textual.widgets import DataTable, RichLog, Static
 
-from aeorsync.cli.top.conflicts import ConflictList
-from aeorsync.cli.top.view import ClusterView, Question
+from aeorsync.cli.cluster.top_view import ClusterView, ConflictList, Question
 from aeorsync.config.settings import Target
 from tests.nodes.conftest import COMMAND, Run
 from tests.support.nodes import NodeProcess, is_active, wait_until

@@ -95,7 +95,7 @@ def login(
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
         refuse_with_others("a code, which proves who the node is,", others)
-        from aeorsync.cli.admin.codes import parse_code, redeem  # noqa: PLC0415
+        from aeorsync.cli.admin.trusting import parse_code, redeem  # noqa: PLC0415
 
         node = redeem(given.text, parse_code(secret)).node
         _store(name, node, as_json=as_json)

@@ -3,8 +3,9 @@
 Links belong to ``aeorsync peers``; the commands of the same names here are those of `admin.peers`.
 """
 
+import asyncio
 import sys
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.console import RenderableType
@@ -12,14 +13,23 @@ from rich.text import Text
 
 from aeorsync.cli.admin import peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find
-from aeorsync.cli.cluster import joining, leaving, overview
+from aeorsync.cli.cluster import overview
+from aeorsync.cli.cluster.overview import words
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.file_client import on
+from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
-from aeorsync.config.settings import Exit
-from aeorsync.config.target import FINGERPRINT_VARIABLE
+from aeorsync.cli.output.text import console, count
+from aeorsync.config import values
+from aeorsync.config.settings import Exit, Profiles, Target, target
+from aeorsync.config.target import FINGERPRINT_VARIABLE, fingerprint_given, join_key
+from aeorsync.core.addresses import complete
+from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import printable
+
+if TYPE_CHECKING:
+    from aeorsync.client import AsyncClient
 
 EPILOG: Final = """\
 Examples:
@@ -33,9 +43,7 @@ aeorsync cluster peer set-role nas readonly
 Filters, directions and speeds of links: aeorsync peers.
 """
 _ROLES: Final = {"full": False, "readonly": True}
-
 commands = Commands()
-
 JoinTokenOption = Annotated[
     str | None,
     typer.Option(
@@ -45,6 +53,15 @@ JoinTokenOption = Annotated[
         " (AEORSYNC_JOIN_TOKEN)",
     ),
 ]
+
+_DEADLINE_S: Final = 90.0
+_PAUSE_S: Final = 0.3
+_TRIES: Final = 200
+
+LEAVING: Final = "/sync/leaving"
+_LOOK_S: Final = 1.0
+_LONG_S: Final = 120.0
+_STAYS: Final = "this node stays, and takes changes again"
 
 
 @commands.group("cluster", EPILOG)
@@ -97,9 +114,7 @@ def join(
     """
     node = caller.node
     if address is not None:
-        joining.join(
-            node, address, join_token, fingerprint, is_merging=merge, as_json=caller.as_json
-        )
+        _join(node, address, join_token, fingerprint, is_merging=merge, as_json=caller.as_json)
         return
     if merge or join_token is not None or fingerprint is not None:
         raise CommandError("name a node whose cluster to join; nothing was done", Exit.USAGE)
@@ -129,7 +144,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     node = caller.node
     member = find(node, name, MEMBERS)
     called = printable(name)
-    orphans = leaving.orphans_of(node, member["node_id"])
+    orphans = _orphans_of(node, member["node_id"])
     text = (
         f"Remove {called} for ever? What only it has stays there; if it runs, let it leave first:"
         " aeorsync cluster leave. It can come back as a new node only."
@@ -158,16 +173,16 @@ def leave(
     if stay:
         if remove:
             raise CommandError("say --stay or --remove; nothing was changed", Exit.USAGE)
-        leaving.stay(node, as_json=caller.as_json)
+        _stay(node, as_json=caller.as_json)
         return
-    orphans = leaving.orphans_of(node, caller.ask("GET", "/sync/status")["node_id"])
+    orphans = _orphans_of(node, caller.ask("GET", "/sync/status")["node_id"])
     if remove:
         text = "Remove this node for ever at the end? It can only come back as a new node."
         _confirm_orphans(orphans, text, is_agreed=yes)
     elif orphans:
         # Scripts that say nothing go on: leaving can be taken back.
         _confirm_orphans(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
-    leaving.leave(node, removes=remove, as_json=caller.as_json)
+    _leave(node, removes=remove, as_json=caller.as_json)
 
 
 def _confirm_orphans(orphans: str, question: str, *, is_agreed: bool) -> None:
@@ -228,7 +243,7 @@ def push_config(
 
     Within a cluster all of that travels by itself, so a member needs it only once.
     """
-    joining.admit(caller.node, address, join_token, as_json=caller.as_json)
+    _admit(caller.node, address, join_token, as_json=caller.as_json)
 
 
 def _draw_identity(facts: Reply) -> list[RenderableType]:
@@ -252,8 +267,184 @@ def _draw_identity(facts: Reply) -> list[RenderableType]:
 cluster.command("pull", help="As aeorsync peers pull: bring here what peers have, now.")(
     peers.pull
 )
+
+
 cluster.command("sync", hidden=True)(peers.pull)
+
+
 peer.command("remove", help="As aeorsync peers remove: unlink; files stay.")(peers.remove)
+
+
 push.command("records", help="As aeorsync peers push: bring to peers what they lack, now.")(
     peers.push
 )
+
+
+def _join(  # one parameter a flag
+    node: Target,
+    address: str,
+    secret: str | None,
+    fingerprint: str | None,
+    *,
+    is_merging: bool,
+    as_json: bool,
+) -> None:
+    """Let a node join the cluster of the one at an address.
+
+    Raises:
+        CommandError: It did not join; nothing was changed.
+    """
+    url = _url(address, node)
+    if url == node.url:
+        raise CommandError(
+            f"{url} is the node that was asked to join; say which one should join {url}:"
+            " --url or --profile",
+            Exit.USAGE,
+        )
+    known = fingerprint_given(fingerprint) or Profiles.find().authority_of(url)
+    reply = _joined(node, url, _key_for(url, secret), known, is_merging=is_merging)
+    show(reply, lambda reply: _draw_joined(reply, node.url, url), as_json=as_json)
+
+
+def _admit(node: Target, address: str, secret: str | None, *, as_json: bool) -> None:
+    """Let the node at an address join the cluster of another one.
+
+    Raises:
+        CommandError: It did not join; nothing was changed.
+    """
+    url = _url(address, node)
+    other = Target(url, _key_for(url, secret), target(url, None).cluster_ca)
+    ours, theirs = ask(node, "GET", "/sync/status"), ask(other, "GET", "/sync/status")
+    if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
+        reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
+        text = f"{printable(url)} is in this cluster; its settings follow by themselves"
+        show(reply, lambda _: [Text(text)], as_json=as_json)
+        return
+    known = Profiles.find().authority_of(node.url)
+    reply = _joined(other, ours.get("address") or node.url, node.key, known, is_merging=False)
+    show(reply, lambda reply: _draw_joined(reply, url, node.url), as_json=as_json)
+
+
+def _url(address: str, node: Target) -> str:
+    """Return the URL of another node; ``host:port`` gets the scheme by which ``node`` is asked."""
+    return values.parse_url(values.Given(complete(address, node.url.partition(":")[0]), "ADDRESS"))
+
+
+def _draw_joined(reply: Reply, asked: str, other: str) -> "list[RenderableType]":
+    """Render who joined whom: of two nodes, one that is alone joins the other."""
+    joined, host = (asked, other) if reply["is_restarting"] else (other, asked)
+    lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
+    if Profiles.find().authority_of(joined) not in {None, Profiles.find().authority_of(host)}:
+        text = f"it has a certificate of that cluster; log in again: aeorsync login {joined}"
+        lines.append(Text(text, "dim"))
+    return lines
+
+
+def _joined(
+    node: Target, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
+) -> Reply:
+    """Let a node join; at a terminal, ask first whom to trust, and whether to merge clusters."""
+    body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
+    try:
+        reply = ask(node, "POST", "/sync/joining", body, deadline_s=_DEADLINE_S)
+    except CommandError as error:
+        cause = error.__cause__
+        details = cause.details if isinstance(cause, AeorError) else {}
+        lines, found = details.get("lines"), details.get("fingerprint")
+        if isinstance(found, str) and fingerprint is None and sys.stdin.isatty():
+            # Imported here: it loads what makes connections.
+            from aeorsync.remote.authorities import ask_to_trust  # noqa: PLC0415
+
+            confirm(ask_to_trust(address, found), is_agreed=False)
+            return _joined(node, address, key, found, is_merging=is_merging)
+        if not isinstance(lines, tuple) or is_merging:
+            raise
+        question = "\n".join((*lines, "Make one cluster of the two?"))
+        if not sys.stdin.isatty():
+            raise CommandError(f"{question} Say --merge to do it", error.exit_code) from error
+        confirm(question, is_agreed=False)
+        return _joined(node, address, key, fingerprint, is_merging=True)
+    _await_ready(node)
+    return reply
+
+
+def _await_ready(node: Target) -> None:
+    """Wait until a node that begins anew serves again, so that the next command finds it."""
+    import asyncio  # noqa: PLC0415  # takes a while to load
+
+    async def wait(client: "AsyncClient") -> None:
+        for _ in range(_TRIES):
+            try:
+                await client.call("GET", "/system/ready")
+            except UnavailableError:
+                await asyncio.sleep(_PAUSE_S)
+            else:
+                return
+
+    on(node, wait)
+
+
+def _key_for(url: str, secret: str | None) -> str | None:
+    """Return the root key for a server: as given, stored or typed."""
+    key = secret or join_key(url)
+    if key is None and sys.stdin.isatty():
+        key = typer.prompt(f"Root key of {url} (not shown)", hide_input=True, err=True)
+    if key is None:
+        raise CommandError(f"{url} wants a root key; store it: aeorsync login {url}", Exit.CONFIG)
+    return key.strip()
+
+
+def _orphans_of(node: Target, node_id: int) -> str:
+    """Return what a node would leave behind, a sentence a line; empty for nothing."""
+    try:
+        reply = ask(node, "GET", f"{MEMBERS}/{node_id}/orphans", deadline_s=_LONG_S)
+    except CommandError as error:
+        if isinstance(error.__cause__, NotFoundError):  # nodes of an older version do not tell
+            return ""
+        raise
+    return "\n".join(map(printable, reply["lines"]))
+
+
+def _stay(node: Target, *, as_json: bool) -> None:
+    """Take back that a node is leaving."""
+    show(ask(node, "DELETE", LEAVING), lambda _: [Text(_STAYS)], as_json=as_json)
+
+
+def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
+    """Have a node leave, and wait until others have everything that only it had.
+
+    Args:
+        node: The node.
+        removes: Whether it is removed from the cluster at the end.
+        as_json: Print its last state as one JSON object.
+    """
+    state = ask(node, "PUT", LEAVING)
+    try:
+        with console(err=True).status(words(state)) as shown:
+            while not state["done"]:
+                asyncio.run(asyncio.sleep(_LOOK_S))
+                state = ask(node, "GET", LEAVING)
+                if not state["leaving"]:
+                    raise CommandError("somebody has decided that this node stays")
+                shown.update(words(state))
+    except KeyboardInterrupt:
+        text = "the node goes on leaving: aeorsync cluster status shows how far it is; to keep it:"
+        raise CommandError(f"{text} aeorsync cluster leave --stay") from None
+    node_id = ask(node, "GET", "/sync/status")["node_id"]
+    if removes and not state["removed"]:
+        ask(node, "DELETE", f"{MEMBERS}/{node_id}")
+        state = ask(node, "GET", LEAVING)
+    show({"node_id": node_id, **state}, _draw_left, as_json=as_json)
+
+
+def _draw_left(state: Reply) -> list[Text]:
+    lines = [Text("other nodes have everything: this one may be switched off")]
+    if state["deleted"]:
+        text = f"{count(state['deleted'], 'deleted file')} can be restored only while it is there"
+        lines.append(Text(text, "yellow"))
+    if state["removed"]:
+        lines.append(Text("it is removed from the cluster, and can come back as a new node only"))
+    else:
+        text = "To come back later, start it and say --stay. If it will not come back:"
+        lines += [Text(text, "dim"), Text("  aeorsync cluster leave --remove", "cyan")]
+    return lines

@@ -6,7 +6,6 @@ from typing import Final, TypeAlias
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from aeorsync.cli.cluster.leaving import words
 from aeorsync.cli.node_call import Reply, ask
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import count, size, table
@@ -208,6 +207,17 @@ def _work(node: Reply) -> Iterator[str]:
         yield f"fetches {count(moves['lacking'], 'file')} ({size(left)}{some}){time}"
     if moves and moves["problem"]:
         yield moves["problem"]
+
+
+def words(state: Reply) -> str:
+    """Return in a few words how far a node is that is leaving."""
+    if state["done"]:
+        return "may be switched off"
+    if state["problem"]:
+        return f"leaving: {state['problem']}"
+    if state["files"]:
+        return f"leaving: {count(state['files'], 'file')} ({size(state['bytes'])}) to hand over"
+    return "leaving"
 
 
 def kept(node: Reply) -> str:

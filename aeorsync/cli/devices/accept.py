@@ -61,7 +61,7 @@ def accept(
     overwritten unseen.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
-    from aeorsync.cli.admin.codes import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
+    from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
     from aeorsync.cli.devices.keeping import AGAIN, keep, require_place  # noqa: PLC0415
     from aeorsync.cli.devices.service import Stays, limits  # noqa: PLC0415
 

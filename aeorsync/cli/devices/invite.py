@@ -178,7 +178,7 @@ def _show(made: Reply) -> None:
     until = datetime.fromtimestamp(made["expires_at"] / 1000, UTC).astimezone()
     say(Text.assemble("On the other computer:  ", (printable(made["command"]), "bold")))
     if made["url"].startswith("http:"):
-        from aeorsync.cli.admin.codes import UNENCRYPTED  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.admin.trusting import UNENCRYPTED  # noqa: PLC0415  # loads HTTP
 
         say(Text(UNENCRYPTED.format(printable(made["url"])), "yellow"), err=True)
     text = f"The code works once, until {until:%H:%M}."

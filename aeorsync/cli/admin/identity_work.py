@@ -1,4 +1,4 @@
-"""Does the work of `cli.admin.signing_key`, which must not wait for the stores to load."""
+"""Does the work of `cli.admin.identity`, which must not wait for the stores to load."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -8,28 +8,28 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.cli.main import app
-from aeorsync.cli.shell import tree
+from aeorsync.cli.shell import session
 
 WORDS = st.lists(st.text(alphabet="ab -\"'\\$é?*", max_size=6), max_size=4)
 
 
 def offered(text: str, *inside: str) -> list[str]:
-    return [one.word for one in tree.complete(inside, tree.split(text))]
+    return [one.word for one in session.complete(inside, session.split(text))]
 
 
 @given(WORDS)
 def test_a_line_has_the_words_that_somebody_quoted(words: list[str]) -> None:
     line = shlex.join(words)
-    assert tree.split(f"{line} ").words == words
+    assert session.split(f"{line} ").words == words
 
 
 @pytest.mark.parametrize("text", ["ls '/a b", 'ls "/a b', r"ls /a\ b", "ls '/a'' b"])
 def test_the_word_at_the_cursor_needs_no_closing_quote(text: str) -> None:
-    assert tree.split(text) == (["ls"], "/a b", 3)
+    assert session.split(text) == (["ls"], "/a b", 3)
 
 
 def test_commands_are_those_of_the_table() -> None:
-    names = {one.name for one in tree.follow([])[0].command.commands.values() if not one.hidden}
+    names = {one.name for one in session.follow([])[0].command.commands.values() if not one.hidden}
     assert set(offered("")) == names
     assert app.info.name == "aeorsync"
     assert offered("clus") == ["cluster"]
@@ -41,7 +41,7 @@ def test_commands_are_those_of_the_table() -> None:
 
 def test_flags_are_offered_with_their_help() -> None:
     assert offered("ls --rec") == ["--recursive"]
-    assert all(one.help for one in tree.complete((), tree.split("cluster status --")))
+    assert all(one.help for one in session.complete((), session.split("cluster status --")))
     assert offered("ls -- --rec") == []
 
 

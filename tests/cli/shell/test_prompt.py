@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.shell.history import MAX_LINES, KeptHistory
+from aeorsync.cli.shell.prompt import MAX_LINES, KeptHistory
 
 
 def test_lines_come_back_latest_first_and_are_for_their_owner_alone(tmp_path: Path) -> None:

@@ -15,7 +15,6 @@ aeorsync top
 
 aeorsync top --url https://files.example:6830
 """
-
 commands = Commands()
 
 
@@ -34,7 +33,7 @@ def top(*, server: Server) -> None:
     node = server.node
     overview.collected(node)  # what is wrong with the address or the key is told as everywhere
     # Imported here: loading it takes longer than most commands run.
-    from aeorsync.cli.top.view import ClusterView  # noqa: PLC0415
+    from aeorsync.cli.cluster.top_view import ClusterView  # noqa: PLC0415
 
     with environment_kept():
         ClusterView(node).run()

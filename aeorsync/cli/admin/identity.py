@@ -1,0 +1,244 @@
+"""``aeorsync key``, ``leave``, ``emergency-reset``: give a stopped node other keys, or a new id.
+
+A node that joins a cluster gets its signing key automatically. ``aeorsync key`` is for keeping a
+copy in a safe place, for nodes that cannot reach each other when they are set up, and for
+replacing a key that leaked. The key is a secret: it is written to a file of mode 0600, or to
+standard output if the user says so, and appears in no log and no message. A *fingerprint* tells
+keys apart.
+"""
+
+import json
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+from rich.console import Console
+
+from aeorsync.cli.commands import Commands
+from aeorsync.cli.node_call import JsonOption
+from aeorsync.cli.output.confirm import YesOption, confirm
+from aeorsync.cli.setting_option import DataFolderOption, option
+from aeorsync.config.settings import Exit, load
+from aeorsync.core.text import decode_text
+from aeorsync.errors import BadRequestError, StartupError
+
+if TYPE_CHECKING:
+    from aeorsync.core.auth.tokens import SigningKey
+
+commands = Commands()
+_MAX_KEY: Final = 1024
+
+_LEFT: Final = """\
+{data} has left cluster {old}.
+It is cluster {new} now, alone, with {has}.
+Start it without --join; or with --join URL --merge, to be in a cluster again with
+its files, as a new node. Keys and users are valid here as before; to have a new
+root key, and only that:
+    aeorsync emergency-reset -D {data}
+Folders that are synced with this node stop, and say so; to go on with it:
+    aeorsync sync forget FOLDER
+The others keep what they have. So that they do not wait for this node, tell one:
+    aeorsync cluster remove {node} --url URL
+unless another machine still runs as that node, from a copy of this folder."""
+
+
+@commands.group("key")
+def key() -> None:
+    """Export or import the cluster's signing key."""
+
+
+@key.command("export")
+def export_key(
+    *,
+    data: DataFolderOption,
+    output: Annotated[
+        str, typer.Option("-o", "--output", metavar="FILE", help="A new file; - prints the key.")
+    ],
+    as_json: JsonOption = False,
+) -> None:
+    """Write the signing key to a new file that only you can read; a node may be running.
+
+    Whoever has the key is the cluster: they can read and write everything.
+    """
+    # Imported here: help and refusals need not wait for it.
+    from aeorsync.runtime.disk.durable import write_once  # noqa: PLC0415
+    from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
+
+    folder = DataFolder(data)
+    if not folder.has_key:
+        folder.check_lived_in()
+    key = folder.kept_key()
+    if output == "-":
+        text = (
+            "warning: this is the cluster's signing key: whoever has it can read and write"
+            " everything"
+        )
+        typer.secho(text, err=True, fg=typer.colors.YELLOW)
+        print(json.dumps({"signing_key": key.to_text()}) if as_json else key.to_text())  # noqa: T201
+        return
+    target = Path(output)
+    if target.exists():
+        raise StartupError(f"{target} exists; choose a new name", Exit.USAGE)
+    try:
+        write_once(target, key.to_text().encode() + b"\n", mode=0o600)
+    except OSError as error:
+        text = f"{target} cannot be written: {error.strerror}"
+        raise StartupError(text, Exit.FAILED) from error
+    facts = {"written": str(target), "fingerprint": key.fingerprint}
+    text = f"the signing key {key.fingerprint} is in {target}; keep it safe"
+    typer.echo(json.dumps(facts) if as_json else text)
+
+
+@key.command("import")
+def import_key(  # noqa: PLR0913  # one flag a setting
+    *,
+    source: Annotated[
+        str, typer.Argument(metavar="FILE", help="The exported file; - reads standard input.")
+    ],
+    data: DataFolderOption,
+    auth: Annotated[
+        str | None,
+        typer.Option(
+            "--auth",
+            metavar="file://PATH",
+            help="The identity file, if the node has its keys there. (AEORSYNC_AUTH)",
+        ),
+    ] = None,
+    store: Annotated[str | None, option("store")] = None,
+    postgres: Annotated[str | None, option("postgres")] = None,
+    s3: Annotated[str | None, option("s3")] = None,
+    config: Annotated[str | None, option("config")] = None,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Replace the signing key of a stopped node; a new data folder is made if there is none.
+
+    What was signed or sealed with the old key is void: tokens (log in again), ETags
+    and bases (read again), and links to nodes that still have the old key.
+    """
+    given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
+    settings = load({**given, "data": str(data)})
+    key = _read_key(source)
+    # Imported here: help and refusals need not wait for the stores.
+    from aeorsync.cli.admin.identity_work import replace_key  # noqa: PLC0415
+
+    replace_key(settings, key, is_agreed=yes, as_json=as_json)
+
+
+def _read_key(source: str) -> "SigningKey":
+    from aeorsync.core.auth.tokens import SigningKey  # noqa: PLC0415
+
+    try:
+        if source == "-":
+            data = sys.stdin.buffer.read(_MAX_KEY)
+        else:
+            with Path(source).open("rb") as file:
+                data = file.read(_MAX_KEY)
+        return SigningKey.from_file(decode_text(data))
+    except OSError as error:
+        raise StartupError(f"{source} cannot be read: {error.strerror}", Exit.USAGE) from error
+    except BadRequestError as error:
+        # The content is not shown, because it may be a key all the same.
+        raise StartupError(
+            f"{source} holds no signing key (one line of base64)", Exit.USAGE
+        ) from error
+
+
+@commands.command("leave")
+def leave(
+    *,
+    data: DataFolderOption,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Have a stopped node leave its cluster, and go on alone with all that it has.
+
+    It gets a signing key of its own and forgets its links. The other nodes keep what
+    they have. To bring to them what only this node has, before it is switched off:
+    aeorsync cluster leave.
+    """
+    # Imported here: help and refusals need not wait for it.
+    from aeorsync.cluster.members.join import contents_of_cluster  # noqa: PLC0415
+    from aeorsync.cluster.members.leave import (  # noqa: PLC0415
+        find_orphans,
+        go_alone,
+        told,
+    )
+    from aeorsync.errors import StartupError  # noqa: PLC0415
+    from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
+    from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
+
+    folder = DataFolder(data)
+    folder.check_lived_in()
+    repository = open_repository(folder, new_node_id())
+    try:
+        try:
+            old = folder.kept_key().fingerprint
+        except StartupError:
+            old = "whose key is lost"
+        node = repository.head.node
+        lines = told(find_orphans(repository, node), f"node {node}")
+        if yes and lines:
+            typer.echo("\n".join(lines), err=True)
+        question = (
+            f"Leave cluster {old} with {data}? It keeps its files, keys and users, and goes on"
+            " alone; what is written on either side from now on does not reach the other."
+        )
+        confirm("\n".join((*lines, question)), is_agreed=yes)
+        new = go_alone(folder, repository).fingerprint
+        has, now = contents_of_cluster(repository), repository.head.node
+    finally:
+        repository.close()
+    facts = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
+    text = _LEFT.format(data=data, old=old, new=new, has=has, node=node)
+    typer.echo(json.dumps(facts) if as_json else text)
+
+
+@commands.command("emergency-reset")
+def emergency_reset(
+    *,
+    data: DataFolderOption,
+    yes: Annotated[bool, typer.Option("-y", "--yes", "--force", help="Do not ask.")] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Revoke all root keys of a stopped node and make a new one, which is shown once.
+
+    Once the node runs again, the same holds on every node of its cluster: the old
+    keys and all tokens from them are refused everywhere. If the folder has a
+    file root.key, the new key is in it, too.
+    """
+    # Imported here: help and refusals need not wait for it.
+    from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
+    from aeorsync.runtime.disk.durable import write_once  # noqa: PLC0415
+    from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
+    from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
+    from aeorsync.storage.records.accounts import Accounts  # noqa: PLC0415
+
+    folder = DataFolder(data)
+    folder.check_lived_in()
+    repository = open_repository(folder, new_node_id())
+    try:
+        confirm(
+            f"Revoke all root keys of {data}, here and on every node of its cluster?",
+            is_agreed=yes,
+        )
+        text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())
+    finally:
+        repository.close()
+    _tell_root_key(text, revoked, as_json=as_json)
+    if folder.root_key.exists():
+        write_once(folder.root_key, f"{text}\n".encode())
+
+
+def _tell_root_key(text: str, revoked: int, *, as_json: bool) -> None:
+    if as_json:
+        print(json.dumps({"root_key": text, "revoked": revoked}))  # noqa: T201  # the product
+        return
+    keys = "1 root key was" if revoked == 1 else f"{revoked} root keys were"
+    console = Console(highlight=False, soft_wrap=True)
+    console.print(f"{keys} revoked. New root key, shown only this once. Keep it safe:")
+    console.print(f"  {text}", style="bold yellow")
+    console.print(
+        "Start the node: the other nodes of its cluster hear of it when they are linked."
+    )

@@ -1,1 +1,0 @@
-"""A live view of a cluster for a terminal: ``aeorsync top``."""
