@@ -26,6 +26,9 @@ status that carries it.
     ├── BusyError              409    it is being done already; wait until that has ended
     ├── StaleError             409    the head moved; re-read and retry
     ├── CorruptError           500    bytes do not match the name they are stored under
+    ├── ForgedError            -      a private folder was changed without its key
+    ├── PassphraseError        -      no slot of a private folder opens with this passphrase
+    ├── OtherFolderError       -      the node has not the private folder that was opened
     ├── UnavailableError       503    a peer, a disk or this node cannot serve now
     │   ├── AwayError          503    a node that was away for long, and has to ask first
     │   ├── FullError          507    there is no room on a disk
@@ -253,6 +256,24 @@ class CorruptError(AeorError):
 
     code = "CORRUPT"
     status = 500
+
+
+class ForgedError(AeorError):
+    """Something in a private folder was written, moved or put back without its key."""
+
+    code = "FORGED"
+
+
+class PassphraseError(AeorError):
+    """No slot of a private folder opens with this passphrase."""
+
+    code = "WRONG_PASSPHRASE"
+
+
+class OtherFolderError(AeorError):
+    """Where a private folder was, the node has none, or one with another key."""
+
+    code = "OTHER_FOLDER"
 
 
 class UnavailableError(AeorError):

@@ -59,6 +59,7 @@ class Exit(IntEnum):
     PROBLEMS = 31
     MASS_DELETION = 32
     FOLDER_GONE = 33
+    LOCKED = 34
     INTERRUPTED = 130
 
 

@@ -237,3 +237,8 @@ def resolve_link(link_path: TreePath, target: str) -> TreePath | None:
 def to_names(path: TreePath) -> list[str]:
     """Return the components of ``path``, outermost first; the root has none."""
     return path[1:].split("/") if path != ROOT else []
+
+
+def literal(path: str) -> str:
+    """Return the glob that matches just this path."""
+    return "".join(f"\\{char}" if char in "*?[]{}!\\,^-" else char for char in path)

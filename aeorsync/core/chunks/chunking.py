@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from functools import cache
 from typing import TYPE_CHECKING
 
+from aeorsync.core.hashing import Buffer
+
 if TYPE_CHECKING:
     from pyfastcdc import FastCDC
 
@@ -28,18 +30,32 @@ def _cutter() -> "FastCDC":
     return FastCDC(avg_size=AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_CHUNK)
 
 
-def _certain(data: bytes | memoryview) -> Iterator[int]:
-    """Yield where chunks end, except an end that more data could still move."""
-    for chunk in _cutter().cut_buf(data):
-        stop = chunk.offset + chunk.length
-        if stop < len(data) or chunk.length == MAX_CHUNK:
-            yield stop
+class Chunking:
+    """How the bytes of a file become chunks; a private folder has a way of its own."""
+
+    longest = MAX_CHUNK
+
+    def lengths(self, data: Buffer) -> Iterator[int]:
+        """Yield the lengths of the parts into which some bytes are cut."""
+        return (part.length for part in _cutter().cut_buf(data))
+
+    def to_chunk(self, part: bytes | memoryview) -> bytes | memoryview:
+        """Return the chunk that holds a part of a file."""
+        return part
+
+    def from_chunk(self, chunk: bytes) -> bytes:
+        """Return the part of a file that a chunk holds."""
+        return chunk
+
+
+PLAIN = Chunking()
 
 
 class Chunker:
     """Cuts one file. Feed it in order, then call `finish` once; not for use by two threads."""
 
-    def __init__(self) -> None:
+    def __init__(self, chunking: Chunking = PLAIN) -> None:
+        self._chunking = chunking
         self._rest = b""
         # Bytes fed so far minus bytes of chunks yielded so far; checked against `_rest`.
         self._due = 0
@@ -65,8 +81,8 @@ class Chunker:
         fresh = memoryview(data)
         if before := len(self._rest):
             # Copies no more than the first chunk can hold.
-            joined = self._rest + fresh[: MAX_CHUNK - before]
-            first = next(_certain(joined), 0)
+            joined = self._rest + fresh[: self._chunking.longest - before]
+            first = next(self._certain(joined), 0)
             if not first:
                 self._rest = joined
                 return
@@ -77,10 +93,18 @@ class Chunker:
                 # The cutter reads two bytes at a time, so it had not seen an odd last byte before.
                 fresh = memoryview(self._rest[first:] + data)
         start = 0
-        for stop in _certain(fresh):
+        for stop in self._certain(fresh):
             yield fresh[start:stop]
             start = stop
         self._rest = bytes(fresh[start:])
+
+    def _certain(self, data: Buffer) -> Iterator[int]:
+        """Yield where chunks end, except an end that more data could still move."""
+        stop = 0
+        for length in self._chunking.lengths(data):
+            stop += length
+            if stop < len(data) or length == self._chunking.longest:
+                yield stop
 
     def finish(self) -> bytes:
         """Return the last chunk; empty when the file was empty or ended on a cut."""

@@ -14,6 +14,7 @@ import msgspec
 
 from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
+from aeorsync.core.paths import literal
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
@@ -113,11 +114,10 @@ class Scope(NamedTuple):
         """The patterns to ask the server for; None for everything."""
         if not self.prefix:
             return None
-        escaped = "".join(f"\\{char}" if char in _SPECIAL else char for char in self.prefix)
+        escaped = literal(self.prefix)
         return [escaped, f"{escaped}/**"]
 
 
-_SPECIAL: Final = frozenset("*?[]{}!\\,^-")
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(RemoteState)
 

@@ -1,0 +1,623 @@
+"""Shows a private folder as a server would show a plain one: the calls of `SyncCalls`, translated.
+
+    the caller has                 the node has
+    --------------                 ------------
+    /diary/2026/may.txt            /diary.private/NAME/NAME
+    size, hash, times, mode        a seal as the first chunk of the file
+    a symlink                      a file that is only a seal
+    a deletion                     a deletion, and a note in the same commit
+    ids and ETags with a mark      ids and ETags (`core.private.seals`)
+
+Chunks pass as they are: the caller cuts files by the folder's key, and has pieces for chunks.
+A version whose seal does not hold is shown as an empty file with a flaw in its mark. Whether the
+node has dropped or put back a version only a caller can tell that remembers what it held
+(`folder.observe.forgeries`).
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import aclosing, suppress
+from typing import Any, Final, NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from aeorsync.client.call import place
+from aeorsync.client.calls.chunk_frames import Along
+from aeorsync.client.calls.events import EventCalls
+from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.private import vault
+from aeorsync.client.private.notes import Notes
+from aeorsync.client.private.vault import as_chunk, ids_of
+from aeorsync.core import modes
+from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
+from aeorsync.core.paths import MAX_PATH, literal
+from aeorsync.core.paths import parse as parse_path
+from aeorsync.core.private import layout, seals
+from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.core.private.seals import HOMELESS, History, Marked, Seal
+from aeorsync.errors import AeorError, BadRequestError, ForgedError, NotFoundError
+from aeorsync.runtime import bridge
+from aeorsync.runtime.clock import SystemClock, WallClock
+from aeorsync.wire.blobs import (
+    CommitDelete,
+    CommitFile,
+    CommitLink,
+    CommitReply,
+    CommitRequest,
+    Committed,
+    ConfigReply,
+)
+from aeorsync.wire.deltas import Bases, Delta
+from aeorsync.wire.framing import Chunk
+from aeorsync.wire.headers import NS_PER_MS, parse_closed
+from aeorsync.wire.sync import (
+    Changes,
+    DiffReply,
+    FileAdded,
+    FolderAdded,
+    Held,
+    LinkAdded,
+    Loser,
+    PathOnly,
+    SeenReply,
+)
+
+NO_SEAL: Final = "the node cannot give its seal"
+"""The one flaw that may pass: the chunk may be on a node that is away."""
+_GLOBS: Final = 20
+"""Paths that one request asks about; of more, their whole folder is listed."""
+_EMPTY: Final = content_hash(b"")
+_Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
+_Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
+
+
+class TooDeepError(BadRequestError):
+    """A path is longer than nodes allow, once it is encrypted."""
+
+
+class _Opened(NamedTuple):
+    """A version's seal and the ids of its pieces; an empty file if it has a flaw."""
+
+    seal: Seal
+    pieces: list[bytes]
+    flaw: str = ""
+
+    def mark(self, text: str | None) -> str:
+        return str(Marked(text or "", self.seal.history, self.seal.mode, self.flaw))
+
+
+class PrivateServer:
+    """One private folder on a node. Belongs to one event loop; all paths are absolute."""
+
+    def __init__(
+        self,
+        calls: SyncCalls,
+        root: str,
+        key: FolderKey,
+        *,
+        writer: int = HOMELESS,
+        part: str | None = None,
+        clock: WallClock | None = None,
+    ) -> None:
+        """Prepare; with ``part``, a folder in it, `diff` and `events` tell only of that."""
+        self.root = root
+        self.key = key
+        self._calls = calls
+        self._store = vault.store_of(root)
+        self._writer = writer
+        self._part = part or root
+        self._clock = SystemClock() if clock is None else clock
+        self._last_edit = 0
+        self._notes = Notes(calls, root, key)
+        self._foreign: set[str] = set()
+        self._is_sign_sure = False
+
+    # Paths
+
+    def hide(self, path: str) -> str:
+        """Return the path on the node of a path in this folder."""
+        inner = self.key.hide(self._inner(path))
+        hidden = f"{self._store}/{inner}" if inner else self._store
+        if len(hidden.encode()) > MAX_PATH:
+            error = TooDeepError(f"encrypted, its path has more than {MAX_PATH} bytes")
+            error.path = path
+            raise error
+        return hidden
+
+    def show(self, hidden: str) -> str | None:
+        """Return the path that a path on the node stands for; None if it stands for none."""
+        if hidden == self._store:
+            return self.root
+        if hidden.startswith(f"{self._store}/"):
+            with suppress(ForgedError):
+                return f"{self.root}/{self.key.show(hidden[len(self._store) + 1 :])}"
+        return None
+
+    def _inner(self, path: str) -> str:
+        if path != self.root and not path.startswith(f"{self.root}/"):
+            raise BadRequestError(f"{path} is not in the private folder {self.root}")
+        return path[len(self.root) + 1 :]
+
+    def _is_own(self, hidden: str) -> bool:
+        """Whether a path that stands for none belongs to the format, or lies outside."""
+        first = hidden[len(self._store) + 1 :].partition("/")[0]
+        is_inside = hidden.startswith(f"{self._store}/")
+        return not is_inside or first in {layout.RECORDS, layout.IGNORE_FILE}
+
+    # Reading
+
+    async def diff(
+        self,
+        cursor: str | None = None,
+        paths: Sequence[str] | None = None,
+        *,
+        packed: bool = True,
+    ) -> DiffReply:
+        """Return one page of the changes of the part; files tell their pieces as ``chunk_ids``.
+
+        Raises:
+            OtherFolderError: The node has no folder with this key there.
+        """
+        del paths, packed
+        part = literal(self.hide(self._part))
+        kdf = f"{self._store}/{layout.KDF}"
+        globs = [part, f"{part}/**", literal(kdf), literal(self.root)]
+        page = await self._calls.diff(cursor, globs, packed=True)
+        told = {
+            one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
+        }
+        if page.full or kdf in told:
+            await self._notes.read()  # which makes sure of the key
+        if page.full or self.root in told:
+            self._is_sign_sure = False
+        return replace(page, changes=await self._translate(page.changes))
+
+    async def look_up(
+        self, paths: Iterable[str]
+    ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
+        """Return what is at some paths now, without the paths at which nothing is."""
+        hidden = set(map(self.hide, paths))
+        globs = sorted(map(literal, hidden))
+        if len(globs) > _GLOBS:
+            globs = [literal(self._store), f"{literal(self._store)}/**"]
+        there = await vault.list_changes(self._calls, globs) if globs else Changes()
+        found = await self._translate(
+            Changes(
+                files_added=[one for one in there.files_added if one.path in hidden],
+                symlinks_added=[one for one in there.symlinks_added if one.path in hidden],
+                directories_added=[one for one in there.directories_added if one.path in hidden],
+            )
+        )
+        entries: list[FileAdded | LinkAdded | FolderAdded] = [*found.files_added]
+        entries += (*found.symlinks_added, *found.directories_added)
+        return {one.path: one for one in entries}
+
+    async def deleted(self, paths: Iterable[str]) -> dict[str, History]:
+        """Return what somebody with the key has deleted at some paths, as far as notes tell."""
+        known = await self._notes.read()
+        names = {path: self.key.path_id(self._inner(path)) for path in paths} if known else {}
+        return {path: known[name] for path, name in names.items() if name in known}
+
+    async def remarks(self, *, mends: bool) -> list[str]:
+        """Return what a person should hear of, once; with ``mends`` put a lost sign back."""
+        found = []
+        if self._foreign:
+            first, more = min(self._foreign), len(self._foreign) - 1
+            found.append(
+                f"{first}{f' and {more} more' * bool(more)}: put or moved there without the key,"
+                " so not a part of the private folder; left alone"
+            )
+            self._foreign.clear()
+        if mends and not self._is_sign_sure:
+            found.append(await vault.mend_sign(self._calls, self.root))
+            self._is_sign_sure = True
+        return [text for text in found if text]
+
+    async def _translate(self, changes: Changes) -> Changes:
+        files = self._shown([*changes.files_added, *changes.files_modified], is_there=True)
+        links = self._shown([*changes.symlinks_added, *changes.symlinks_modified], is_there=True)
+        folders = self._shown(changes.directories_added, is_there=True)
+        versions: list[FileAdded | Loser] = [*files]
+        versions += [loser for file in files for loser in file.losers]
+        versions += [loser for folder in folders for loser in folder.losers]
+        first = (ids[0] for one in versions if (ids := ids_of(one)))
+        heads = await vault.read_chunks(self._calls, first)
+        # A symlink is a file on the node, so a symlink there has no seal.
+        files += [_without_chunks(link) for link in links]
+        entries = await bridge.run(lambda: [self._entry(file, heads) for file in files])
+        return Changes(
+            files_added=[one for one in entries if isinstance(one, FileAdded)],
+            symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
+            files_deleted=self._shown([*changes.files_deleted, *changes.symlinks_deleted]),
+            directories_added=[
+                replace(one, losers=[self._loser(one.path, x, heads) for x in one.losers])
+                for one in folders
+            ],
+            directories_deleted=self._shown(changes.directories_deleted),
+        )
+
+    def _shown(self, entries: Iterable[_Path], *, is_there: bool = False) -> list[_Path]:
+        """Return entries under their plain paths, without those that have none."""
+        found = []
+        for one in entries:
+            if (path := self.show(one.path)) is not None:
+                found.append(replace(one, path=path))
+            elif is_there and not (self._is_own(one.path) or one.path.endswith(GOES_ON)):
+                self._foreign.add(one.path)
+        return found
+
+    def _open(
+        self, path: str, version: FileAdded | Loser, heads: Mapping[bytes, bytes]
+    ) -> _Opened:
+        ids, inner = ids_of(version), self._inner(path)
+        flaw = NO_SEAL if ids else "it was written without the key"
+        if ids and ids[0] in heads:
+            try:
+                return _Opened(seals.open_seal(self.key, heads[ids[0]], inner, ids[1:]), ids[1:])
+            except ForgedError as error:
+                flaw = error.message
+        return _Opened(Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw)
+
+    def _entry(self, file: FileAdded, heads: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
+        opened = self._open(file.path, file, heads)
+        seal, losers = opened.seal, [self._loser(file.path, one, heads) for one in file.losers]
+        histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
+        both: dict[str, Any] = {
+            "path": file.path,
+            "hash": file.hash,
+            "etag": str(Marked(file.etag or "", seals.joined(histories), seal.mode)),
+            "base": opened.mark(file.base) if file.base else None,
+            "version": opened.mark(file.version),
+            "mtime": seal.mtime_ns // NS_PER_MS,
+            "mtime_ns": seal.mtime_ns,
+            "updated_at": file.updated_at,
+            "losers": losers,
+        }
+        if seal.kind == "symlink":
+            return LinkAdded(target=seal.target, **both)
+        return FileAdded(
+            size=seal.size,
+            content_type=None,
+            content_hash=seal.content.hex(),
+            chunk_hashes=[],
+            chunk_ids=b"".join(opened.pieces),
+            executable=bool(seal.mode & 0o100),
+            mode=f"{seal.mode & 0o777:03o}",
+            **both,
+        )
+
+    def _loser(self, path: str, loser: Loser, heads: Mapping[bytes, bytes]) -> Loser:
+        if loser.deleted or loser.kind == "directory":
+            text = str(Marked(loser.version, {}))
+            return Loser(
+                version=text,
+                etag=str(Marked(loser.etag, {})),
+                kind=loser.kind,
+                deleted=loser.deleted,
+                node_id=loser.node_id,
+                updated_at=loser.updated_at,
+            )
+        opened = self._open(path, loser, heads)
+        seal = opened.seal
+        return replace(
+            loser,
+            version=opened.mark(loser.version),
+            etag=opened.mark(loser.etag),
+            kind=seal.kind,
+            size=seal.size,
+            content_hash=seal.content.hex(),
+            chunk_hashes=[],
+            chunk_ids=b"".join(opened.pieces),
+            target=seal.target,
+            mtime_ns=seal.mtime_ns,
+            executable=bool(seal.mode & 0o100),
+            mode=f"{seal.mode & 0o777:03o}",
+        )
+
+    async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
+        """Return what the node says has become of some versions."""
+        paths = {self.hide(path): path for path in versions}
+        asked = {
+            hidden: replace(one, version=_bare(one.version), etag=_bare(one.etag))
+            for hidden, one in zip(paths, versions.values(), strict=True)
+        }
+        reply = await self._calls.seen(asked)
+        lists = reply.stands, reply.past, reply.late, reply.hidden
+        return SeenReply(*([paths[one] for one in some if one in paths] for some in lists))
+
+    async def older(self, contents: Mapping[str, bytes]) -> set[str]:
+        """Return no path: to ask would tell the node the hashes of plain files."""
+        del contents
+        return set()
+
+    async def events(
+        self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
+    ) -> AsyncGenerator[Any, None]:
+        """Yield the events of the part; of each entry only its path is told."""
+        del prefix
+        heard = self._calls.beside(EventCalls).events(kinds, self.hide(self._part), last_id)
+        async with aclosing(heard):
+            async for event in heard:
+                entries = event.payload.get("entries")
+                if isinstance(entries, list):
+                    paths = (self.show(one["path"]) for one in entries if "path" in one)
+                    event.payload["entries"] = [{"path": path} for path in paths if path]
+                yield event
+
+    # Writing
+
+    async def commit(
+        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: Along | None = None
+    ) -> CommitReply:
+        """Seal and commit many changes, all or none; each file names its size and its hash."""
+        return await self._commit(request, chunks, along)
+
+    async def _commit(
+        self,
+        request: CommitRequest,
+        chunks: Sequence[Chunk] = (),
+        along: Along | None = None,
+        *,
+        is_edit: bool = True,
+    ) -> CommitReply:
+        _, request = await asyncio.gather(self._notes.read(), self._with_bases(request))
+        written: list[CommitFile | CommitLink] = [*request.files, *request.links]
+        made = await bridge.run(lambda: [self._seal(one, is_edit=is_edit) for one in written])
+        heads = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
+        files = [
+            CommitFile(
+                path=self.hide(one.path),
+                chunks=[name.hex() for name in (head.id, *opened.pieces)],
+                content_type=layout.SEALED_TYPE,
+                base=_bare(one.base or ""),
+            )
+            for one, opened, head in zip(written, made, heads, strict=True)
+        ]
+        gone: seals.Deletions = {}
+        for one in request.deletes:
+            if history := Marked.parse(one.base or "").history:
+                seals.add_deletions(gone, {self.key.path_id(self._inner(one.path)): history})
+        noting = self._notes.write(gone)
+        hidden = replace(
+            request,
+            deletes=[*self._deletes(request.deletes), *noting.deletes],
+            folders=[
+                replace(one, path=self.hide(one.path), mtime_ns=None) for one in request.folders
+            ],
+            files=[*files, *noting.files],
+            links=[],
+        )
+        reply = await self._send(hidden, [*heads, *noting.chunks, *chunks], along)
+        done = [
+            replace(
+                told,
+                path=one.path,
+                size=opened.seal.size,
+                etag=opened.mark(told.etag),
+                version=opened.mark(told.version),
+            )
+            for one, opened, told in zip(written, made, reply.files, strict=False)
+        ]
+        return replace(
+            reply,
+            files=done[: len(request.files)],
+            links=done[len(request.files) :],
+            deletes=self._told(reply.deletes),
+            folders=self._told(reply.folders),
+            above=tuple(path for path in map(self.show, reply.above) if path),
+        )
+
+    async def _with_bases(self, request: CommitRequest) -> CommitRequest:
+        """Name what is there as the base of all that has none: its history has to be known."""
+        changes: list[CommitFile | CommitLink | CommitDelete] = [*request.files, *request.links]
+        changes += [one for one in request.deletes if not one.folder]
+        there = await self.look_up(one.path for one in changes if one.base is None)
+
+        def based(one: _Written) -> _Written:
+            if one.base is not None or (isinstance(one, CommitDelete) and one.folder):
+                return one
+            return replace(one, base=getattr(there.get(one.path), "etag", ""))
+
+        return replace(
+            request,
+            files=list(map(based, request.files)),
+            links=list(map(based, request.links)),
+            deletes=list(map(based, request.deletes)),
+        )
+
+    def _seal(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _Opened:
+        try:
+            inner = self._inner(parse_path(one.path))  # the node cannot check the names
+        except AeorError as error:
+            error.path = one.path
+            raise
+        base = Marked.parse(one.base or "")
+        # It has to differ from all that was deleted here, even if a clock was set back.
+        history = seals.joined((base.history, self._notes.known.get(self.key.path_id(inner), {})))
+        if is_edit:
+            history = seals.edited(history, self._writer, self._next_edit())
+        edits = sorted(history.items())
+        mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns
+        if isinstance(one, CommitLink):
+            none = seals.pieces_hash(())
+            return _Opened(
+                Seal("symlink", inner, edits, 0, b"", none, mtime_ns, 0, one.target), []
+            )
+        if one.size is None or one.content_hash is None:
+            raise BadRequestError(f"{one.path}: a private file needs its size and its hash")
+        # As on a node: what was closed stays so, and a writer may leave open whether it is run.
+        was = base.mode or modes.PLAIN
+        is_run = bool(was & 0o100) if one.executable is None else one.executable
+        closed = modes.closed_by(was) | parse_closed(one.mode)
+        mode = modes.narrow(modes.RUN if is_run else modes.PLAIN, closed)
+        ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))
+        content, pieces = parse_hash(one.content_hash), seals.pieces_hash(ids)
+        return _Opened(
+            Seal("file", inner, edits, one.size, content, pieces, mtime_ns, mode, ""), ids
+        )
+
+    def _next_edit(self) -> int:
+        self._last_edit = max(self._last_edit, self._clock.now_ms())
+        return self._last_edit
+
+    def _deletes(self, deletes: Iterable[CommitDelete]) -> list[CommitDelete]:
+        found = []
+        for one in deletes:
+            path = self.hide(one.path)
+            found.append(replace(one, path=path, base=one.base and _bare(one.base)))
+            if (above := path.rpartition("/")[0]).endswith(GOES_ON):
+                found.append(CommitDelete(path=above, folder=True))
+        return found
+
+    async def _send(
+        self, request: CommitRequest, chunks: Sequence[Chunk], along: Along | None
+    ) -> CommitReply:
+        """Commit; an error names the plain path."""
+        while True:
+            try:
+                return await self._calls.commit(request, chunks, along)
+            except AeorError as error:
+                hidden = error.path or ""
+                rest = [one for one in request.deletes if one.path != hidden]
+                if hidden.endswith(GOES_ON) and len(rest) < len(request.deletes):
+                    # A version that was not seen stays under this long name.
+                    request = replace(request, deletes=rest, op="")
+                    continue
+                if (path := self.show(hidden)) is not None:
+                    error.path = path
+                    error.message = error.message.replace(hidden, path)
+                    error.told = error.told.replace(hidden, path)
+                    error.args = (error.message,)
+                raise
+
+    def _told(self, some: Iterable[Committed]) -> list[Committed]:
+        return [replace(one, path=path) for one in some if (path := self.show(one.path))]
+
+    async def committed(self, op: str) -> CommitReply:
+        """Know no earlier commit: its answer has no seals. `diff` shows what it has made."""
+        raise NotFoundError(f"what became of the commit {op} is not known")
+
+    async def resolve(self, path: str, pick: str) -> None:
+        """Settle a conflict: seal the version with this id anew, as made from all of them."""
+        entry, versions = await self._versions(path)
+        chosen = _picked(path, versions, pick)
+        if chosen.deleted:
+            await self.commit(CommitRequest(deletes=[CommitDelete(path=path, base=entry.etag)]))
+            return
+        # Homes that settle equal contents at once write the same seal, which is no new conflict.
+        contents = {(one.deleted, one.content_hash, one.target) for one in versions}
+        await self._commit(_again(path, chosen, entry.etag), is_edit=len(contents) > 1)
+
+    async def give_up(self, path: str, version: str) -> None:
+        """Give up one version in conflict; first the visible one is sealed as made from it."""
+        _, (visible, *losers) = await self._versions(path)
+        loser = _picked(path, losers, version)
+        base = Marked.parse(visible.etag)
+        history = seals.joined((base.history, Marked.parse(loser.version).history))
+        await self.commit(_again(path, visible, str(base._replace(history=history))))
+        where = place("/sync/conflicts", self.hide(path))
+        await self._calls.call("POST", where, {"give_up": _bare(version)})
+
+    async def _versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
+        """Return what is at a path, and all its versions, the visible one first."""
+        entry = (await self.look_up([path])).get(path)
+        if entry is None or isinstance(entry, FolderAdded) or not entry.losers:
+            raise NotFoundError(f"{path} is not in conflict")
+        visible = Loser(
+            version=entry.version or "",
+            etag=entry.base or entry.etag or "",
+            kind="symlink" if isinstance(entry, LinkAdded) else "file",
+            mtime_ns=entry.mtime_ns or 0,
+        )
+        if isinstance(entry, LinkAdded):
+            return entry, [replace(visible, target=entry.target), *entry.losers]
+        visible = replace(
+            visible,
+            size=entry.size,
+            content_hash=entry.content_hash,
+            chunk_ids=entry.chunk_ids,
+            executable=entry.executable,
+            mode=entry.mode,
+        )
+        return entry, [visible, *entry.losers]
+
+    # Pieces pass as they are
+
+    async def blob_config(self) -> ConfigReply:
+        """Return the names of the cluster."""
+        return await self._calls.blob_config()
+
+    async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
+        """Return which pieces the node lacks."""
+        return await self._calls.check(hashes)
+
+    async def send_chunks(
+        self, chunks: Sequence[Chunk], *, volatile: bool = False, coming: int = 0
+    ) -> None:
+        """Store pieces."""
+        await self._calls.send_chunks(chunks, volatile=volatile, coming=coming)
+
+    def chunks(
+        self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
+    ) -> AsyncIterator[Chunk | Delta]:
+        """Yield pieces, each of them whole."""
+        del bases
+        return self._calls.chunks(ids, checked=checked)
+
+    async def knows_deltas(self) -> bool:
+        """Return False: pieces of similar bytes have nothing in common."""
+        return False
+
+    async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Return none; see `knows_deltas`."""
+        del ids
+        return {}
+
+    async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
+        """Return all as having to be sent whole; see `knows_deltas`."""
+        return {recipe.id for recipe in recipes}
+
+
+def _bare(marked: str) -> str:
+    return Marked.parse(marked).text
+
+
+def _without_chunks(link: LinkAdded) -> FileAdded:
+    return FileAdded(
+        path=link.path,
+        hash=link.hash,
+        size=0,
+        content_type=None,
+        chunk_hashes=[],
+        etag=link.etag,
+        version=link.version,
+    )
+
+
+def _picked(path: str, versions: Iterable[Loser], version: str) -> Loser:
+    for one in versions:
+        if _bare(one.version) == _bare(version):
+            return one
+    raise NotFoundError(f"{path} has no such version in conflict")
+
+
+def _again(path: str, version: Loser, base: str | None) -> CommitRequest:
+    """Return the commit that writes a version once more."""
+    if flaw := Marked.parse(version.version).flaw:
+        raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
+    if version.kind == "directory":
+        raise BadRequestError(f"{path}: delete the file, and the folder of that name is back")
+    if version.kind == "symlink":
+        link = CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
+        return CommitRequest(links=[link])
+    file = CommitFile(
+        path=path,
+        chunk_ids=version.chunk_ids,
+        content_hash=version.content_hash,
+        size=version.size,
+        base=base,
+        mtime_ns=version.mtime_ns,
+        executable=version.executable,
+        mode=version.mode,
+    )
+    return CommitRequest(files=[file])

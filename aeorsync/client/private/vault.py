@@ -1,0 +1,307 @@
+"""Finds, makes and opens private folders on a node, and keeps their slots and signs.
+
+A *root* is the path by which people know a private folder, ``/diary``: that of its sign
+(`core.private.layout`).
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+import msgspec
+
+from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.uploading import plain_of
+from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids
+from aeorsync.core.paths import literal
+from aeorsync.core.private import layout
+from aeorsync.core.private.keys import FORMAT, KEY_SIZE, FolderKey
+from aeorsync.core.private.slots import (
+    GENERATED_SIZE,
+    NONCE_SIZE,
+    SALT_SIZE,
+    Kdf,
+    Slot,
+    generated_passphrase,
+)
+from aeorsync.errors import (
+    UNREADABLE,
+    BadRequestError,
+    ConflictError,
+    CorruptError,
+    ForgedError,
+    OtherFolderError,
+    PassphraseError,
+    PreconditionError,
+    UnavailableError,
+)
+from aeorsync.runtime import bridge, randomness
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
+from aeorsync.wire.framing import Chunk, Codec
+from aeorsync.wire.sync import Changes, FileAdded, LinkAdded, Loser
+
+FIRST: Final = "first"
+RECOVERY: Final = "recovery"
+"""With `FIRST`, the labels of the slots that a folder is made with."""
+_JSON: Final = "application/json"
+
+
+class Member(NamedTuple):
+    """A slot as the node has it."""
+
+    path: str
+    etag: str
+    slot: Slot
+
+    def label(self, key: FolderKey) -> str:
+        """Return whose passphrase opens it; empty if nobody with this key made it."""
+        with suppress(ForgedError, ValueError):
+            return key.decrypt("label", self.slot.label).decode()
+        return ""
+
+
+def store_of(root: str) -> str:
+    """Return the folder on the node that holds what is encrypted."""
+    return root + layout.SUFFIX
+
+
+async def find_root(calls: SyncCalls, path: str) -> str | None:
+    """Return the root of the private folder that a path is, or is in; None if it is in none."""
+    names = path.strip("/").split("/") if path.strip("/") else []
+    ways = ["/" + "/".join(names[: n + 1]) for n in range(len(names))]
+    kdfs = {f"{store_of(way)}/{layout.KDF}": way for way in ways}
+    files = await list_files(calls, map(literal, (*ways, *kdfs))) if ways else []
+    # By its keys it is known also if somebody has put a file over its sign.
+    roots = {kdfs[file.path] for file in files if file.path in kdfs}
+    roots.update(file.path for file in files if layout.is_sign(file.content_type))
+    return next((way for way in ways if way in roots), None)
+
+
+async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, str]:
+    """Make an empty private folder in one commit; return its key and its recovery passphrase.
+
+    Raises:
+        ConflictError: Something is there already.
+    """
+    if not root.strip("/"):
+        raise BadRequestError("the top folder cannot be private; name a folder in it")
+    if not passphrase:
+        raise BadRequestError("a passphrase cannot be empty; nothing was changed")
+    taken = ConflictError(
+        f"{root} or {store_of(root)} is there already, and is not made private in place. Nothing"
+        f" was changed. Move it away (aeorsync mv {root} {root}.plain), sync the folder with"
+        f" --private, compare, then: aeorsync purge {root}.plain. Its plain files stay in exports"
+        " and backups as long as these, and on disks until they are overwritten"
+    )
+    if await list_changes(calls, [literal(root), literal(store_of(root))]) != Changes():
+        raise taken
+    key, recovery = FolderKey(randomness.token_bytes(KEY_SIZE)), generate_passphrase()
+    kdf = Kdf(FORMAT, key.id, randomness.token_bytes(SALT_SIZE))
+    files = {
+        root: (layout.SIGN, layout.SIGN_TYPE),
+        f"{store_of(root)}/{layout.IGNORE_FILE}": (b"*\n", "text/plain"),
+        f"{store_of(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
+        **await _slot_file(root, key, kdf, passphrase, FIRST),
+        **await _slot_file(root, key, kdf, recovery, RECOVERY),
+    }
+    try:
+        await _write(calls, files)
+    except PreconditionError as error:
+        raise taken from error
+    return key, recovery
+
+
+def generate_passphrase() -> str:
+    """Return a passphrase of 160 random bits."""
+    return generated_passphrase(randomness.token_bytes(GENERATED_SIZE))
+
+
+async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, Member]:
+    """Return the key of a folder, and the slot that a passphrase opens.
+
+    Raises:
+        PassphraseError: It opens none.
+        ForgedError: Slot or ``kdf.json`` were changed.
+        OtherFolderError: The node has no keys of that folder.
+    """
+    kdf, members = await read_keys(calls, root)
+    stretched = await bridge.run(kdf.stretch, passphrase)
+    for member in members:
+        try:
+            key = member.slot.open(stretched)
+        except ForgedError as error:
+            raise ForgedError(f"{root} cannot be opened: {error.message}") from error
+        if key is not None and key.id == kdf.key:
+            return key, member
+    raise PassphraseError(f"this passphrase does not open {root}; nothing was changed")
+
+
+async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[Member]]:
+    """Return ``kdf.json`` of a folder, and its slots but for those that cannot be read."""
+    files = await list_files(calls, [literal(f"{store_of(root)}/{layout.KEYS}") + "/*"])
+    data = await read_small(calls, files)
+    kdf = parse_kdf(root, data.pop(f"{store_of(root)}/{layout.KDF}", None))
+    members = []
+    for file in files:
+        with suppress(KeyError, *UNREADABLE):
+            slot = msgspec.json.decode(data[file.path], type=Slot)
+            members.append(Member(file.path, file.etag or "", slot))
+    return kdf, members
+
+
+def parse_kdf(root: str, data: bytes | None) -> Kdf:
+    """Read ``kdf.json``; None stands for a folder that has none."""
+    if data is None:
+        raise OtherFolderError(
+            f"the node shows no private folder {root}: {store_of(root)} was moved or deleted, or"
+            " this API key may not read it. Nothing was changed"
+        )
+    try:
+        return Kdf.parse(data)
+    except ForgedError as error:
+        raise ForgedError(f"{root} cannot be opened: {error.message}") from error
+
+
+async def add_slot(
+    calls: SyncCalls,
+    root: str,
+    key: FolderKey,
+    passphrase: str,
+    label: str,
+    replaces: Sequence[Member] = (),
+) -> None:
+    """Let one more passphrase open a folder, and in the same commit some others no more."""
+    kdf, _ = await read_keys(calls, root)
+    require_key(root, kdf, key)
+    await _write(calls, await _slot_file(root, key, kdf, passphrase, label), replaces)
+
+
+async def remove_slots(calls: SyncCalls, members: Sequence[Member]) -> None:
+    """Delete slots; like all deleted files they stay in the node's history until it is purged."""
+    await _write(calls, {}, members)
+
+
+def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
+    """Raise `OtherFolderError` if the folder on the node has another key."""
+    if kdf.key != key.id:
+        raise OtherFolderError(
+            f"{root} has another key than before: it was renewed, or is another folder. Nothing"
+            " was changed"
+        )
+
+
+async def mend_sign(calls: SyncCalls, root: str) -> str:
+    """Put back a sign that was replaced or deleted; return what to tell, if anything.
+
+    Raises:
+        OtherFolderError: A plain folder is in its place.
+    """
+    there = await list_changes(calls, [literal(root)])
+    if any(folder.path == root for folder in there.directories_added):
+        raise OtherFolderError(
+            f"{root} is private, and the node shows a plain folder there. Nothing was changed."
+            f" Move that away (aeorsync mv {root} {root}.plain); then the sign is put back"
+        )
+    entries: list[FileAdded | LinkAdded] = [*there.files_added, *there.symlinks_added]
+    over = entries[0] if entries else None
+    if isinstance(over, FileAdded) and layout.is_sign(over.content_type):
+        return ""
+    base = "" if over is None else over.etag or ""
+    with suppress(PreconditionError):  # another home was quicker
+        await _write(calls, {root: (layout.SIGN, layout.SIGN_TYPE)}, base=base)
+    if over is None:
+        return f"the sign {root} was deleted, and is back"
+    return (
+        f"somebody put a plain file over the sign {root}. The sign is back; nodes can read that"
+        f" file among its past versions until: aeorsync purge {root}"
+    )
+
+
+async def _slot_file(
+    root: str, key: FolderKey, kdf: Kdf, passphrase: str, label: str
+) -> dict[str, tuple[bytes, str]]:
+    stretched = await bridge.run(kdf.stretch, passphrase)
+    slot = Slot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
+    path = f"{store_of(root)}/{layout.KEYS}/{randomness.token_hex(8)}.json"
+    return {path: (msgspec.json.encode(slot), _JSON)}
+
+
+async def _write(
+    calls: SyncCalls,
+    files: Mapping[str, tuple[bytes, str]],
+    deleted: Sequence[Member] = (),
+    *,
+    base: str = "",
+) -> None:
+    """Commit small files, given with their media types, unless others were quicker."""
+    request = CommitRequest(
+        deletes=[CommitDelete(path=one.path, base=one.etag) for one in deleted],
+        files=[
+            CommitFile(path=path, chunks=[chunk_id(data).hex()], content_type=kind, base=base)
+            for path, (data, kind) in files.items()
+        ],
+        on_conflict="refuse",
+    )
+    await calls.commit(request, [as_chunk(data) for data, _ in files.values()])
+
+
+# Reading by the calls of a folder client, which tell the chunks of files
+
+
+async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
+    """Return all that is there and matches some globs, as if it were added."""
+    found, cursor, asked = Changes(), None, list(globs)
+    while True:
+        page = await calls.diff(cursor, asked, packed=True)
+        if page.begins:
+            found = Changes()
+        found.files_added.extend((*page.changes.files_added, *page.changes.files_modified))
+        found.symlinks_added.extend(page.changes.symlinks_added)
+        found.directories_added.extend(page.changes.directories_added)
+        if not page.more:
+            return found
+        if page.root_hash == cursor:
+            raise BadRequestError("the server tells the same page again and again")
+        cursor = page.root_hash
+
+
+async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
+    """Return the files that match some globs."""
+    return (await list_changes(calls, globs)).files_added
+
+
+def ids_of(version: FileAdded | Loser) -> list[bytes]:
+    """Return the chunk ids of a version, in file order."""
+    return parse_ids(version.chunk_ids) or list(map(parse_hash, version.chunk_hashes))
+
+
+def as_chunk(data: bytes) -> Chunk:
+    """Return some bytes as a chunk to send."""
+    return Chunk(chunk_id(data), Codec.RAW, len(data), data)
+
+
+async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, bytes]:
+    """Return chunks by their ids, checked; without those that no node can give."""
+    found: dict[bytes, bytes] = {}
+    wanted = set(ids)
+    for is_checked in (False, True):  # the second time, the node replaces damaged ones
+        if missing := sorted(wanted - found.keys()):
+            async for chunk in calls.chunks(missing, checked=is_checked):
+                with suppress(CorruptError):
+                    if isinstance(chunk, Chunk) and chunk_id(data := plain_of(chunk)) == chunk.id:
+                        found[chunk.id] = data
+    return found
+
+
+async def read_small(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, bytes]:
+    """Return the bytes of those files that are one chunk, by path.
+
+    Raises:
+        UnavailableError: The node cannot give one of them now.
+    """
+    names = {file.path: ids[0] for file in files if len(ids := ids_of(file)) == 1}
+    chunks = await read_chunks(calls, names.values())
+    for path, name in names.items():
+        if name not in chunks:
+            raise UnavailableError(f"the node cannot give {path} just now; nothing was changed")
+    return {path: chunks[name] for path, name in names.items()}

@@ -1,0 +1,1 @@
+"""The format of private folders, which nodes keep and cannot read (`docs/formats.md`)."""

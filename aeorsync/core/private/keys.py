@@ -1,0 +1,179 @@
+"""The key of a private folder: encrypts its names and its contents, and says where files are cut.
+
+    body  = codec (u8) ‖ length (u24) ‖ bytes ‖ zeros, up to `padded`
+    nonce = first 24 bytes of keyed BLAKE3(body)
+    piece = length of box (u32) ‖ nonce ‖ box = XChaCha20-Poly1305(body)
+
+The nonce depends on nothing but the bytes. So crashes, clones of a machine and two writers never
+encrypt different bytes under one nonce, and equal bytes make equal pieces: an interrupted upload
+goes on, and a file that is moved does not travel again.
+"""
+
+import base64
+from collections.abc import Iterator
+from functools import cached_property, lru_cache
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias, get_args
+
+import zstandard
+from blake3 import blake3
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+from nacl.bindings import (
+    crypto_aead_xchacha20poly1305_ietf_decrypt,
+    crypto_aead_xchacha20poly1305_ietf_encrypt,
+)
+from nacl.exceptions import CryptoError
+
+from aeorsync.core.chunks.chunking import AVERAGE_CHUNK, MIN_CHUNK, Chunking
+from aeorsync.core.hashing import Buffer
+from aeorsync.core.paths import MAX_NAME
+from aeorsync.errors import ForgedError
+
+if TYPE_CHECKING:
+    from pyfastcdc import FastCDC
+
+FORMAT: Final = 1
+CONTEXT: Final = f"aeorsync private {FORMAT}"
+KEY_SIZE: Final = 32
+MAX_PLAIN: Final = 63 * 4096 - 4
+"""Bytes in one piece: the most that, padded and encrypted, still fit into a chunk."""
+PIECE_HEAD: Final = 28
+"""Bytes of a piece before its box."""
+GOES_ON: Final = "+"
+"""Ends the first part of a long name, which is a folder on the node."""
+
+Use: TypeAlias = Literal["data", "seal", "gone", "label"]
+_PLAIN, _ZSTD = 0, 1
+_FOLDERS: Final = 4096
+
+
+def padded(size: int) -> int:
+    """Return the length of a body of so many bytes: Padmé, from 256 on."""
+    size = max(size, 256)
+    power = size.bit_length() - 1
+    mask = (1 << (power - power.bit_length())) - 1
+    return (size + mask) & ~mask
+
+
+def piece_size(head: Buffer) -> int:
+    """Return the length of the piece that begins with these four bytes."""
+    return PIECE_HEAD + int.from_bytes(head[:4], "big")
+
+
+class FolderKey(Chunking):
+    """All keys of one folder; as a `Chunking` it makes pieces of files. Safe from any thread.
+
+    Paths are relative to the folder, ``a/b``; the folder itself is the empty text.
+    """
+
+    longest = MAX_PLAIN
+
+    def __init__(self, secret: bytes) -> None:
+        self.secret = secret
+        self.id = self._derive("id", 16).hex()
+        """Tells this key from others, and nothing else."""
+        self._siv = AESSIV(self._derive("names", 64))
+        self._boxes = {use: self._derive(use) for use in get_args(Use)}
+        self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(Use)}
+        self._paths = self._derive("paths")
+        self._hide_folder = lru_cache(_FOLDERS)(self.hide)
+
+    def __repr__(self) -> str:
+        return f"FolderKey({self.id})"
+
+    def _derive(self, use: str, size: int = KEY_SIZE) -> bytes:
+        return blake3(self.secret, derive_key_context=f"{CONTEXT} {use}").digest(size)
+
+    # Pieces
+
+    def encrypt(self, use: Use, plain: Buffer) -> bytes:
+        """Return the piece that holds at most `MAX_PLAIN` bytes."""
+        size = len(plain)
+        body = b"".join((size.to_bytes(4, "big"), plain, bytes(padded(size + 4) - size - 4)))
+        nonce = blake3(body, key=self._nonces[use]).digest(24)
+        box = crypto_aead_xchacha20poly1305_ietf_encrypt(body, None, nonce, self._boxes[use])
+        return b"".join((len(box).to_bytes(4, "big"), nonce, box))
+
+    def decrypt(self, use: Use, piece: Buffer) -> bytes:
+        """Return the bytes in a piece, or raise `ForgedError`."""
+        view = memoryview(piece)
+        try:
+            if piece_size(view) != len(view):
+                raise ForgedError("it does not consist of the pieces of a private folder")
+            nonce, box = bytes(view[4:PIECE_HEAD]), bytes(view[PIECE_HEAD:])
+            body = crypto_aead_xchacha20poly1305_ietf_decrypt(box, None, nonce, self._boxes[use])
+            held = body[4 : 4 + int.from_bytes(body[1:4], "big")]
+            if body[0] == _ZSTD:
+                return zstandard.ZstdDecompressor().stream_reader(held).read(MAX_PLAIN)
+        except (CryptoError, ValueError, IndexError, zstandard.ZstdError) as error:
+            raise ForgedError("it was written or changed without the key") from error
+        if body[0] != _PLAIN:
+            raise ForgedError("a newer aeorsync wrote it; upgrade this one")
+        return held
+
+    def to_chunk(self, part: Buffer) -> bytes:
+        """Return the piece for a part of a file."""
+        return self.encrypt("data", part)
+
+    def from_chunk(self, chunk: bytes) -> bytes:
+        """Return the part of a file in a piece, or raise `ForgedError`."""
+        return self.decrypt("data", chunk)
+
+    # Cuts
+
+    def lengths(self, data: Buffer) -> Iterator[int]:
+        """Yield the lengths of the parts, which tell nothing to who lacks the key."""
+        cutter, permutation = self._cuts
+        for part in cutter.cut_buf(bytes(data).translate(permutation)):
+            yield part.length
+
+    @cached_property
+    def _cuts(self) -> "tuple[FastCDC, bytes]":
+        from pyfastcdc import FastCDC  # noqa: PLC0415  # only where there is something to cut
+
+        seed = int.from_bytes(self._derive("cuts", 8), "big") >> 1  # it takes 63 bits
+        cutter = FastCDC(AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_PLAIN, seed=seed)
+        stream = self._derive("bytes", 8 * 256)
+        ranked = sorted((stream[8 * byte : 8 * byte + 8], byte) for byte in range(256))
+        return cutter, bytes(byte for _, byte in ranked)
+
+    # Names
+
+    def hide(self, path: str) -> str:
+        """Return a path as the node has it."""
+        if not path:
+            return ""
+        folder, _, name = path.rpartition("/")
+        above, raw = self._hide_folder(folder), name.encode()
+        box = self._siv.encrypt(raw + bytes(-len(raw) % 16), [above.encode()])
+        text = base64.urlsafe_b64encode(box).decode().rstrip("=")
+        if len(text) > MAX_NAME:
+            text = f"{text[: MAX_NAME - 1]}{GOES_ON}/{text[MAX_NAME - 1 :]}"
+        return f"{above}/{text}" if above else text
+
+    def show(self, hidden: str) -> str:
+        """Return the path that `hide` has hidden, or raise `ForgedError`."""
+        above, names = "", []
+        for text in hidden.replace(f"{GOES_ON}/", GOES_ON).split("/") if hidden else ():
+            try:
+                box = base64.urlsafe_b64decode(text.replace(GOES_ON, "") + "==")
+                names.append(self._siv.decrypt(box, [above.encode()]).rstrip(b"\0").decode())
+            except (InvalidTag, ValueError) as error:
+                raise ForgedError(
+                    "its name was given, or it was moved, without the key"
+                ) from error
+            part = text.replace(GOES_ON, f"{GOES_ON}/")
+            above = f"{above}/{part}" if above else part
+        path = "/".join(names)
+        # Base64 has several spellings of the same bytes, and each would be an entry of its own.
+        if not all(map(_is_name, names)) or self.hide(path) != hidden:
+            raise ForgedError("its name is none that aeorsync gives")
+        return path
+
+    def path_id(self, path: str) -> bytes:
+        """Return what stands for a path in notes of deletions, which outlive its name."""
+        return blake3(path.encode(), key=self._paths).digest(16)
+
+
+def _is_name(name: str) -> bool:
+    return name not in {"", ".", ".."} and "/" not in name and "\0" not in name
