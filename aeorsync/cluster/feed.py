@@ -45,7 +45,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import CorruptError, FullError, StaleError
 from aeorsync.runtime.concurrency.bus import Batch
-from aeorsync.storage.chunk_access.readable import chunks_of
+from aeorsync.storage.chunk_access import chunks_of
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository

@@ -26,7 +26,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
+from aeorsync.storage.snapshots.snapshots import kept_roots
 
 PAUSE_S: Final = 5.0
 """Pause between two checks for new records."""

@@ -6,23 +6,24 @@
 is then parsed, so an error always names the place that the value came from.
 
 An empty environment variable counts as not set. Unknown keys in the TOML file are refused by
-name. Every error is a ``StartupError`` with ``Exit.CONFIG``.
+name, and so are settings that contradict each other. Every error is a ``StartupError`` with
+``Exit.CONFIG``.
 """
 
 import os
+import re
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.config import shared, toml, values
-from aeorsync.config.contradictions import refuse_contradictions
+from aeorsync.config import toml, values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
-from aeorsync.config.setting import Setting
-from aeorsync.config.table import MAX_RETENTION_S, SETTINGS, WEEK
+from aeorsync.config.table import MAX_RETENTION_S, SETTINGS, WEEK, Setting
 from aeorsync.config.target import (
     CA_VARIABLE,
     DEFAULT_URL,
@@ -32,8 +33,18 @@ from aeorsync.config.target import (
     stored_key,
     target,
 )
-from aeorsync.config.values import AuthMode, Exit, Given, LogFormat, is_loopback, refused
-from aeorsync.config.variables import SECRETS, variable
+from aeorsync.config.values import (
+    SECRETS,
+    AuthMode,
+    Exit,
+    Given,
+    LogFormat,
+    is_loopback,
+    parse_optional_url,
+    parse_url,
+    refused,
+    variable,
+)
 from aeorsync.core.addresses import Service
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
@@ -80,6 +91,12 @@ _WORDS: Final = {
     list: "a list of texts",
     dict: "a table of numbers",
 }
+
+
+_PASSWORD: Final = re.compile(r"password\s*=|://[^/@]*:[^/@]*@", re.IGNORECASE)
+_KEYS: Final = ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")
+_STYLE: Final = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
+MACHINE: Final = "machine"
 
 
 class Settings(msgspec.Struct, frozen=True):
@@ -207,7 +224,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     settings = refuse_contradictions(_with_login(_parsed(given | stated), environment))
     if settings.shared is None:
         return settings
-    place = shared.with_keys(settings.shared, environment)
+    place = with_keys(settings.shared, environment)
     return msgspec.structs.replace(settings, shared=place)
 
 
@@ -325,7 +342,7 @@ def _parsed(given: Mapping[str, Given]) -> Settings:
     token = given["join_token"]
     return Settings(
         data=values.parse_path(given["data"]),
-        shared=shared.parse(given),
+        shared=parse_shared(given),
         auth=auth,
         identity_file=identity_file,
         host=values.parse_host(given["host"]),
@@ -380,3 +397,136 @@ def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
         join_token=settings.join_token or stored_key(settings.join, environment),
         fingerprint=settings.fingerprint or Profiles.find(environment).authority_of(settings.join),
     )
+
+
+def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace:
+    """Return the place with the keys, the region and the style of names in the environment.
+
+    Raises:
+        StartupError: There are no keys anywhere.
+    """
+    place = msgspec.structs.replace(
+        place,
+        region=environment.get("AWS_REGION") or place.region,
+        is_in_host=environment.get(_STYLE, "").lower() in {"true", "1"},
+    )
+    name, secret = (environment.get(f"AWS_{key}", "") for key in _KEYS)
+    if name and secret:
+        return msgspec.structs.replace(place, keys=(name, secret))
+    if place.credentials is None and not place.is_machine:
+        raise refused(
+            "the bucket needs keys: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a file that"
+            " AEORSYNC_S3_CREDENTIALS names"
+        )
+    return place
+
+
+def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
+    """Return where the data is shared; None where it is in the data folder.
+
+    Raises:
+        StartupError: A setting is missing, or cannot be used.
+    """
+    match given["store"].text:
+        case "embedded":
+            others = [given[name] for name in ("postgres", "s3", "own_url") if given[name].text]
+            if others:
+                raise refused(f"{others[0].origin} is for --store shared")
+            return None
+        case "shared":
+            return _parse_place(given)
+        case _:
+            raise given["store"].refused("is not a store: use embedded or shared")
+
+
+def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
+    postgres, s3, credentials = given["postgres"], given["s3"], given["s3_credentials"].text
+    if not (postgres.text and s3.text):
+        raise refused("--store shared needs --postgres and --s3")
+    if _PASSWORD.search(postgres.text):
+        # The text is not repeated.
+        raise refused(
+            f"{postgres.origin} holds a password, which others could read there: put it into the"
+            " file that PGPASSFILE names, or use a client certificate"
+        )
+    parts = urlsplit(parse_url(s3))
+    bucket, _, prefix = parts.path.strip("/").partition("/")
+    if not bucket:
+        raise s3.refused("names no bucket: write https://HOST/BUCKET")
+    if parts.scheme != "https" and not is_loopback(parts.hostname or ""):
+        raise s3.refused("is not encrypted: use https")
+    is_machine = credentials == MACHINE
+    return SharedPlace(
+        postgres=postgres.text,
+        endpoint=f"{parts.scheme}://{parts.netloc}",
+        bucket=bucket,
+        prefix=prefix,
+        credentials=Path(credentials).expanduser() if credentials and not is_machine else None,
+        is_machine=is_machine,
+        own_url=parse_optional_url(given["own_url"]),
+    )
+
+
+def refuse_contradictions(settings: Settings) -> "Settings":
+    """Return settings after checking that they do not contradict each other.
+
+    Raises:
+        StartupError: Two of them do.
+    """
+    if settings.auth is AuthMode.DISABLED and not is_loopback(settings.host):
+        raise refused(
+            f"auth is disabled and host is {settings.host}: anybody who reaches this machine could"
+            " read and change every file. Use --host 127.0.0.1 or --auth self"
+        )
+    if settings.auth is AuthMode.DISABLED and settings.trusted_proxies:
+        raise refused(
+            "auth is disabled and a proxy is trusted: anybody who reaches the proxy could read and"
+            " change every file. Use --auth self"
+        )
+    if settings.join is not None and settings.join_token is None:
+        raise refused(
+            f"--join needs a root key of that cluster: aeorsync login {settings.join} stores it,"
+            " or set AEORSYNC_JOIN_TOKEN to it"
+        )
+    if (settings.tls_cert is None) != (settings.tls_key is None):
+        raise refused("--tls-cert and --tls-key belong together: give both or none")
+    if settings.tls:
+        _check_own_certificate(settings)
+    if settings.shared is not None:
+        _check_shared(settings)
+    return settings
+
+
+def _check_shared(settings: Settings) -> None:
+    """Refuse what contradicts ``--store shared``."""
+    if settings.auth is not AuthMode.FILE:
+        raise refused(
+            "--store shared needs the same keys on each machine: --auth file:///path/to/identity;"
+            " the first start makes that file, copy it to the others"
+        )
+    if settings.join is not None:
+        raise refused(
+            "--store shared cannot --join a cluster: use the identity file of that cluster, and"
+            " --peers with its nodes"
+        )
+    if settings.tls or settings.cluster_port:
+        raise refused("--store shared does not work with --tls auto or --cluster-port")
+
+
+def _check_own_certificate(settings: Settings) -> None:
+    """Refuse what contradicts ``--tls auto``."""
+    if settings.tls_cert is not None:
+        raise refused(
+            "--tls auto makes a certificate, and --tls-cert names another one: give one of the two"
+        )
+    if settings.trusted_proxies:
+        raise refused(
+            "--tls auto is for clients that reach the node directly, and a proxy is trusted. The"
+            " proxy has a certificate of its own: leave out --tls, and use --host 127.0.0.1 if it"
+            " runs on this machine; if not, give this node one by --tls-cert"
+        )
+    if settings.advertise_url is not None and not settings.advertise_url.startswith("https:"):
+        raise refused(
+            f"--tls auto answers by HTTPS alone, but --advertise-url is {settings.advertise_url}:"
+            " write https://"
+        )

@@ -9,8 +9,7 @@ import msgspec
 
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
-from aeorsync.config.values import Given, refused
-from aeorsync.config.variables import variable
+from aeorsync.config.values import Given, refused, variable
 
 URL_VARIABLE: Final = "AEORSYNC_URL"
 CA_VARIABLE: Final = "AEORSYNC_CLUSTER_CA"

@@ -2,13 +2,19 @@
 
 Every parser takes a ``Given``, and raises only ``StartupError`` with ``Exit.CONFIG``, whose
 message names the origin of the text.
+
+A secret may stand in a variable, or in a file that a variable names:
+
+    AEORSYNC_KEY=aeor_k_...          the secret itself
+    AEORSYNC_KEY_FILE=/run/key       the file that holds it, as containers are given secrets
 """
 
 import ipaddress
 import re
+from collections.abc import Mapping
 from enum import IntEnum, StrEnum
 from pathlib import Path
-from typing import Literal
+from typing import Final, Literal
 from urllib.parse import urlsplit
 
 import msgspec
@@ -21,6 +27,7 @@ from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.suggestions import no_such
+from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.wire.compression import Encoding
 
@@ -34,6 +41,14 @@ _DETECTOR = {
 }
 """The least and the greatest value of each field of `DetectorSettings`."""
 LogFormat = Literal["pretty", "json"]
+
+
+SECRETS: Final = (
+    "AEORSYNC_KEY",
+    "AEORSYNC_JOIN_TOKEN",
+    "AEORSYNC_CLUSTER_TOKEN",
+    "AEORSYNC_ADMIN_TOKEN",
+)
 
 
 class Exit(IntEnum):
@@ -321,3 +336,20 @@ def parse_auth(given: Given) -> tuple[AuthMode, Path | None]:
                 "is not an auth mode: use self (or ./), disabled (or false, null, no, 0),"
                 " or file:///path/to/identity"
             )
+
+
+def variable(environment: Mapping[str, str], name: str) -> str:
+    """Return a variable without a trailing CR, left by Windows line ends in files of variables.
+
+    Raises:
+        StartupError: The file of a secret cannot be read.
+    """
+    text = environment.get(name, "").removesuffix("\r")
+    if text or name not in SECRETS:
+        return text
+    file = variable(environment, f"{name}_FILE")
+    try:
+        return decode_text(Path(file).read_bytes()).strip() if file else ""
+    except (OSError, BadRequestError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error.message
+        raise refused(f"{name}_FILE: cannot read {file}: {reason}") from error

@@ -21,7 +21,7 @@ anybody asks here (`storage.shared.bucket`, `storage.store.packs`).
 `is_garbage` is asked by each collection (`Store.objection`) and before a pack is removed from a
 bucket; `is_lost` whenever a read, an upload, a check or a rewritten pack meets bytes that are not
 as the index says (``_lose`` of each store). One thing needs neither, since it can be taken back:
-at the start, a node leaves out what its packs do not hold (`storage.store.lost_packs`).
+at the start, a node leaves out what its packs do not hold (`storage.store.origin`).
 
 A place is known by its marks: names that only one history of one database has written there
 (`whose`). A copy of a database has all marks that were written before it was made, and none of

@@ -1,6 +1,6 @@
-"""Decodes the bytes of a text, whatever program wrote them.
+"""Decodes texts, HTML pages and e-mails, whatever program wrote them.
 
-The first rule that fits decides:
+For the bytes of a text, the first rule that fits decides:
 
     a byte-order mark               UTF-8, UTF-16 or UTF-32
     ISO-2022 is stated              that; it looks like ASCII
@@ -12,6 +12,13 @@ The first rule that fits decides:
 
 import codecs
 import re
+from collections.abc import Iterator
+from email import message_from_bytes
+from email.errors import HeaderParseError
+from email.header import decode_header
+from email.message import Message
+from email.policy import Compat32
+from html import unescape
 from typing import Final
 
 from aeorsync.search.kinds import HAS_GUESSES
@@ -41,6 +48,30 @@ _WRONG: Final = "\ufffd"
 _DOUBT: Final = 2
 """In UTF-8, letters beyond ASCII take more bytes; so many more for each wrong one are enough."""
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1b"))
+
+
+_CHARSET: Final = re.compile(rb"""<meta[^>]+charset=["']?([\w-]{1,40})""", re.IGNORECASE)
+_HEAD: Final = 4096
+"""Bytes in which a page states its encoding."""
+_MARKUP: Final = re.compile(
+    r"<!--(?:-?>|.*?(?:--!?>|\Z))"
+    r"|<(?P<unseen>script|style)(?![^\s>/])(?:[^<>]*/>|.*?(?:</(?P=unseen)[^>]*>?|\Z))"
+    r"""|</?(?P<tag>[a-z][^\s/>]*)(?:[^>=]+|=\s*(?:"[^"]*"?|'[^']*'?)?)*>?"""
+    r"|<[!?/][^>]*>?",
+    re.IGNORECASE | re.DOTALL | re.ASCII,
+)
+"""What is no text. All that begins also matches, be it to the end of the page, so nothing is read
+twice: the time goes with the size, which it does not in the parser of the standard library."""
+_INLINE: Final = re.compile(
+    "a|abbr|b|bd[io]|cite|code|del|dfn|em|font|i|ins|kbd|mark|q|s|samp|small|span|strong|su[bp]|u"
+    "|var|wbr"
+)
+"""Elements that stand within a line, so that a word may go on behind them."""
+
+
+_HEADERS: Final = ("Subject", "From", "To", "Cc", "Date")
+_LONGEST: Final = 32_000
+"""Characters of a header that are read: its time goes with the square of its length."""
 
 
 def decode(data: bytes, stated: str | None = None) -> str | None:
@@ -102,3 +133,74 @@ def _guess(sample: bytes) -> str:
     # Western texts are nearly the same in the page of Central Europe.
     is_western = not found or (found[0] == "cp1250" and _USUAL in found)
     return _USUAL if is_western else found[0]
+
+
+def page_text(data: bytes, stated: str | None = None) -> str | None:
+    """Return the text of a page, without its scripts and styles; None if it is no text.
+
+    Args:
+        data: The page.
+        stated: Its encoding, if something else than the page itself states one.
+    """
+    if stated is None and (found := _CHARSET.search(data[:_HEAD])):
+        stated = found[1].decode("ascii", "replace")
+    source = decode(data, stated)
+    if source is None:
+        return None
+    return "".join(_texts(source))
+
+
+def _texts(source: str) -> Iterator[str]:
+    """Yield the texts between the tags, and line breaks between words that a reader sees apart."""
+    at = templates = 0
+    for found in _MARKUP.finditer(source):
+        if at < found.start() and not templates:
+            yield unescape(source[at : found.start()])
+        at = found.end()
+        tag = (found["tag"] or found["unseen"] or "").lower()
+        if tag == "template" and not found[0].endswith("/>"):
+            templates = max(0, templates + (-1 if found[0].startswith("</") else 1))
+        if tag and not _INLINE.fullmatch(tag):
+            yield "\n"
+    if not templates:
+        yield unescape(source[at:])
+
+
+class _ShortHeaders(Compat32):
+    """Reads the beginning of each header."""
+
+    def header_source_parse(self, sourcelines: list[str]) -> tuple[str, str]:
+        """See `Compat32`."""
+        name, value = super().header_source_parse(sourcelines)
+        return name, value[:_LONGEST]
+
+
+def mail_text(data: bytes) -> Iterator[str]:
+    """Yield what a reader sees of a mail: its head, its texts and the names of attachments."""
+    for part in message_from_bytes(data, policy=_ShortHeaders()).walk():
+        for name in _HEADERS:
+            if value := part[name]:
+                yield f"{_readable(value)}\n"
+        if file_name := part.get_filename():
+            yield f"{_readable(file_name)}\n"
+        elif part.get_content_maintype() == "text":
+            yield f"{_text(part)}\n"
+
+
+def _text(part: Message) -> str:
+    content = part.get_payload(decode=True)
+    if not isinstance(content, bytes):
+        return ""
+    stated = part.get_content_charset()
+    is_page = part.get_content_subtype() == "html"
+    return (page_text(content, stated) if is_page else decode(content, stated)) or ""
+
+
+def _readable(value: str) -> str:
+    """Return a header whose letters beyond ASCII are encoded as words like ``=?utf-8?Q?...?=``."""
+    try:
+        pieces = decode_header(value)
+    except HeaderParseError:
+        return str(value)
+    texts = (one if isinstance(one, str) else decode(one, stated) for one, stated in pieces)
+    return " ".join("".join(text or "" for text in texts).split())

@@ -4,13 +4,9 @@ from collections.abc import Callable, Iterable, Iterator
 from io import BytesIO
 from typing import Final
 
-from aeorsync.search.decoding import decode
+from aeorsync.search.decoding import decode, mail_text, page_text
 from aeorsync.search.kinds import MAX_PLAIN, Kind
-from aeorsync.search.mail import mail_text
-from aeorsync.search.office import office_text
-from aeorsync.search.old_office import COMPOUND, old_office_text
-from aeorsync.search.rich_text import rich_text
-from aeorsync.search.web_page import page_text
+from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_text
 from aeorsync.search.words import plain
 
 MAX_TEXT: Final = 1_000_000

@@ -7,20 +7,29 @@ is not looked for among all, and a page costs the same wherever it is.
 What the asker may not know is left out before anything is counted. Files are in the order in which
 their paths came to be, never in that of their texts: a text may have been read long ago, for a
 file that the asker does not know.
+
+A *hint* tells the index where everything lies that the asker may find. It is an expression for the
+table of names that fits all that the rules allow, and some that they do not: permissions are
+checked afterwards.
+
+    /docs/**        what is in /docs, and /docs itself
+    **/*.pdf        names whose last word is "pdf"
+    **/public/**    what is in folders of that name
+    !/docs/**       nothing is known
 """
 
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
+from itertools import islice, takewhile
 from math import inf
 from typing import Final, Literal, get_args
 
 import msgspec
 
 from aeorsync.core import paths
-from aeorsync.core.auth.access import Access
+from aeorsync.core.auth.access import Access, Op, Rules
+from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.search.database import text_of
-from aeorsync.search.hints import hints
 from aeorsync.search.ranking import (
     Snippet,
     has_all,
@@ -29,7 +38,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import Word
+from aeorsync.search.words import Word, at_token, in_token, part_tokens, under_token
 
 ROUND: Final = 200
 _FIRST: Final = 1 << 62
@@ -66,6 +75,10 @@ Looks = Literal["both", "name", "content"]
 LOOKS: Final[tuple[Looks, ...]] = get_args(Looks)
 
 
+_MOST: Final = 100
+"""Alternatives of a hint; more of them would cost more than they spare."""
+
+
 class Question(msgspec.Struct, frozen=True):
     """What is looked for.
 
@@ -73,7 +86,7 @@ class Question(msgspec.Struct, frozen=True):
         words: All of them have to occur, in the name or in the text.
         looks: In what.
         folder: Key of the folder to look in; empty for all.
-        access: What the asker may know, for `search.hints`.
+        access: What the asker may know, for `search.finder`.
         allows: Whether the asker may find a path by its ``name`` or by its ``content``.
     """
 
@@ -226,3 +239,58 @@ class Finder:
 
 def _all(expressions: Iterable[str]) -> str:
     return " AND ".join(f"({one})" for one in dict.fromkeys(expressions))
+
+
+def hints(folder: bytes, access: Access) -> Iterator[str]:
+    """Yield the hints for what somebody may find in a folder.
+
+    Args:
+        folder: Its key; empty for the root.
+        access: What the asker may know.
+    """
+    if folder:
+        yield f'"{in_token(folder)}"'
+    bounds = access.bounds(Op.READ)
+    if ROOT not in bounds:
+        yield _any(token for path in bounds for token in (_within(path), *_ways(path)))
+    for rules in access.layers:
+        looks = set(_looks(rules))
+        if "" not in looks and len(looks) <= _MOST:
+            yield _any(looks)
+
+
+def _any(expressions: Iterable[str]) -> str:
+    return " OR ".join(f"({one})" for one in sorted({*expressions})) or '"nothing"'
+
+
+def _looks(rules: Rules) -> Iterator[str]:
+    for rule in rules.rules:
+        if rule.flags:
+            yield from _ways(rule.target)
+        if {Op.READ, Op.LIST} & rule.flags:
+            yield from [""] if rule.glob.is_negated else map(_look, rule.glob.outlines())
+
+
+def _look(outline: bytes) -> str:
+    """Return the expression for paths that look so; empty if it would fit all."""
+    *above, name = outline.split(b"/")
+    fixed = list(takewhile(_is_fixed, above))
+    tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
+    tokens += [under_token(one) for one in above[len(fixed) :] if _is_fixed(one)]
+    return " AND ".join(f'"{token}"' for token in (*tokens, *sorted(part_tokens(name))))
+
+
+def _is_fixed(name: bytes) -> bool:
+    return b"\0" not in name
+
+
+def _within(path: str) -> str:
+    return f'"{in_token(to_key(TreePath(path)))}"'
+
+
+def _ways(path: str) -> Iterator[str]:
+    """Yield the expressions of a path and of the folders that lead there."""
+    key = to_key(TreePath(path))
+    while key:
+        yield f'"{at_token(key)}"'
+        key = key.rpartition(b"\0")[0]

@@ -1,11 +1,20 @@
-"""Reads the text of office files, which are XML in a ZIP archive: docx, pptx, odt, odp.
+"""Reads the text of office files.
 
-Text comes by paragraphs, in the order in which the file has them: the body, then what stands
-beside it.
+docx, pptx, odt, odp    XML in a ZIP archive. Text comes by paragraphs, in the order in which
+                        the file has them: the body, then what stands beside it.
+doc, ppt                As Office 97 to 2003 writes them: a small file system, a *compound
+                        file*, whose files are called streams. No chain in it is followed
+                        further than the file is long, whatever its tables say.
+rtf                     Groups in braces, control words behind a backslash, and text. Letters
+                        beyond ASCII are numbers of Unicode, or bytes in a font's code page.
 """
 
+import codecs
 import re
-from collections.abc import Iterator
+import struct
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from io import BytesIO
 from typing import IO, Final
 from xml.etree.ElementTree import Element, iterparse
@@ -29,6 +38,79 @@ _ASIDE: Final = {
 """What OpenDocument has in the middle of a line: numbers of notes, and who commented, when."""
 _PICTURED: Final = {f"{_OPEN}svg-compatible:1.0}}{name}" for name in ("title", "desc")}
 """The same for what a picture shows, which is worth finding."""
+
+
+COMPOUND: Final = bytes.fromhex("d0cf11e0a1b11ae1")
+"""How a compound file begins."""
+_LAST: Final = 0xFFFFFFFA
+"""Numbers of sectors and entries above this mean "no more"."""
+_ENTRY: Final = struct.Struct("<64sHBxIII36xII4x")
+"""Name, its length, kind, left, right, child, first sector, size."""
+_STREAM: Final = 2
+_SMALL: Final = 4096
+"""Streams that are shorter lie in one stream together, in sectors of `_SMALL_SECTOR` bytes."""
+_SMALL_SECTOR: Final = 64
+
+_WORD_97: Final = 0xC0
+_ENCRYPTED: Final = 0x100
+_SECOND_TABLE: Final = 0x200
+_ONE_BYTE: Final = 1 << 30
+"""Is set in the offset of a piece whose characters have one byte."""
+_CODE: Final = re.compile("\x13[^\x13\x14\x15]*")
+"""The code of a field, such as the address of a link; what it shows follows."""
+_CONTROLS: Final = {
+    **dict.fromkeys(range(32), " "),
+    **dict.fromkeys((0x0B, 0x0C, 0x0D), "\n"),
+    **dict.fromkeys((0x14, 0x15, 0x1F), ""),
+    0x1E: "-",
+}
+
+_RECORD: Final = struct.Struct("<HHI")
+_HOLDS_RECORDS: Final = 0xF
+_MASTER: Final = 0x03F8
+_ENCODINGS: Final = {0x0FA0: "utf-16-le", 0x0FA8: "latin-1"}
+"""The records of a presentation that are texts."""
+_PASSWORD: Final = (0xF3D1C4DF).to_bytes(4, "little")
+
+
+_TOKEN: Final = re.compile(
+    rb"\\(?P<word>[a-zA-Z]{1,32})(?P<number>-?\d{1,10})? ?"
+    rb"|(?P<hex>(?:\\'[0-9a-fA-F]{2}){1,4096})|\\(?P<sign>.)|(?P<brace>[{}])|(?P<text>[^\\{}]+)",
+    re.DOTALL,
+)
+_UNSEEN: Final = frozenset(
+    b"fonttbl colortbl stylesheet info pict objdata fldinst listtext pntext nonshppict shprslt sn"
+    b" xe tc filetbl revtbl listtable".split()
+)
+"""Groups that are no text. So are all that begin with a star, except `_SEEN`."""
+_SEEN: Final = frozenset((b"footnote", b"annotation", b"shptxt"))
+_SIGNS: Final = {
+    **dict.fromkeys((b"par", b"line", b"row", b"page", b"sect", b"\n", b"\r"), "\n"),
+    **dict.fromkeys((b"tab", b"cell", b"nestcell", b"~", b"emspace", b"enspace", b"bullet"), " "),
+    **dict.fromkeys((b"emdash", b"endash", b"_"), "-"),
+    **dict.fromkeys((b"lquote", b"rquote"), "'"),
+    **dict.fromkeys((b"ldblquote", b"rdblquote"), '"'),
+    **dict.fromkeys(_SEEN, " "),
+}
+_PAGES: Final = {
+    77: 10000,
+    128: 932,
+    129: 949,
+    134: 936,
+    136: 950,
+    161: 1253,
+    162: 1254,
+    163: 1258,
+    177: 1255,
+    178: 1256,
+    186: 1257,
+    204: 1251,
+    222: 874,
+    238: 1250,
+}
+"""The code page of each character set that a font may have."""
+_NAMED: Final = {10000: "mac_roman", 65001: "utf-8"}
+_DEEPEST: Final = 1000
 
 
 def office_text(data: bytes) -> Iterator[str]:
@@ -74,3 +156,261 @@ def _texts(paragraph: Element) -> Iterator[str]:
 
 def _name(element: Element) -> str:
     return element.tag.rpartition("}")[2]
+
+
+def old_office_text(data: bytes) -> Iterator[str]:
+    """Yield the text of a compound file.
+
+    Raises:
+        ValueError: It is encrypted, too old, or neither a document nor a presentation.
+        struct.error: It is damaged.
+    """
+    file = _Compound(data)
+    if document := file.stream("WordDocument"):
+        yield _CODE.sub("", "".join(_pieces(file, document))).translate(_CONTROLS)
+    elif slides := file.stream("PowerPoint Document"):
+        if file.stream("Current User")[12:16] == _PASSWORD:
+            text = "it has a password"
+            raise ValueError(text)
+        yield from _slides(slides)
+    else:
+        text = "it has neither a text nor slides"
+        raise ValueError(text)
+
+
+class _Compound:
+    """The streams at the top of a compound file."""
+
+    def __init__(self, data: bytes) -> None:
+        shift, first_entry, first_small, more = struct.unpack_from("<30xH16xI8xI4xI", data)
+        self._size = 1 << min(max(shift, 9), 12)
+        self._data = data[self._size :]
+        sectors, most = _numbers(data[76:512]), len(self._data) // self._size + 1
+        while more < _LAST and len(sectors) < most:
+            *further, more = _numbers(self._sector(more)) or [_LAST]
+            sectors += further
+        self._table = _numbers(b"".join(map(self._sector, sectors[:most])))
+        self._small_table = _numbers(self._large(first_small))
+        entries = list(_ENTRY.iter_unpack(self._large(first_entry)))
+        *_, top, first, _ = entries[0]
+        self._small = self._large(first)
+        self._streams: dict[str, tuple[int, int]] = {}
+        waiting, seen = [top], {0}
+        while waiting:
+            if (number := waiting.pop()) < len(entries) and number not in seen:
+                seen.add(number)
+                name, length, kind, left, right, _, first, size = entries[number]
+                waiting += (left, right)
+                if kind == _STREAM:
+                    self._streams[name[: length - 2].decode("utf-16-le", "replace")] = first, size
+
+    def stream(self, name: str) -> bytes:
+        """Return a stream; empty if there is none of that name."""
+        first, size = self._streams.get(name, (_LAST, 0))
+        if size < _SMALL:
+            return _chain(self._small, _SMALL_SECTOR, self._small_table, first)[:size]
+        return self._large(first)[:size]
+
+    def _sector(self, number: int) -> bytes:
+        return self._data[number * self._size : (number + 1) * self._size]
+
+    def _large(self, first: int) -> bytes:
+        return _chain(self._data, self._size, self._table, first)
+
+
+def _numbers(data: bytes) -> list[int]:
+    return list(struct.unpack_from(f"<{len(data) // 4}I", data))
+
+
+def _chain(data: bytes, size: int, table: Sequence[int], number: int) -> bytes:
+    """Return the sectors of a stream; the table has the number of the next one for each."""
+    sectors: list[bytes] = []
+    while number < len(table) and len(sectors) * size < len(data):
+        sectors.append(data[number * size : (number + 1) * size])
+        number = table[number]
+    return b"".join(sectors)
+
+
+def _pieces(file: _Compound, document: bytes) -> Iterator[str]:
+    """Yield the pieces of a document in their order: the body, notes, headers and text boxes."""
+    version, flags = struct.unpack_from("<2xH6xH", document)
+    if version < _WORD_97 or flags & _ENCRYPTED:
+        text = "it has a password" if flags & _ENCRYPTED else "it is of Word 95 or older"
+        raise ValueError(text)
+    table = file.stream("1Table" if flags & _SECOND_TABLE else "0Table")
+    [at] = struct.unpack_from("<I", document, 0x1A2)
+    while table[at] == 1:  # formats stand before the list of pieces
+        at += 3 + struct.unpack_from("<H", table, at + 1)[0]
+    count = (struct.unpack_from("<I", table, at + 1)[0] - 4) // 12
+    starts = struct.unpack_from(f"<{count + 1}I", table, at + 5)
+    left = len(document)
+    for number in range(count):
+        [offset] = struct.unpack_from("<2xI", table, at + 9 + 4 * count + 8 * number)
+        length = max(0, min(starts[number + 1] - starts[number], left))
+        left -= length
+        if offset & _ONE_BYTE:
+            start = (offset - _ONE_BYTE) // 2
+            yield document[start : start + length].decode("cp1252", "replace")
+        else:
+            yield document[offset : offset + 2 * length].decode("utf-16-le", "replace")
+
+
+def _slides(records: bytes) -> Iterator[str]:
+    """Yield the texts of slides and notes, without the patterns of their masters."""
+    at = 0
+    while at + _RECORD.size <= len(records):
+        version, kind, size = _RECORD.unpack_from(records, at)
+        at += _RECORD.size
+        if kind in _ENCODINGS:
+            text = records[at : at + size].decode(_ENCODINGS[kind], "replace")
+            if text != "*":  # it stands for a date or the number of a slide
+                yield text.translate(_CONTROLS) + "\n"
+        if version & _HOLDS_RECORDS != _HOLDS_RECORDS or kind == _MASTER:
+            at += size
+
+
+@dataclass(slots=True)
+class _Group:
+    """What holds up to the closing brace.
+
+    Attributes:
+        is_seen: Whether its text is shown.
+        is_deleted: Whether the text is a deletion that was tracked.
+        font: Number of the font; None for the usual one.
+        spare: Characters that follow a number of Unicode, for readers that do not know it.
+    """
+
+    is_seen: bool = True
+    is_deleted: bool = False
+    font: int | None = None
+    spare: int = 1
+
+
+def rich_text(data: bytes) -> Iterator[str]:
+    """Yield the text of an RTF file, line by line.
+
+    Raises:
+        ValueError: Its groups are nested too deeply.
+    """
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # an editor has saved it
+        data = data.decode("utf-16", "replace").encode("cp1252", "replace")
+    reader = _Reader()
+    while found := _TOKEN.search(data, reader.at):
+        reader.take(found)
+        if reader.line[-1:] == ["\n"]:
+            yield reader.end_line()
+    yield reader.end_line()
+
+
+def _in_utf_8(data: bytes) -> str | None:
+    """Return a text beyond ASCII that is in UTF-8: scripts write that, whatever the font is."""
+    try:
+        return None if data.isascii() else data.translate(None, b"\r\n").decode()
+    except UnicodeDecodeError:
+        return None
+
+
+class _Reader:
+    """Follows the groups and fonts of one file, and collects its text.
+
+    Attributes:
+        at: Where the next token is looked for.
+        line: The text since the last `end_line`.
+    """
+
+    def __init__(self) -> None:
+        self.at = 0
+        self.line: list[str] = []
+        self._group = _Group(is_seen=False)
+        self._outer: list[_Group] = []
+        self._pages: dict[int | None, int] = {None: 1252}
+        self._usual_font: int | None = None
+        self._bytes = bytearray()
+        self._skipped = 0
+
+    def end_line(self) -> str:
+        """Return the text that was collected; two numbers may be one character."""
+        self._say("")
+        text, self.line = "".join(self.line), []
+        return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
+
+    def take(self, found: re.Match[bytes]) -> None:
+        """Take the next token."""
+        self.at = found.end()
+        if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):
+            self._say(text)
+        elif found["text"]:
+            self._collect(found["text"].translate(None, b"\r\n"))
+        elif found["hex"]:
+            self._collect(bytes.fromhex(found["hex"].replace(b"\\'", b"").decode()))
+        elif found["sign"] in {b"\\", b"{", b"}"}:
+            self._collect(found["sign"])
+        else:
+            self._say("")
+            self._skipped = 0
+            if found["brace"]:
+                self._nest(opens=found["brace"] == b"{")
+            else:
+                self._control(found["word"] or found["sign"], int(found["number"] or 1))
+
+    def _nest(self, *, opens: bool) -> None:
+        if len(self._outer) > _DEEPEST:
+            text = "its groups are nested too deeply"
+            raise ValueError(text)
+        if opens:
+            self._outer.append(self._group)
+            self._group = replace(self._group)
+        elif self._outer:
+            self._group = self._outer.pop()
+
+    def _control(self, word: bytes, number: int) -> None:
+        group = self._group
+        if word in _SEEN or word == b"rtf":
+            group.is_seen = True
+        elif word in _UNSEEN or word == b"*":
+            group.is_seen = False
+        if word in _SIGNS:
+            self._say(_SIGNS[word])
+        elif word == b"u":
+            self._say(chr(number & 0xFFFF))
+            self._skipped = group.spare
+        elif word == b"bin":
+            self.at += max(0, number)
+        else:
+            self._set(word, number)
+
+    def _set(self, word: bytes, number: int) -> None:
+        group = self._group
+        match word:
+            case b"uc":
+                group.spare = max(0, number)
+            case b"f":
+                group.font = number
+            case b"deff":
+                self._usual_font = number
+            case b"plain":
+                group.font, group.is_deleted = None, False
+            case b"deleted":
+                group.is_deleted = bool(number)
+            case b"ansicpg":
+                self._pages[None] = number
+            case b"fcharset" if number in _PAGES:
+                self._pages[group.font] = _PAGES[number]
+
+    def _collect(self, data: bytes) -> None:
+        """Keep bytes until they end: a character may have two, of which one is written in hex."""
+        self._bytes += data[self._skipped :]
+        self._skipped = max(0, self._skipped - len(data))
+
+    def _say(self, text: str) -> None:
+        """Add the bytes that were collected to the line, then a text."""
+        if self._group.is_seen and not self._group.is_deleted:
+            self.line += filter(None, (self._decoded() if self._bytes else "", text))
+        self._bytes.clear()
+
+    def _decoded(self) -> str:
+        font = self._usual_font if self._group.font is None else self._group.font
+        page = self._pages.get(font) or self._pages[None]
+        with suppress(LookupError):
+            return self._bytes.decode(_NAMED.get(page, f"cp{page}"), "replace")
+        return self._bytes.decode("cp1252", "replace")

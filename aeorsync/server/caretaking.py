@@ -15,8 +15,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.shared.news import News
-from aeorsync.storage.shared.processes import BEAT_S
+from aeorsync.storage.shared.processes import BEAT_S, News
 from aeorsync.storage.shared.store import SharedStore
 
 _LOOK_S: Final = 1.0

@@ -3,9 +3,11 @@
 To read, open a `view`; to write, pass an operation to `commit`: see `storage.plain_repository`.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
+
+import msgspec
 
 from aeorsync.core import hlc
 from aeorsync.core.merge import Visible, visible_versions
@@ -16,12 +18,10 @@ from aeorsync.core.tree.diff import diff
 from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.join import join_all
-from aeorsync.storage.commit.results import Applied, Conflict
+from aeorsync.storage.commit.given_up import is_place
 from aeorsync.storage.commit.tree_retention import TreeRetention
 from aeorsync.storage.content.assembly import Known, Plan, Taken, compose
-from aeorsync.storage.content.files import lacking, store_chunks
-from aeorsync.storage.content.lost_chunks import LostChunks
+from aeorsync.storage.content.files import LostChunks, lacking, store_chunks
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.records.policies import Policies
@@ -30,8 +30,29 @@ from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.store.proven_time import ProvenTime
 from aeorsync.storage.tree.nodes import Trees
 from aeorsync.storage.tree.snapshot_records import FORKS, SNAPSHOTS
+from aeorsync.storage.tree.views import is_system_key
 
 T = TypeVar("T")
+
+
+Shown: TypeAlias = Callable[[TreePath, Visible], Visible]
+
+
+class Conflict(msgspec.Struct, frozen=True):
+    """A path with concurrent versions that a person has to decide between.
+
+    Attributes:
+        path: The path in conflict.
+        entry: All its versions.
+        sight: Its visible versions: the winner, which readers see, and the losers.
+        is_file_and_folder: Two nodes made a file and a folder of one name. Both are kept until
+            one of them is renamed or deleted.
+    """
+
+    path: TreePath
+    entry: Entry
+    sight: Visible
+    is_file_and_folder: bool
 
 
 class Repository(PlainRepository):
@@ -288,3 +309,38 @@ class Repository(PlainRepository):
         """Finish queued writes and close the store."""
         self._writer.close()
         self._store.close()
+
+
+class Applied(msgspec.Struct, frozen=True):
+    """Counts what joining a peer's entries changed.
+
+    Attributes:
+        changed: Entries that changed.
+        conflicts: Changed entries that are in conflict now.
+        files: Changed entries whose winner is a file, deleted ones included.
+    """
+
+    changed: int
+    conflicts: int
+    files: int = 0
+
+
+def join_all(
+    draft: Draft, items: Iterable[tuple[bytes, Entry]], via: int, shown: Shown
+) -> Applied:
+    """Join checked (key, entry) pairs that the peer ``via`` sent.
+
+    ``shown`` leaves out versions about which nobody has to decide.
+    """
+    # Given-up versions come first; otherwise this node would write tombstones for them, too.
+    ordered = sorted(items, key=lambda item: not is_place(item[0]))
+    changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
+    entries = [(key, draft.entry(key)) for key in changed]
+    sights = [(key, visible_versions(entry)) for key, entry in entries if entry is not None]
+    conflicts = sum(
+        1 for key, sight in sights if sight.losers and shown(from_key(key), sight).losers
+    )
+    files = sum(
+        1 for key, sight in sights if sight.winner.kind == Kind.FILE and not is_system_key(key)
+    )
+    return Applied(len(changed), conflicts, files)

@@ -12,8 +12,7 @@ import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.chunk_access.readable import TOLD_MS
-from aeorsync.storage.chunk_access.uploaded import DAY_MS
+from aeorsync.storage.chunk_access import DAY_MS, TOLD_MS
 from aeorsync.wire.sync import IDS_TYPE
 from tests.api.blob_calls import (
     FRAMES,

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import chunk_id, content_hash
-from aeorsync.storage.commit.bases import MAX_SIZE
+from aeorsync.storage.commit.past import MAX_BASE
 from aeorsync.storage.repository import Repository
 from tests.api.blob_calls import committed, file, upload
 from tests.api.conftest import Browser
@@ -225,7 +225,7 @@ def test_the_common_base_is_told_and_readable_where_a_snapshot_has_it(call: Brow
 
 
 def test_a_base_that_is_gone_is_told_without_a_place(call: Browser) -> None:
-    large = bytes(MAX_SIZE + 1)
+    large = bytes(MAX_BASE + 1)
     put(call.here.node.repository, "/a", large)
     tag = call("HEAD", "/files/a").headers["etag"]
     upload(call, b"mine", b"theirs")

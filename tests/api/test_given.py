@@ -19,7 +19,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM, parse
 from aeorsync.core.versions import decode_entry
 from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.chunk_access.readable import chunks_of
+from aeorsync.storage.chunk_access import chunks_of
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Kind

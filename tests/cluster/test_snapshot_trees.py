@@ -17,8 +17,7 @@ from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, kept_roots
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, noise, put_large, remove
 from tests.support.loops import run, until

@@ -7,7 +7,7 @@ from zipfile import BadZipFile, ZipFile
 
 import pytest
 
-from aeorsync.search import kinds, mail
+from aeorsync.search import decoding, kinds
 from aeorsync.search.extract import MAX_TEXT, read_text
 from aeorsync.search.kinds import kind_of
 from tests.search import samples
@@ -249,9 +249,9 @@ def test_a_letter_stays_with_its_marks_wherever_it_stands() -> None:
 
 
 def test_of_an_endless_header_the_beginning_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    lengths, decode = [], mail.decode_header
+    lengths, decode = [], decoding.decode_header
     monkeypatch.setattr(
-        mail, "decode_header", lambda text: lengths.append(len(text)) or decode(text)
+        decoding, "decode_header", lambda text: lengths.append(len(text)) or decode(text)
     )
     text = read_text("mail", b"Subject: %b\n\nthe body" % (b"=?utf-8?Q?a?= " * 20_000))
     assert (text[:3], text.split()[-2:]) == ("aaa", ["the", "body"])

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
+from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveReader, ArchiveWriter, Header
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import Imported, import_archive

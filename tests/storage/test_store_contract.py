@@ -13,6 +13,7 @@ from aeorsync.errors import CorruptError, StaleError
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import (
+    BEFORE_ALL,
     PERMIT,
     TOUCH_MS,
     Change,
@@ -23,7 +24,6 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import Metadata, Movable
-from aeorsync.storage.store.ranges import BEFORE_ALL
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
 from tests.support.postgres import Server, serving

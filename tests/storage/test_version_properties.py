@@ -17,8 +17,7 @@ from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.snapshots import restore as restoring
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision, Revision
-from aeorsync.storage.snapshots.roots import kept_roots
-from aeorsync.storage.snapshots.snapshots import Snapshot
+from aeorsync.storage.snapshots.snapshots import Snapshot, kept_roots
 from aeorsync.storage.store.base import Store
 from tests.support.repositories import entry_at, files, open_repository, put
 

@@ -9,24 +9,27 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store.base import (
     ANSWER_COST,
     BACKUP_DAYS,
+    EPOCHS,
     LOST,
     MAX_ANSWERS,
     OLDEST,
     PERMIT,
     SHORT_MS,
     Change,
+    ChunkRange,
     ChunkRow,
     Commit,
     Compacted,
     Head,
+    Pins,
+    Place,
     StoredChunk,
     StoreSizes,
+    begin_epoch,
+    known_epochs,
 )
 from aeorsync.storage.store.disk_space import Room
-from aeorsync.storage.store.epochs import EPOCHS, begin_epoch, known_epochs
 from aeorsync.storage.store.movable import Metadata
-from aeorsync.storage.store.pins import Pins
-from aeorsync.storage.store.ranges import ChunkRange, Place
 
 
 class MemoryStore:

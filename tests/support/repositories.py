@@ -11,9 +11,8 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.results import Applied
 from aeorsync.storage.identities import first_head
-from aeorsync.storage.repository import Repository
+from aeorsync.storage.repository import Applied, Repository
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.store.base import Head, Store
 from aeorsync.storage.store.embedded import EmbeddedStore

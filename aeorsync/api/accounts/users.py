@@ -34,7 +34,7 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.runtime import bridge, randomness
-from aeorsync.storage.records.users import no_user
+from aeorsync.storage.records.accounts import no_user
 
 routes = Routes()
 

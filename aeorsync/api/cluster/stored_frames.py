@@ -14,8 +14,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.socket_writer import ByteSink, SocketWriter
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.ranges import ChunkRange
+from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.wire import framing
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FRAMES_TYPE, pack

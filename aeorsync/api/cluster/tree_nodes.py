@@ -1,7 +1,7 @@
 """``POST /sync/nodes``: sends tree nodes by id, so that a peer can find where two trees differ.
 
 A request without ids gets only the roots; if they are equal, the trees are. The trees of these
-roots stay readable for a while (`storage.tree.pinned_views`). If a tree node is gone all the same,
+roots stay readable for a while (`storage.tree.views`). If a tree node is gone all the same,
 the answer lists it as *missing*, and the peer begins again at the present roots.
 
 One answer holds some MiB. Tree nodes that did not fit are neither sent nor missing; the peer asks
@@ -28,7 +28,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge
 from aeorsync.storage.store.base import Head
 from aeorsync.storage.tree.nodes import NodeBodies
-from aeorsync.storage.tree.pinned_views import HOLD_S
+from aeorsync.storage.tree.views import HOLD_S
 from aeorsync.wire import framing, limits
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import (

@@ -31,7 +31,7 @@ from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.resolve import no_conflict
-from aeorsync.storage.commit.results import Conflict
+from aeorsync.storage.repository import Conflict
 from aeorsync.storage.snapshots.history import history
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Ancestor, ConflictsReply, Meta, Side, VersionMeta

@@ -16,9 +16,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
-from aeorsync.storage.changes.keep_both import Copy, keep_both
-from aeorsync.storage.changes.resolve import give_up, no_conflict, resolve
-from aeorsync.storage.changes.undo import undo
+from aeorsync.storage.changes.resolve import Copy, give_up, keep_both, no_conflict, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import Settlement, find_settlement
 from aeorsync.storage.snapshots.snapshots import check_here

@@ -62,7 +62,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import automatic, snapshots
+from aeorsync.storage.snapshots import snapshots
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
 
@@ -318,7 +318,7 @@ async def keep_before(call: Call, path: TreePath) -> None:
 def _wants_snapshot(repository: Repository, path: TreePath, now_ms: int) -> bool:
     with repository.view() as view:
         is_there = view.live_data(to_key(path)) is not None
-    return is_there and automatic.wants_snapshot_before_delete(repository, now_ms)
+    return is_there and snapshots.wants_snapshot_before_delete(repository, now_ms)
 
 
 def _check_kind(draft: Draft, path: TreePath, *, is_folder: bool) -> None:

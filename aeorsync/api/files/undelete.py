@@ -18,7 +18,7 @@ from aeorsync.core.versions import Content, Kind
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.undelete import Deleted, deleted_with
+from aeorsync.storage.changes.operations import Deleted, deleted_with
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire.limits import MAX_PAGE
 

@@ -25,7 +25,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.maintenance.collector import Collected
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.records.tasks import CronBook, Task, TaskBook
-from aeorsync.storage.snapshots import automatic, snapshots
+from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import BACKUP_DAYS
 
 
@@ -123,7 +123,7 @@ async def collect(
 async def clean_up(node: Node) -> Cleaned:
     """Delete snapshots, login sessions and keys that have expired."""
     now_ms = await bridge.run(node.repository.proven.now_ms)
-    pruned = await bridge.run(automatic.prune_snapshots, node.repository, now_ms)
+    pruned = await bridge.run(snapshots.prune_snapshots, node.repository, now_ms)
     # Every node of the cluster does this; deleting the same record on several does no harm.
     sessions, keys = await bridge.await_result(await bridge.run(node.accounts.sweep, now_ms))
     return Cleaned(sessions, links_cleaned=0, snapshots_pruned=pruned, keys_cleaned=keys)
@@ -160,7 +160,7 @@ async def _cleanup(node: Node, _args: NoArgs, _control: Control) -> dict[str, An
 async def _snapshot(node: Node, _args: NoArgs, _control: Control) -> dict[str, Any]:
     repository = node.repository
     made = await bridge.await_result(
-        snapshots.commit(repository, partial(automatic.scheduled_snapshot, repository))
+        snapshots.commit(repository, partial(snapshots.scheduled_snapshot, repository))
     )
     return {"snapshot": None if made is None else made.name}
 

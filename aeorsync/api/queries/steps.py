@@ -19,7 +19,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime import bridge
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
-from aeorsync.storage.tree.pinned_views import PinnedViews
+from aeorsync.storage.tree.views import PinnedViews
 
 ROWS: Final = 500
 """Changes that are read at a time. A step with fewer is read once for all streams."""

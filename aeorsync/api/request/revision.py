@@ -23,12 +23,12 @@ from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
-from aeorsync.storage.snapshots.roots import kept_roots
 from aeorsync.storage.snapshots.snapshots import (
     Fork,
     Snapshot,
     choose,
     forks,
+    kept_roots,
     not_here,
     snapshots,
 )

@@ -38,7 +38,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.restore import Restored
-from aeorsync.storage.store.tables import refused
+from aeorsync.storage.store.disk_space import refused
 from aeorsync.storage.transfer import exporting
 from aeorsync.storage.transfer.importing import Imported, import_archive
 from aeorsync.wire import limits

@@ -6,8 +6,7 @@ from aeorsync.core import dots
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.versions import Version
-from aeorsync.storage.records.accounts import KEYS, Accounts
-from aeorsync.storage.records.users import USERS
+from aeorsync.storage.records.accounts import KEYS, USERS, Accounts
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.wire.conflicts import Author

@@ -4,7 +4,7 @@
     a caller without rules    all chunks, except those that only the system namespace holds
 
 A denied chunk is answered like a missing one, and the answer takes as long. The sets are made by
-`storage.chunk_access.readable` and `storage.chunk_access.uploaded`. One walk of the tree runs at a
+`storage.chunk_access` and `storage.chunk_access`. One walk of the tree runs at a
 time for each set of rules, and few in all.
 
 `identity_of` makes the hash that names a file or symlink, with its path, in answers.
@@ -24,8 +24,7 @@ from aeorsync.core.paths import SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Kind, Version, decode_entry
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.chunk_access.readable import Readable, chunks_of
-from aeorsync.storage.chunk_access.uploaded import UploadedChunks
+from aeorsync.storage.chunk_access import Readable, UploadedChunks, chunks_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import FORKS

@@ -13,12 +13,7 @@ from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.exposed_keys import ExposedKeys
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.pinned_views import (
-    TOLD_BEHIND,
-    TOLD_HOLD_S,
-    TOLD_PLACES,
-    PinnedViews,
-)
+from aeorsync.storage.tree.views import TOLD_BEHIND, TOLD_HOLD_S, TOLD_PLACES, PinnedViews
 
 _monotonic: Final = SystemClock().monotonic
 

@@ -27,7 +27,7 @@ from aeorsync.runtime.redact import printable, redact
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.maintenance.collector import Collected, Collector
-from aeorsync.storage.maintenance.findings import CURRENT, Finding, Verified
+from aeorsync.storage.maintenance.verify import CURRENT, Finding, Verified
 from aeorsync.storage.maintenance.verify import verify as verify_store
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export as export_tree

@@ -45,7 +45,7 @@ from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, Released, mark_of
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
+from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import PERMIT
 from aeorsync.storage.store.notes import TEXT, Note
 from aeorsync.storage.tree.views import View

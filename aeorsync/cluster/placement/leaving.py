@@ -38,7 +38,7 @@ from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.maintenance.released import mark_of
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
+from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.wire.holding import HoldingRequest
 
 LOOK_S: Final = 2.0

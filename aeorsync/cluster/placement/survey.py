@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, decode_entry, references
 from aeorsync.errors import CorruptError
-from aeorsync.storage.maintenance.past_share import kept_since
+from aeorsync.storage.maintenance.thinning import kept_since
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
+from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import is_system_key
 

@@ -40,8 +40,7 @@ from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.peer import DiffPage, Remote
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prepared
-from aeorsync.storage.commit.results import Applied
-from aeorsync.storage.repository import Repository
+from aeorsync.storage.repository import Applied, Repository
 from aeorsync.wire.brief import Mark, mark
 from aeorsync.wire.peers import CycleTold
 from aeorsync.wire.sync import DiffEnd

@@ -152,7 +152,7 @@ def serious(repository: Repository, plan: Plan, spoiled: Spoiled) -> Spoiled:
 
     Where a folder limits its copies, the sender of an entry need not have the file. Then the entry
     is taken all the same, and the file is fetched from its holders later
-    (`storage.commit.placed_files`).
+    (`storage.commit.sweep_guard`).
     """
     placement = repository.placement
     if not (spoiled and placement.is_limited):

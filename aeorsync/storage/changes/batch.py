@@ -24,8 +24,7 @@ from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.edit_base import stated
+from aeorsync.storage.changes.conditions import Conditions, stated
 from aeorsync.storage.changes.keep_rest import is_gone, known_by_now
 from aeorsync.storage.changes.operations import (
     FileState,

@@ -6,7 +6,9 @@ operation at the path itself; functions that go through a folder check everythin
 (`storage.changes.permissions`).
 """
 
+from collections.abc import Iterator
 from itertools import zip_longest
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -14,10 +16,16 @@ from aeorsync.core import modes
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, missing
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
-from aeorsync.core.versions import Content, Entry, Kind, Vector, Version
+from aeorsync.core.versions import Content, Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, check
-from aeorsync.storage.changes.edit_base import edited, edited_from, stated
+from aeorsync.storage.changes.conditions import (
+    NO_CONDITIONS,
+    Conditions,
+    check,
+    edited,
+    edited_from,
+    stated,
+)
 from aeorsync.storage.changes.keep_rest import delete_a_part, is_gone, known_by_now
 from aeorsync.storage.changes.permissions import (
     has_known,
@@ -29,6 +37,13 @@ from aeorsync.storage.changes.permissions import (
 )
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, sight_of, state_of
+from aeorsync.storage.tree.views import View
+
+PAUSE_MS: Final = 60_000
+"""Time without a deletion that separates two deletions of a folder's contents."""
+
+Deleted: TypeAlias = tuple[TreePath, Version]
+"""A deleted path, and the version that undeleting would bring back."""
 
 
 class FileState(msgspec.Struct, frozen=True, gc=False):
@@ -444,3 +459,44 @@ def _copy_one(
     else:
         file = FileState(version.content, version.content_type, version.executable, version.mtime)
         put_file(draft, target, file, conditions)
+
+
+def deleted_with(view: View, path: TreePath) -> list[Deleted]:
+    """Return what was deleted last at and below a path; folders come before their contents.
+
+    Each path has a tombstone of its own, and a client may need several commits to delete a large
+    folder. So deletions count as one if they follow each other without a pause of `PAUSE_MS`.
+    Paths that were deleted in the folder before that stay deleted.
+
+    If somebody has made the folder again since, its tombstone is gone. Then the last deletion in
+    it before the new folder came to be counts. A folder that was restored came to be long before
+    that.
+
+    Of a folder that is there, it is what was deleted with the one before it.
+    """
+    own = next(_own(view, path), None)
+    sight = view.sight(path)
+    times = sorted((version.updated for _, version in _inside(view, path)), reverse=True)
+    if sight is not None:
+        times = [when for when in times if when < sight.winner.created]
+    last = own[1].updated if own is not None else max(times, default=0)
+    first = last
+    for when in times:
+        if first - when > PAUSE_MS:
+            break
+        first = min(first, when)
+    inside = (one for one in _inside(view, path) if first <= one[1].updated <= last)
+    return [*([] if own is None else [own]), *inside]
+
+
+def _own(view: View, path: TreePath) -> Iterator[Deleted]:
+    entry = view.entry(to_key(path))
+    if entry is not None and sight_of(entry) is None and not last_of(entry).is_purge:
+        yield path, last_of(entry)
+
+
+def _inside(view: View, path: TreePath) -> Iterator[Deleted]:
+    for key, data in view.tombstones(path):
+        last = last_of(decode_entry(data))
+        if not last.is_purge:
+            yield from_key(key), last

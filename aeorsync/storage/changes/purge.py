@@ -15,17 +15,26 @@ Whatever else removes or replaces a file leaves it where it can be had again. A 
 who does not know of the purge yet, is new, and stays.
 """
 
-from typing import Final
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final, TypeAlias
 
-from aeorsync.core.paths import TreePath, from_key
+from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.knowledge import Knowledge
-from aeorsync.core.versions import NO_BYTES, Dot, Kind
+from aeorsync.core.tree import merkle
+from aeorsync.core.tree.nodes import Reader
+from aeorsync.core.versions import NO_BYTES, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State
-from aeorsync.storage.tree.snapshot_records import OF_PATHS
-from aeorsync.storage.tree.traces import Trace, dot_of, is_content, traces_in
+from aeorsync.storage.tree.snapshot_records import FORKS, OF_PATHS
+from aeorsync.storage.tree.views import View, below
 
 _NS_PER_MS: Final = 1_000_000
+
+
+Trace: TypeAlias = tuple[bytes, Entry]
+"""A key of a tree, and the entry there."""
+_ID: Final = re.compile(rb"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 
 
 def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
@@ -67,3 +76,63 @@ def see(seen: dict[int, int], trace: Trace) -> None:
         told += entry.context
     for incarnation, n in told:
         seen[incarnation] = max(n, seen.get(incarnation, 0))
+
+
+def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
+    """Yield all that one tree has of a path.
+
+        /a                                             itself, and all that is in it
+        /.aeordb-system/forks/<id>/a                   what a fork has changed there
+        /.aeordb-system/forks/given-up/a/<name>        what is kept of its past
+        /.aeordb-system/forks/settled/a/<name>
+        /.aeordb-system/forks/replaced/a/<name>
+
+    The last name of what is kept of the past ends with the id of the version whose state it is.
+
+    Args:
+        root: Root of the tree, of live entries or of tombstones.
+        read: Reads its nodes.
+        path: The path.
+    """
+    own = to_key(path)
+    for place in (own, *(folder + b"\0" + own for folder in _folders(root, read, to_key(FORKS)))):
+        for key, data in merkle.scan(root, read, place, place + b"\x01"):
+            yield key, decode_entry(data)
+
+
+def traces_in(view: View, path: TreePath) -> Iterator[Trace]:
+    """Yield all that both trees of a view have of a path."""
+    for root in (view.head.root, view.head.graves):
+        yield from traces(root, view.cache.read, path)
+
+
+def is_content(version: Version) -> bool:
+    """Whether a version holds more than the name of a folder that was deleted."""
+    return not (version.deleted and version.kind == Kind.DIRECTORY)
+
+
+def dot_of(key: bytes, version: Version) -> Dot:
+    """Return the dot of the version whose state an entry holds."""
+    named = _ID.findall(key.rpartition(b"\0")[2]) if key.startswith(OF_PATHS) else []
+    return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
+
+
+def has_any(trace: Trace, seen: Mapping[int, int]) -> bool:
+    """Whether a trace holds content of a version that a vector covers."""
+    key, entry = trace
+    return any(is_content(one) and is_seen(key, one, seen) for one in entry.versions)
+
+
+def is_seen(key: bytes, version: Version, seen: Mapping[int, int]) -> bool:
+    """Whether a vector covers the version whose state an entry holds."""
+    incarnation, n = dot_of(key, version)
+    return n <= seen.get(incarnation, 0)
+
+
+def _folders(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:
+    """Yield the keys of what is directly in a folder."""
+    start, stop = below(folder)
+    while (found := next(merkle.scan(root, read, start, stop), None)) is not None:
+        inside = folder + b"\0" + found[0][len(folder) + 1 :].partition(b"\0")[0]
+        yield inside
+        start = inside + b"\x01"

@@ -15,10 +15,14 @@ that tombstone moves here, and is marked ``deleted``.
 
 What the same key replaces within a second is not kept: a program that writes without a pause would
 leave thousands of versions that nobody has ever seen.
+
+What the versions of a conflict were made from is kept as well, so that a person can combine them
+(`Bases`).
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterator
 from typing import Final
 
 import msgspec
@@ -28,7 +32,7 @@ from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import PastVersion, as_named, given_up_at
+from aeorsync.storage.commit.given_up import PastVersion, as_named, given_up_at, tombstone_of
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
@@ -44,6 +48,11 @@ _NAME: Final = re.compile(
     rf"(?P<stamp>{_HEX})\.(?P<node>{_HEX})\.(?P<incarnation>{_HEX})-(?P<n>{_HEX})"
     r"(?P<deleted>\.deleted)?\Z"
 )
+
+
+MAX_BASE: Final = 1 << 20
+"""Bytes of the largest file that is remembered; people combine only texts."""
+_MOST_BASES: Final = 10_000
 
 
 def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
@@ -163,3 +172,56 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
     if name["deleted"]:
         return PastVersion(version, version.updated, "deleted", since)
     return PastVersion(version, tombstone.updated, "replaced")
+
+
+class Bases:
+    """The files that were replaced lately. Only the writer thread uses it.
+
+    A version names its base by the hash of the content alone, and the base itself was replaced
+    before anybody knew of a conflict. So the writer remembers small files that were replaced
+    lately. When a conflict arises, its base is kept like a version that was given up
+    (`storage.commit.given_up`): on all nodes, and as long as a deleted file. Each node does that
+    which still remembers the base, and has its bytes: they may have been collected as garbage
+    before the conflict arose.
+    """
+
+    def __init__(self, touch: Callable[[Collection[Content]], bool]) -> None:
+        """Begin with none; see `SweepGuard.touch`."""
+        self._touch = touch
+        self._replaced: OrderedDict[tuple[bytes, bytes], Version] = OrderedDict()
+
+    def keep(self, draft: Draft) -> None:
+        """Keep the bases of the conflicts that the current operation causes."""
+        for key, before, after in draft.edits(_MOST_BASES):
+            if before is None or is_system_key(key):
+                continue
+            for version in before.versions:
+                if _may_be_base(version):
+                    self._remember(key, version)
+            known = common_base(after)
+            base = self._replaced.get((key, known)) if known else None
+            if base and visible_versions(after).losers and self._touch([base.content]):
+                draft.bury([tombstone_of(key, base)])
+
+    def _remember(self, key: bytes, version: Version) -> None:
+        place = (key, version.content.hash)
+        self._replaced.pop(place, None)
+        self._replaced[place] = version
+        if len(self._replaced) > _MOST_BASES:
+            self._replaced.popitem(last=False)  # a plain dict looks for its first item
+
+
+def common_base(entry: Entry) -> bytes:
+    """Return the hash of what all live versions were made from; empty when they have no such.
+
+    What was purged is nobody's base any more.
+    """
+    if len(entry.versions) == 1 or any(version.is_purge for version in entry.versions):
+        return b""
+    bases = {version.base for version in entry.versions if not version.deleted}
+    return bases.pop() if len(bases) == 1 else b""
+
+
+def _may_be_base(version: Version) -> bool:
+    is_file = version.kind == Kind.FILE and not version.deleted
+    return is_file and 0 < version.content.size <= MAX_BASE

@@ -27,13 +27,11 @@ from aeorsync.errors import AeorError, StaleError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.bases import Bases
 from aeorsync.storage.commit.draft import Draft, EditsApart
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.known_versions import KnowledgeBook
-from aeorsync.storage.commit.past import keep_replaced
-from aeorsync.storage.commit.placed_files import PlacedFiles
-from aeorsync.storage.commit.sweep_guard import SweepGuard
+from aeorsync.storage.commit.past import Bases, keep_replaced
+from aeorsync.storage.commit.sweep_guard import PlacedFiles, SweepGuard
 from aeorsync.storage.content.borrowed import Keeping
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
 from aeorsync.storage.tree.snapshot_records import OF_PATHS

@@ -1,13 +1,13 @@
 """Stores files from a stream of bytes, and reads ranges of them.
 
 `Upload` cuts a stream into chunks and stores those that are new. `FileReader` reads a file's
-chunks and checks each against its id.
+chunks and checks each against its id. `LostChunks` lists those that failed.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import Protocol
+from typing import Final, Protocol
 
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.chunks.manifest import (
@@ -20,8 +20,9 @@ from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.hash_ahead import HasherAhead
-from aeorsync.storage.store.base import Store, StoredChunk
+from aeorsync.storage.store.base import LOST, UNREAD, Store, StoredChunk
 from aeorsync.storage.store.compression import PLAIN, pack, unchecked, unpack
+from aeorsync.storage.store.proven_time import ProvenTime
 
 _READ_BATCH = 1 << 20
 """Plain bytes read at a time for a client, which waits for the first of them."""
@@ -35,6 +36,9 @@ _SHORT = 64 << 10
 """Bytes up to which a shared store is not asked whether it holds a file."""
 _TOGETHER = 64
 """Chunks read at a time by `FileReader.hashes`."""
+
+
+KEEP_MS: Final = 7 * 24 * 3_600_000
 
 
 class LostChunkError(CorruptError):
@@ -364,3 +368,43 @@ def _missing(names: Sequence[bytes]) -> LostChunkError:
 def is_content_of(content: Content, data: bytes | memoryview) -> bool:
     """Whether these bytes have the size and hash of a file."""
     return len(data) == content.size and content_hash(data) == content.hash
+
+
+class LostChunks:
+    """The list of lost chunks. Blocking; safe from any thread.
+
+    A reader that finds a damaged chunk quarantines it (`Store.quarantine`), which writes a local
+    record with its id. `cluster.source` fetches the chunk from a peer, now or after a restart, and
+    then the record is removed. A chunk that no peer could send for `KEEP_MS` is dropped from the
+    list, too: most likely no file needs it.
+    """
+
+    def __init__(self, store: Store, proven: ProvenTime) -> None:
+        self._store = store
+        self._proven = proven
+
+    def is_lost(self, name: bytes) -> bool:
+        """Whether a chunk was held here and then found damaged or missing."""
+        return LOST.at(name.hex()).read(self._store) is not None
+
+    def lost(self, limit: int) -> list[bytes]:
+        """Return up to ``limit`` chunks that are still to be fetched; clean up the list."""
+        notes = LOST.all(self._store)
+        if not notes:
+            return []
+        missing = self._store.missing({bytes.fromhex(name) for name in notes})
+        if len(missing) < len(notes):
+            # New copies may not be durable yet; their records must not be removed before.
+            self._store.flush()
+        now_ms = self._proven.now_ms()
+        found: list[bytes] = []
+        for text, since in notes.items():
+            name = bytes.fromhex(text)
+            if not since:
+                LOST.at(text).write(self._store, now_ms)
+            if name not in missing or (since and now_ms - since > KEEP_MS):
+                LOST.at(text).remove(self._store)
+                UNREAD.at(text).remove(self._store)
+            else:
+                found.append(name)
+        return found[:limit]

@@ -8,7 +8,7 @@ These are in use:
 - chunks that were touched less than `GRACE_MS` ago. On a full disk it is `SHORT_MS`: as long as a
   client may need to commit an upload.
 
-Bytes of replaced versions go if they take too much of the disk (`storage.maintenance.past_share`).
+Bytes of replaced versions go if they take too much of the disk (`storage.maintenance.thinning`).
 
 Where folders limit their copies, files go that other nodes have confirmed to keep
 (`storage.maintenance.released`).
@@ -42,10 +42,10 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.maintenance.marking import Marking
-from aeorsync.storage.maintenance.past_share import KeptSince, note_kept, replaced_since
 from aeorsync.storage.maintenance.released import NOTHING, Released
+from aeorsync.storage.maintenance.thinning import KeptSince, note_kept, replaced_since
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import kept_roots
+from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     CARE,

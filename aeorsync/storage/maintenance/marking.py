@@ -2,13 +2,14 @@
 
 It remembers tree nodes and manifest pieces exactly, and skips everything below one that it has
 marked already. So marking again after a change reads only the nodes that changed. Data chunks are
-far more, so it keeps them in a `storage.maintenance.bloom.BloomFilter`. It takes about 4 bytes of
-memory for each entry and 4 bytes for each chunk.
+far more, so it keeps them in a `storage.maintenance.marking.BloomFilter`. It takes about 4 bytes
+of memory for each entry and 4 bytes for each chunk.
 
 Where folders limit their copies, this node has only some of the chunks of files that belong on
 other nodes. It marks those, unless a file is released (`storage.maintenance.released`).
 """
 
+import struct
 from collections.abc import Callable
 from typing import Final
 
@@ -19,12 +20,16 @@ from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.borrowed import Keeping, KeepsAll
 from aeorsync.storage.content.files import FileReader, LostChunkError, Peeking
-from aeorsync.storage.maintenance.bloom import BloomFilter
 from aeorsync.storage.maintenance.released import NOTHING, Released
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 
 ALL: Final = KeepsAll()
+
+
+_BITS_EACH = 16
+_MIN_BITS = 1 << 16
+_words = struct.Struct(">4Q").unpack
 
 
 class Marking:
@@ -54,7 +59,7 @@ class Marking:
 
         Args:
             store: The store to read from.
-            salt: See `storage.maintenance.bloom.BloomFilter`.
+            salt: See `storage.maintenance.marking.BloomFilter`.
             check: Called regularly; an error that it raises ends the marking.
             deleted_since: The chunks of files that were deleted before this time are not marked;
                 milliseconds since the Unix epoch.
@@ -176,3 +181,40 @@ class Marking:
                         raise
                 else:
                     waiting.append((depth - 1, below))
+
+
+class BloomFilter:
+    """A set of 32-byte hashes with false positives, but no false negatives.
+
+    Ids are hashes already, so their own bytes give the positions of their bits. The filter always
+    contains an added id, and also about one in 400 that were never added. In a garbage collection,
+    such a chunk stays until the next run, which has another salt and so other false positives.
+    """
+
+    def __init__(self, expected: int, salt: int) -> None:
+        """Start empty.
+
+        Args:
+            expected: Approximate number of ids to be added; more cause more false positives.
+            salt: 0 to 2**64 - 1; decides which ids are false positives.
+        """
+        # With an odd size, the salt changes every remainder.
+        self._size = max(_MIN_BITS, expected * _BITS_EACH) | 1
+        self._bits = bytearray(self._size // 8 + 1)
+        self._salt = salt
+
+    def add(self, name: bytes) -> None:
+        """Add an id."""
+        bits, size, salt = self._bits, self._size, self._salt
+        for word in _words(name):
+            at = (word ^ salt) % size
+            bits[at >> 3] |= 1 << (at & 7)
+
+    def __contains__(self, name: bytes) -> bool:
+        """Whether an id was added, or is a false positive."""
+        bits, size, salt = self._bits, self._size, self._salt
+        for word in _words(name):
+            at = (word ^ salt) % size
+            if not bits[at >> 3] & 1 << (at & 7):
+                return False
+        return True

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
+from aeorsync.storage.changes.purge import Trace, has_any, traces_in
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, Members
@@ -24,7 +25,6 @@ from aeorsync.storage.records.purges import Purge, read_purges, say_left
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import has_traces, name_of, take_out
 from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, Fork, Snapshot, read_every
-from aeorsync.storage.tree.traces import Trace, has_any, traces_in
 
 HELP_MS: Final = 60_000
 """How long the other nodes leave the snapshots to the one where the path was purged."""

@@ -16,9 +16,9 @@ from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.content.files import FileReader, LostChunkError, Peeking
-from aeorsync.storage.maintenance.findings import shown_key
+from aeorsync.storage.maintenance.verify import shown_key
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.ranges import BEFORE_ALL
+from aeorsync.storage.store.base import BEFORE_ALL
 
 MAX_FILES = 1000
 _STEP = 500

@@ -4,7 +4,7 @@
 2. *Trees*: the live tree, tombstones, snapshots and forks. Checks each node against its id and the
    rules of `core.tree`; decodes and checks each entry as if a peer had sent it.
 3. *Files*: reads each one through its references, and checks its content hash and size.
-4. *Records*: checks that the database is undamaged (`storage.store.checksums`), that the feed has
+4. *Records*: checks that the database is undamaged (`storage.store.tables`), that the feed has
    no gap and ends at the head, and that conflicts are listed.
 
 Findings name the path where there is one. Without ``repair``, nothing is changed. With it, damaged
@@ -18,7 +18,9 @@ bytes for each entry) and with the damage, not with the size of the files.
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+import msgspec
 
 from aeorsync.core.chunks.manifest import pieces
 from aeorsync.core.hashing import content_hash, node_id
@@ -38,20 +40,80 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.redact import redact
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.content.files import FileReader, Peeking
-from aeorsync.storage.maintenance.findings import CURRENT, DELETED, Verified, shown_key
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.roots import KeptTree, kept_trees
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
-from aeorsync.storage.store.base import Store
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, KeptTree, kept_trees
+from aeorsync.storage.store.base import BEFORE_ALL, Store
 from aeorsync.storage.store.compression import is_sound
-from aeorsync.storage.store.ranges import BEFORE_ALL
 from aeorsync.storage.tree.views import NodeCache, View
 
 _PAGE = 1000
 _PLACES = 100_000
 _PEEK = 16
+
+
+CURRENT = "current"
+DELETED = "deleted"
+MAX_FINDINGS = 10_000
+"""Findings that are listed; further ones are only counted."""
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """One problem.
+
+    Attributes:
+        kind: ``file``, ``entry``, ``node``, ``chunk``, ``snapshot``, ``feed``, ``conflict`` or
+            ``database``.
+        path: The path that has the problem; None when it belongs to no path.
+        text: The problem in one sentence.
+        tree: `CURRENT`, `DELETED`, or the name of a snapshot's or fork's tree
+            (``snapshot monday``).
+    """
+
+    kind: str
+    path: str | None
+    text: str
+    tree: str = CURRENT
+
+
+@dataclass(slots=True)
+class Verified:
+    """What was checked, and the problems found.
+
+    Attributes:
+        chunks: Number of chunks read.
+        chunk_bytes: Stored bytes of these chunks.
+        nodes: Number of tree nodes read.
+        entries: Number of entries in all trees; entries that snapshots share count once.
+        files: Number of files read.
+        findings: The first `MAX_FINDINGS` problems, those of the current tree first.
+        count: Number of all problems; after a repair, of those that are left.
+        quarantined: Number of damaged chunks that were quarantined.
+        recovered: Number of chunks that were found again in the packs.
+        awaited: Names of trees (``snapshot monday``) that another node made and that are still
+            incomplete here; peers have the rest.
+        elsewhere: Number of files whose content other nodes keep; it was not checked.
+    """
+
+    chunks: int = 0
+    chunk_bytes: int = 0
+    nodes: int = 0
+    entries: int = 0
+    files: int = 0
+    findings: list[Finding] = field(default_factory=list)
+    count: int = 0
+    quarantined: int = 0
+    recovered: int = 0
+    awaited: list[str] = field(default_factory=list)
+    elsewhere: int = 0
+
+    def add(self, kind: str, path: str | None, text: str, tree: str = CURRENT) -> None:
+        """Add a problem."""
+        self.count += 1
+        if len(self.findings) < MAX_FINDINGS:
+            self.findings.append(Finding(kind, path, text, tree))
 
 
 def verify(
@@ -375,3 +437,8 @@ def _lost(place: TreePosition) -> str:
         return "the whole tree"
     first = "the first entry" if place.after is None else f"what follows {shown_key(place.after)}"
     return f"from {first} to {shown_key(place.last)}"
+
+
+def shown_key(key: bytes) -> str:
+    """Return a key as a path for people; the key may hold any bytes."""
+    return redact("/" + key.decode("utf-8", "replace").replace("\0", "/"))

@@ -1,31 +1,32 @@
-"""Stores API keys, and changes them together with their users and login sessions.
+"""Stores API keys, their users and their login sessions, and changes them together.
 
-    /.aeordb-system/api-keys/<key id>.json           API keys: this module
-    /.aeordb-system/users/<user id>.json             users: `storage.records.users`
-    /.aeordb-system/refresh/<half>-<chain>.json      login sessions: `storage.records.sessions`
+    /.aeordb-system/api-keys/<key id>.json           `Accounts`
+    /.aeordb-system/users/<user id>.json             `Users`
+    /.aeordb-system/refresh/<half>-<chain>.json      `LoginSessions`
 
 The records are files in the system namespace, so they replicate to every node by the same code as
-all files.
+all files. `core.auth.refresh_tokens` says how sessions are renewed and end.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth import api_keys, delegation
+from aeorsync.core.auth import api_keys, delegation, refresh_tokens, users
 from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord
+from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
 from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.auth.users import UserRecord, fold
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import randomness
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.json_records import Edit, Register, Shape
 from aeorsync.storage.records.public_links import PublicLinks
-from aeorsync.storage.records.sessions import LoginSessions
-from aeorsync.storage.records.users import Users
 
 SHAPE = Shape("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
 KEYS = SHAPE.path
@@ -39,6 +40,19 @@ KEPT_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
 
 Change = Callable[[KeyRecord], KeyRecord]
+
+
+USER_SHAPE = Shape("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
+USERS = USER_SHAPE.path
+
+UserChange = Callable[[UserRecord], UserRecord]
+
+
+SESSION_SHAPE = Shape(
+    "refresh", LoginSession.from_json, refresh_tokens.join_records, refresh_tokens.MAX_RECORD
+)
+SESSION_KEPT_MS = 86_400_000
+"""How long an expired login session is kept, since the clocks of nodes differ."""
 
 
 class Accounts:
@@ -325,3 +339,253 @@ def new_root_key(now_ms: int, label: str = "root") -> tuple[str, KeyRecord]:
         label=label,
     )
     return new_key(record)
+
+
+class Users:
+    """The users of the cluster. Blocking; safe from any thread."""
+
+    def __init__(self, repository: PlainRepository) -> None:
+        """Prepare access to the records in a repository."""
+        self._users = Register(repository, USER_SHAPE)
+
+    def get(self, user_id: UUID) -> UserRecord | None:
+        """Return the record of a user, active or not; None when there is none, as for root."""
+        record = self._users.get(str(user_id))
+        return record if record is not None and record.user_id == user_id else None
+
+    def all(self) -> list[UserRecord]:
+        """Return all users, oldest first."""
+        found = [record for name, record in self._users.all() if name == str(record.user_id)]
+        return sorted(found, key=lambda record: (record.created_at, record.user_id))
+
+    def add(self, record: UserRecord, by: Intent = OURS) -> "Future[UserRecord]":
+        """Write a new user.
+
+        Raises:
+            ConflictError: By the future: another user has the name.
+        """
+
+        def operation(found: Edit[UserRecord]) -> UserRecord:
+            _require_free_name(found, record)
+            found.put(str(record.user_id), record)
+            return record
+
+        return self._users.commit(operation, by)
+
+    def change(self, user_id: UUID, change: UserChange, by: Intent = OURS) -> "Future[UserRecord]":
+        """Replace the record of a user by what ``change`` makes of the current one.
+
+        Raises:
+            ConflictError: By the future: another user has the name.
+            NotFoundError: By the future: there is no such user.
+        """
+
+        def operation(found: Edit[UserRecord]) -> UserRecord:
+            old = found.get(str(user_id))
+            if old is None:
+                raise no_user()
+            new = msgspec.structs.replace(change(old), updated_at=found.draft.now_ms)
+            if fold(new.username) != fold(old.username):
+                _require_free_name(found, new)
+            found.put(str(user_id), new)
+            return new
+
+        return self._users.commit(operation, by)
+
+    def edit(self, draft: Draft) -> "UsersEdit":
+        """Return the users in a draft, to be changed; only the writer thread may call this."""
+        return UsersEdit(self._users.edit(draft))
+
+
+class UsersEdit:
+    """The users in one draft."""
+
+    def __init__(self, found: Edit[UserRecord]) -> None:
+        self._found = found
+
+    def get(self, user_id: UUID) -> UserRecord | None:
+        """Return the record of a user, or None."""
+        return self._found.get(str(user_id))
+
+    def remove(self, user_id: UUID) -> None:
+        """Delete a user for ever.
+
+        Raises:
+            NotFoundError: There is no such user.
+        """
+        if self.get(user_id) is None:
+            raise no_user()
+        self._found.remove(str(user_id))
+
+
+def no_user() -> NotFoundError:
+    """Return the error for a user that does not exist."""
+    return NotFoundError("there is no such user")
+
+
+def _require_free_name(found: Edit[UserRecord], wanted: UserRecord) -> None:
+    for name in found.names():
+        other = found.get(name)
+        if other is None or other.user_id == wanted.user_id:
+            continue
+        if fold(other.username) == fold(wanted.username):
+            raise ConflictError(f"there is a user {other.username} already; nothing was changed")
+
+
+class LoginSessions:
+    """The login sessions of the cluster. Blocking; safe from any thread."""
+
+    def __init__(self, repository: PlainRepository) -> None:
+        """Prepare access to the records in a repository."""
+        self._chains = Register(repository, SESSION_SHAPE)
+
+    def get(self, token: RefreshToken) -> LoginSession | None:
+        """Return the login session that a token names, or None; the token may be invalid."""
+        return self._chains.get(token.name)
+
+    def begin(
+        self, key_id: UUID, until_ms: int, *, in_browser: bool = False
+    ) -> "Future[RefreshToken]":
+        """Begin a login session; if the key has too many, delete the one refreshed longest ago.
+
+        Args:
+            key_id: The key that the client logs in with.
+            until_ms: When the key expires; milliseconds since the Unix epoch.
+            in_browser: Whether a browser keeps the token in a cookie.
+
+        Returns:
+            By the future: the first refresh token.
+        """
+        token = refresh_tokens.first(key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE))
+
+        def operation(chains: Edit[LoginSession]) -> RefreshToken:
+            LoginSessionsEdit(chains).make_room(key_id, in_browser=in_browser)
+            session = refresh_tokens.begin(token, key_id, chains.draft.now_ms, until_ms)
+            if in_browser:
+                session = msgspec.structs.replace(session, in_browser=True)
+            chains.put(token.name, session)
+            return token
+
+        return self._chains.commit(operation)
+
+    def rotate(
+        self, token: RefreshToken, following: RefreshToken, until_ms: int
+    ) -> "Future[RefreshToken | None]":
+        """Exchange a refresh token for the next one; revoke the login session if it was reused.
+
+        Args:
+            token: The token that the client sent.
+            following: The next token; see `core.auth.refresh_tokens.successor`.
+            until_ms: When the key expires; milliseconds since the Unix epoch.
+
+        Returns:
+            By the future: the next token; None when the token is not valid.
+        """
+
+        def operation(chains: Edit[LoginSession]) -> RefreshToken | None:
+            now = chains.draft.now_ms
+            chain = chains.get(token.name)
+            if chain is None or chain.in_browser:
+                return None
+            what = refresh_tokens.token_status(chain, token, now)
+            if what is TokenStatus.GOOD:
+                rotated = refresh_tokens.rotate(chain, token, following, now, until_ms)
+                if rotated != chain:
+                    chains.put(token.name, rotated)
+                return following
+            if what is TokenStatus.REUSED:
+                chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
+            return None
+
+        return self._chains.commit(operation)
+
+    def renew(self, token: RefreshToken, until_ms: int) -> "Future[None]":
+        """Prolong a login session that a browser uses, if that is due.
+
+        Args:
+            token: The valid token that the browser sent.
+            until_ms: When the key expires; milliseconds since the Unix epoch.
+        """
+
+        def operation(chains: Edit[LoginSession]) -> None:
+            now = chains.draft.now_ms
+            chain = chains.get(token.name)
+            if chain is not None and refresh_tokens.is_due(chain, now):
+                renewed = refresh_tokens.begin(token, chain.key_id, now, until_ms)
+                chains.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
+
+        return self._chains.commit(operation)
+
+    def end(self, token: RefreshToken) -> "Future[None]":
+        """Revoke the login session of a valid token, for ever and on all nodes."""
+
+        def operation(chains: Edit[LoginSession]) -> None:
+            chain = chains.get(token.name)
+            if chain is not None:
+                chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
+
+        return self._chains.commit(operation)
+
+    def is_revoked(self, key_id: UUID, mark: str) -> bool:
+        """Whether the login session of a key with this mark was revoked.
+
+        False for an unknown session, since its record may not have arrived on this node yet.
+        """
+        found = self._chains.all(key_id.hex[:16])
+        return any(chain.is_revoked for name, chain in found if refresh_tokens.mark(name) == mark)
+
+    def over(self, now_ms: int) -> list[str]:
+        """Return the names of the login sessions that expired more than `SESSION_KEPT_MS` ago."""
+        return [name for name, chain in self._chains.all() if _is_over(chain, now_ms)]
+
+    def edit(self, draft: Draft) -> "LoginSessionsEdit":
+        """Return the login sessions in a draft; only the writer thread may call this."""
+        return LoginSessionsEdit(self._chains.edit(draft))
+
+
+class LoginSessionsEdit:
+    """The login sessions in one draft."""
+
+    def __init__(self, chains: Edit[LoginSession]) -> None:
+        self._chains = chains
+
+    def make_room(self, key_id: UUID, *, in_browser: bool) -> None:
+        """Delete the login sessions of a key refreshed longest ago, to make room for a new one.
+
+        Sessions in browsers are counted apart, so that no program signs a person out by logging in
+        often. So are revoked ones: otherwise many logins would delete the record that a session
+        was revoked, and its tokens would be accepted again.
+        """
+        live: list[tuple[int, str]] = []
+        revoked: list[tuple[int, str]] = []
+        for name in self._chains.names(key_id.hex[:16]):
+            chain = self._chains.get(name)
+            if chain is not None and chain.is_revoked:
+                revoked.append((chain.rotated_at, name))
+            elif chain is None or bool(chain.in_browser) is in_browser:
+                live.append((0 if chain is None else chain.rotated_at, name))
+        for group in (live, revoked):
+            for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_CHAINS)]:
+                self._chains.remove(name)
+
+    def remove_all(self, key_id: UUID) -> None:
+        """Delete all login sessions of a key."""
+        for name in self._chains.names(key_id.hex[:16]):
+            chain = self._chains.get(name)
+            # The ids of two keys may have the same first half.
+            if chain is None or chain.key_id == key_id:
+                self._chains.remove(name)
+
+    def sweep(self, names: Iterable[str], now_ms: int) -> int:
+        """Delete those sessions that expired more than `SESSION_KEPT_MS` ago; return how many."""
+        gone = 0
+        for name in names:
+            chain = self._chains.get(name)
+            if chain is not None and _is_over(chain, now_ms):
+                self._chains.remove(name)
+                gone += 1
+        return gone
+
+
+def _is_over(chain: LoginSession, now_ms: int) -> bool:
+    return now_ms - chain.expires_at > SESSION_KEPT_MS

@@ -26,12 +26,11 @@ from aeorsync.core.versions import Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, PreconditionError
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.changes.purge import purge
+from aeorsync.storage.changes.purge import has_any, is_seen, purge
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.notes import TEXT, Notes
 from aeorsync.storage.tree.snapshot_records import PURGES, path_in_fork, path_in_purge
-from aeorsync.storage.tree.traces import has_any, is_seen
 from aeorsync.storage.tree.views import View
 
 _MAX_RECORD: Final = 1 << 23

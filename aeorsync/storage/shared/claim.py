@@ -14,8 +14,8 @@ not know, and from then on it removes nothing from the bucket (`core.lost_bytes`
 Who dies in between leaves a mark too many, or a row without one; both are harmless.
 
 The copy may also be younger than the last mark, while the real database is stopped. So a database
-that is not at its home (`storage.shared.home`) knows no mark, until a process that used it all the
-time, or a person who removes the marks, has said that it goes on there.
+that is not at its home (`storage.shared.claim`) knows no mark, until a process that used it all
+the time, or a person who removes the marks, has said that it goes on there.
 
 Whoever begins away from home, or finds that his newest mark has gone, is a copy. He writes no
 mark, and disturbs nobody. If he is at home, and the newest is still there beside one that is
@@ -24,22 +24,24 @@ anything until a person has stopped one, and removed its marks. A process leaves
 its predecessor for `_LEFT_DAYS`, so a database that was stopped for days takes part.
 """
 
+import socket
 import threading
 from collections.abc import Collection
 from typing import Final
+
+import msgspec
 
 from aeorsync.core.lost_bytes import Place, is_garbage, is_kept, whose
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.shared import home
-from aeorsync.storage.shared.bucket import Bucket
+from aeorsync.storage.shared.bucket import Bucket, is_local
 from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.packs import ObjectPacks, sizes_in
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.movable import MOVE, refuse_moved
-from aeorsync.storage.store.notes import RAW, Note
+from aeorsync.storage.store.notes import RAW, Note, NoteStore, packed
 
 _CLAIMED: Final = Note(MOVE, "bucket", RAW)
 """A local record that stays behind when the data is moved."""
@@ -47,6 +49,15 @@ _FOLDER: Final = "node"
 _EVERY_S: Final = 3600
 _LEFT_DAYS: Final = 30
 log = get_logger(__name__)
+
+
+_MOST: Final = 20
+_MAY: Final = "SELECT has_function_privilege('pg_control_system()', 'execute')"
+_INSTALLATION: Final = "(SELECT system_identifier FROM pg_control_system())"
+_ASK: Final = (
+    "SELECT concat_ws('/', {}, (SELECT oid FROM pg_database WHERE datname = current_database()),"
+    " current_schema()::regnamespace::oid), extract(epoch from pg_postmaster_start_time())::text"
+)
 
 
 def require_unused(bucket: Bucket) -> None:
@@ -175,7 +186,7 @@ class Claim:
         self._bucket.put(f"{_FOLDER}/{fresh}", b"")
         self._write("UPDATE marks SET is_there = true WHERE name = %s", fresh)
         self._own = fresh
-        home.remember(self._store, self._postgres)
+        remember(self._store, self._postgres)
         query = f"SELECT name FROM marks WHERE made < now() - interval '{_LEFT_DAYS} days'"  # noqa: S608
         old = {name for (name,) in self._postgres.rows(query)}
         gone = (known & old) | ({before} if before else set())
@@ -247,7 +258,7 @@ class Claim:
 
     def _is_at_home(self) -> bool:
         """Whether the database is where it was, or was moved while this process used it."""
-        return self._own is not None or home.is_at_home(self._store, self._postgres)
+        return self._own is not None or is_at_home(self._store, self._postgres)
 
     def _was_replaced(self, marks: Collection[str]) -> bool:
         """Whether the last mark that this database knows is not there any more."""
@@ -256,3 +267,56 @@ class Claim:
 
     def _write(self, query: str, name: str) -> None:
         self._postgres.write(lambda db: db.execute(query, (name,)))
+
+
+class Home(msgspec.Struct, frozen=True, array_like=True):
+    """Where a database runs; see the module. The last address is the first of `addresses`.
+
+    A dump that was put back, or the clone of a disk, has all that the real database has. Only its
+    place is another one:
+
+        server     the installation, the database and the schema: a dump is always in another one
+        address    how processes reach the server: the clone of a disk has another one
+        run        since when the server runs: no copy has that
+
+    It is at home at the same server if it has an address by which it was known, or still runs as
+    it did when it was known. So a new address is learned while nobody restarts the server.
+    """
+
+    server: str
+    run: str
+    addresses: tuple[str, ...]
+
+    def has(self, found: "Home") -> bool:
+        """Whether a database that was found somewhere is at this home."""
+        is_known = self.run == found.run or set(found.addresses) <= set(self.addresses)
+        return self.server == found.server and is_known
+
+
+_HOME: Final = Note(MOVE, "home", packed(Home))
+"""A local record that stays behind when the data is moved."""
+
+
+def is_at_home(store: NoteStore, postgres: Postgres) -> bool:
+    """Whether the database runs where it did; also if it has never noted where that is."""
+    known = _HOME.read(store)
+    return known is None or known.has(_find(postgres))
+
+
+def remember(store: NoteStore, postgres: Postgres) -> None:
+    """Note that the place where the database runs now is its home."""
+    known, now = _HOME.read(store), _find(postgres)
+    if known is not None and known.server == now.server:
+        others = (one for one in known.addresses if one not in now.addresses)
+        now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MOST])
+    if now != known:
+        _HOME.write(store, now)
+
+
+def _find(postgres: Postgres) -> Home:
+    ((may_ask,),) = postgres.rows(_MAY)  # some who rent out databases forbid it
+    ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
+    hosts, ports = postgres.address()
+    is_here = any(not host or host.startswith("/") or is_local(host) for host in hosts.split(","))
+    machine = socket.gethostname() if is_here else ""
+    return Home(server, run, (f"{machine} {hosts} {ports}",))

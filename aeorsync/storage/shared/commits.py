@@ -15,8 +15,8 @@ from aeorsync.storage.store.base import (
     TOUCH_MS,
     Commit,
     Head,
+    dropped_at,
 )
-from aeorsync.storage.store.pins import dropped_at
 
 
 class Published(NamedTuple):

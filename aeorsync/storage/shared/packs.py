@@ -14,17 +14,24 @@ in 16 hex digits. So the index in the database can be made again from the ends o
 
 import re
 import struct
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import threading
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import Future, wait
+from functools import partial
+from itertools import count
 from typing import Final
 
 from blake3 import blake3
 
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
+from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.concurrency import threads
+from aeorsync.runtime.concurrency.threads import waiting
 from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.read_ahead import ReadAhead
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.packs import MAGIC, Location, runs
+from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, runs
 
 _RECORD: Final = struct.Struct(">32sBII")
 _ROW: Final = struct.Struct(">32sBIII")
@@ -33,6 +40,25 @@ _FOLDER: Final = "packs"
 _NAME: Final = re.compile("[0-9a-f]{16}")
 _GUESS: Final = 64 << 10
 """Bytes at the end of a pack that probably hold its whole index."""
+
+
+BLOCK: Final = 4 << 20
+AHEAD: Final = 3
+"""Blocks that are fetched at a time for one reader."""
+_KEPT: Final = 12
+"""Blocks in memory at most, for all readers."""
+_FOLLOWED: Final = 1000
+
+Fetch = Callable[[int, int, int], bytes]
+"""Returns a range of a pack, by its number, offset and size; shorter at the end of the pack."""
+
+
+_FRESH_S: Final = 600.0
+_MOST_SEEN: Final = 100_000
+_AT_ONCE: Final = 8
+_PATIENCE_S: Final = 2.0
+_REST_S: Final = 10.0
+"""How long a bucket that does not answer is not asked again."""
 
 
 class ObjectPacks:
@@ -178,3 +204,137 @@ def sizes_in(bucket: Bucket) -> Iterator[tuple[int, int]]:
         name = found["path"].rpartition("/")[2]
         if _NAME.fullmatch(name):
             yield int(name, 16), found["size"]
+
+
+class _Block:
+    """A block that another thread fetches."""
+
+    def __init__(self, fetch: Callable[[], bytes]) -> None:
+        self._fetch = fetch
+        self._coming: Future[bytes] = threads.worker_pool().submit(fetch)
+
+    @property
+    def has_failed(self) -> bool:
+        return self._coming.done() and (
+            self._coming.cancelled() or self._coming.exception() is not None
+        )
+
+    def get(self) -> bytes:
+        """Wait for it, or fetch it here if no thread has begun: all could be waiting like this."""
+        if self._coming.cancel():
+            coming: Future[bytes] = Future()
+            coming.set_running_or_notify_cancel()  # whoever comes now waits for this fetch
+            self._coming = coming
+            try:
+                coming.set_result(self._fetch())
+            except BaseException as error:
+                coming.set_exception(error)
+                raise
+        return self._coming.result()
+
+
+class ReadAhead:
+    """Blocks of packs that are being read. Safe from any thread.
+
+    A request to a bucket takes many milliseconds, whatever its size. So whoever reads on where the
+    last read of the same pack ended gets a large block, while the next ones are under way.
+    """
+
+    def __init__(self, fetch: Fetch) -> None:
+        self._fetch = fetch
+        self._lock = threading.Lock()
+        self._ends: OrderedDict[tuple[int, int], None] = OrderedDict()
+        self._blocks: OrderedDict[tuple[int, int], _Block] = OrderedDict()
+
+    def read(self, pack: int, at: int, size: int) -> bytes:
+        """Return a range of a pack; it raises what ``fetch`` raises."""
+        if not self._goes_on(pack, at, size):
+            return self._fetch(pack, at, size)
+        first, last = at // BLOCK, (at + size - 1) // BLOCK
+        parts = [self._block(pack, number) for number in range(first, last + 1)]
+        for number in range(last + 1, last + AHEAD):
+            self._block(pack, number, is_needed=False)
+        start = at - first * BLOCK
+        # Only the bytes that were asked for are copied: a block is read many times.
+        return b"".join(
+            memoryview(part.get())[max(0, start - skipped) : max(0, start + size - skipped)]
+            for part, skipped in zip(parts, count(0, BLOCK), strict=False)
+        )
+
+    def clear(self) -> None:
+        """Drop all blocks."""
+        with self._lock:
+            self._blocks.clear()
+
+    def _goes_on(self, pack: int, at: int, size: int) -> bool:
+        """Whether a read begins with the record after the last one that another read returned."""
+        with self._lock:
+            goes_on = self._ends.pop((pack, at - RECORD_HEAD), 0) is None
+            self._ends[pack, at + size] = None
+            while len(self._ends) > _FOLLOWED:
+                self._ends.popitem(last=False)
+        return goes_on
+
+    def _block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
+        with self._lock:
+            found = self._blocks.get((pack, number))
+            # One behind the end of its pack fails, and nobody needs it.
+            if found is None or (is_needed and found.has_failed):
+                found = _Block(partial(self._fetch, pack, number * BLOCK, BLOCK))
+                self._blocks[pack, number] = found
+            self._blocks.move_to_end((pack, number))
+            while len(self._blocks) > _KEPT:
+                self._blocks.popitem(last=False)
+        return found
+
+
+class Sights:
+    """When each pack was last seen. Safe from any thread.
+
+    Whoever sends a file again relies on what the index says of its chunks. If their pack has gone
+    from the bucket, what he was told is stored could not be read.
+    """
+
+    def __init__(self, packs: ObjectPacks, wall: WallClock) -> None:
+        self._packs = packs
+        self._wall = wall
+        self._seen: dict[int, float] = {}
+        self._rests_until = 0.0
+
+    def missing(self, numbers: Collection[int]) -> set[int]:
+        """Return those packs of which the bucket says that they are not there.
+
+        If it does not answer, nobody knows, and they count as there.
+        """
+        now = self._wall.monotonic()
+        since = now - _FRESH_S
+        doubtful = [number for number in numbers if self._seen.get(number, since) <= since]
+        gone: set[int] = set()
+        for at in range(0, len(doubtful), _AT_ONCE):
+            if now < self._rests_until:
+                break
+            asked = {number: self._ask(number) for number in doubtful[at : at + _AT_ONCE]}
+            with waiting():
+                wait(asked.values(), _PATIENCE_S)
+            told = {number: one.result() for number, one in asked.items() if one.done()}
+            gone.update(number for number, is_there in told.items() if is_there is False)
+            self._see([number for number, is_there in told.items() if is_there], now)
+            if len(told) < len(asked) or None in told.values():
+                self._rests_until = self._wall.monotonic() + _REST_S
+        return gone
+
+    def _ask(self, number: int) -> Future[bool | None]:
+        """Ask whether a pack is there; None if nobody knows."""
+
+        def ask() -> bool | None:
+            try:
+                return self._packs.has(number)
+            except UnavailableError:
+                return None
+
+        return threads.worker_pool().submit(ask)
+
+    def _see(self, numbers: Collection[int], now: float) -> None:
+        if len(self._seen) > _MOST_SEEN:
+            self._seen = {}
+        self._seen.update(dict.fromkeys(numbers, now))

@@ -26,7 +26,7 @@ PACK: Final = 16 << 20
 """Bytes from which on chunks are uploaded as a pack, before any commit."""
 SMALL: Final = 1 << 20
 """Bytes that go into the database with their commit, since a pack of their own would take longer
-and cost more; see `storage.shared.packing`."""
+and cost more; see `storage.shared.chunks`."""
 SPARE: Final = 1 << 30
 """Bytes that the database takes from a process while the bucket refuses them."""
 _MOST: Final = 4 * PACK

@@ -1,21 +1,24 @@
-"""Lets the processes of one node know which old trees the others still read.
+"""Lets the processes of one node know of each other: who has committed, and what each still reads.
 
 One process is the caretaker (`api.state.caretaker`). It has a lease, by the clock of the database,
 and keeps it by asking for it again. Each process also holds a lock under its own id, which the
-database frees as soon as its connection is gone (`storage.shared.news`). So nobody waits for the
-end of a lease whose holder is dead.
+database frees as soon as its connection is gone (`storage.shared.processes`). So nobody waits for
+the end of a lease whose holder is dead.
 
 Each process states the oldest head that it reads. Its later views show heads that are at least as
 new as the one it knew then, so what it stated stays true until it states more. A process that was
 silent for `GONE_S` counts as gone.
 """
 
+import os
+from contextlib import suppress
 from typing import Any, Final
 
+import psycopg
 from psycopg import Cursor
 
 from aeorsync.runtime import randomness
-from aeorsync.storage.shared.database import Db
+from aeorsync.storage.shared.database import Db, connect
 
 BEAT_S: Final = 5.0
 GONE_S: Final = 60
@@ -26,6 +29,9 @@ _LIVE: Final = f"seen > now() - interval '{GONE_S} s'"
 OTHERS: Final = f"SELECT url FROM processes WHERE id <> %s AND {_LIVE}"  # noqa: S608 - our own words
 """The URLs of the other processes."""
 _EVER: Final = (1 << 63) - 1
+
+
+_CHANNEL: Final = "aeorsync"
 
 
 class Processes:
@@ -88,3 +94,64 @@ class Processes:
         """Take this process off the list."""
         db.execute("DELETE FROM leases WHERE holder = %s", (self.own,))
         db.execute("DELETE FROM processes WHERE id = %s", (self.own,))
+
+
+def announce(db: Db, process: int) -> None:
+    """Tell the other processes of a commit of this one, once its transaction is done."""
+    db.execute("SELECT pg_notify(%s, %s)", (_CHANNEL, str(process)))
+
+
+class News:
+    """A connection on which the database tells of commits. For one event loop.
+
+    It is only a hint: a server may drop it, and some databases have none. So whoever relies on it
+    looks by himself now and then.
+
+    It also shows the other processes that this one lives; see `Processes.care`.
+
+    Attributes:
+        is_open: Whether the connection still stood when it was last used.
+    """
+
+    def __init__(self, conninfo: str, process: int) -> None:
+        """Connect.
+
+        Args:
+            conninfo: A connection string of libpq.
+            process: Id of this process.
+
+        Raises:
+            psycopg.Error: The server does not answer.
+        """
+        self.is_open = True
+        self._own = str(process).encode()
+        self._connection: Db = connect(conninfo)
+        try:
+            self._connection.execute("SELECT pg_advisory_lock_shared(%s)", (process,))
+            self._connection.execute(f"LISTEN {_CHANNEL}")
+            # A copy, since libpq closes its own as soon as the connection is lost.
+            self._file = os.dup(self._connection.fileno())
+        except BaseException:
+            self._connection.close()
+            raise
+
+    def fileno(self) -> int:
+        """Return the descriptor that is readable when there is news."""
+        return self._file
+
+    def take(self) -> bool:
+        """Take what has arrived; return whether it is news, or the connection is lost."""
+        is_news = False
+        try:
+            self._connection.pgconn.consume_input()
+            while told := self._connection.pgconn.notifies():
+                is_news |= told.extra != self._own
+        except psycopg.Error:
+            self.is_open = False
+        return is_news or not self.is_open
+
+    def close(self) -> None:
+        """Close the connection."""
+        os.close(self._file)
+        with suppress(psycopg.Error):
+            self._connection.close()

@@ -36,20 +36,27 @@ from aeorsync.storage.shared.commits import (
     write_commit,
 )
 from aeorsync.storage.shared.database import Db, Postgres, Values, problem
-from aeorsync.storage.shared.moving import Moving
-from aeorsync.storage.shared.news import News, announce
-from aeorsync.storage.shared.packs import ObjectPacks
+from aeorsync.storage.shared.packs import ObjectPacks, Sights
 from aeorsync.storage.shared.pending import Pending, Synced
-from aeorsync.storage.shared.processes import BEAT_S, CALM_S, GONE_S, OTHERS, Processes
-from aeorsync.storage.shared.sights import Sights
+from aeorsync.storage.shared.processes import (
+    BEAT_S,
+    CALM_S,
+    GONE_S,
+    OTHERS,
+    News,
+    Processes,
+    announce,
+)
+from aeorsync.storage.shared.records import Moving
 from aeorsync.storage.store.base import (
+    MAX_EPOCHS,
     Commit,
     Head,
+    Pins,
     StoredChunk,
+    new_epoch,
 )
 from aeorsync.storage.store.disk_space import Room
-from aeorsync.storage.store.epochs import MAX_EPOCHS, new_epoch
-from aeorsync.storage.store.pins import Pins
 
 Ask: TypeAlias = Callable[[str, Values], Sequence[tuple[Any, ...]]]
 """Returns the rows of a query."""

@@ -13,20 +13,21 @@ Past versions are thinned out with time, so it may have been a slightly older ve
 snapshot from about that time has the one that it was.
 
 If nothing was at a path then, but it has been moved since, it is what it was at its old place
-(`storage.snapshots.moved`).
+(`storage.snapshots.moment`).
 
 What a restore replaces is kept: it can be undone like any other change.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from aeorsync.core import dots
 from aeorsync.core.auth.access import Access, Op, missing
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
@@ -38,7 +39,6 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import PastVersion, kept_inside, sides_inside
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.moved import arrivals, deletions_of, origin_of, origins
 from aeorsync.storage.snapshots.restore import bring_back
 from aeorsync.storage.tree.snapshot_records import REPLACED, Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
@@ -47,6 +47,12 @@ _MOVES: Final = 8
 """How often something may have been moved since a moment."""
 _SAMPLE: Final = 100
 """Files of a folder that are looked for at its old place."""
+
+
+NEAR_MS: Final = 3_600_000
+"""Most time between the two halves of a move: a large folder takes a while."""
+_MOST: Final = 1000
+"""Deletions of the same content that are told apart."""
 
 
 class Then(msgspec.Struct, frozen=True):
@@ -367,3 +373,97 @@ def _remove(draft: Draft, path: TreePath, access: Access) -> None:
     is_folder = sight is not None and sight.winner.kind == Kind.DIRECTORY
     if sight is not None and not (is_folder and draft.has_inside(to_key(path))):
         delete_one(draft, path, None)
+
+
+class Deletion(NamedTuple):
+    """A file that was deleted, its tree key and when, in milliseconds since the Unix epoch."""
+
+    key: bytes
+    when_ms: int
+
+
+Deletions: TypeAlias = Mapping[bytes, list[Deletion]]
+"""The deletions of some contents, by their hash."""
+
+
+def deletions_of(view: View, hashes: Collection[bytes]) -> Deletions:
+    """Return where some contents were deleted. Blocking; reads all tombstones of files."""
+    found: dict[bytes, list[Deletion]] = {name: [] for name in hashes}
+    for key, data in view.tombstones(ROOT) if found else ():
+        last = visible_versions(decode_entry(data)).winner
+        places = found.get(last.content.hash)
+        if last.kind == Kind.FILE and places is not None and len(places) < _MOST:
+            places.append(Deletion(key, last.updated))
+    return found
+
+
+def arrivals(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
+    """Return when the server moved some deleted files to where they were deleted.
+
+    Blocking; reads all tombstones of files.
+
+    Args:
+        view: The present.
+        deleted: The last version of each, a deletion, by its key.
+
+    Returns:
+        Milliseconds since the Unix epoch, by key; nothing for those that it did not move.
+    """
+    came = {
+        (incarnation, dots.count(n) + 1): key
+        for key, last in deleted.items()
+        for incarnation, n in last.vector
+    }
+    found: dict[bytes, int] = {}
+    for source, data in view.tombstones(ROOT) if came else ():
+        last = visible_versions(decode_entry(data)).winner
+        key = came.get((last.incarnation, dots.count(last.n)), source)
+        if key != source and last.content == deleted[key].content:
+            found[key] = last.updated
+    return found
+
+
+def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[bytes]:
+    """Yield the keys that a file may have had before it came to one, the likeliest first.
+
+    Nothing notes a move, and a synced folder tells of a deletion and a new file. So a file came
+    from elsewhere if the same content was deleted there at about the same time.
+
+    Of a file that has been deleted since, the time when it came is not kept. But if the server
+    moved it, the deletion at its old place has the number after that of the version which came.
+
+    Args:
+        key: Where it came to.
+        first: The first version there.
+        deletions: Where its content was deleted.
+    """
+    name = key.rpartition(b"\0")[2]
+    near = [
+        one
+        for one in deletions.get(first.version.content.hash, ())
+        if one.key != key and first.written - NEAR_MS <= one.when_ms <= first.until + NEAR_MS
+    ]
+
+    def rank(one: Deletion) -> tuple[bool, int]:
+        return one.key.rpartition(b"\0")[2] != name, abs(one.when_ms - first.written)
+
+    yield from (one.key for one in sorted(near, key=rank))
+
+
+def origin_of(
+    folder: bytes, firsts: Mapping[bytes, PastVersion], deletions: Deletions
+) -> bytes | None:
+    """Return the key that a folder or file had before it was moved; None if it was not.
+
+    Args:
+        folder: Its key now.
+        firsts: The first version of files in it, or of itself, by their keys.
+        deletions: Where their contents were deleted.
+    """
+    for key, first in firsts.items():
+        inside = key[len(folder) :]
+        for origin in origins(key, first, deletions):
+            before = origin[: len(origin) - len(inside)]
+            if origin.endswith(inside) and before != folder:
+                return before
+    return None

@@ -13,11 +13,18 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Entry, Kind, decode_entry, encode_entry
 from aeorsync.errors import NotFoundError
-from aeorsync.storage.changes.purge import see
+from aeorsync.storage.changes.purge import (
+    Trace,
+    has_any,
+    is_content,
+    is_seen,
+    see,
+    traces,
+    traces_in,
+)
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import change_trees, commit, not_here
 from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_every
-from aeorsync.storage.tree.traces import Trace, has_any, is_content, is_seen, traces, traces_in
 from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_COPIES: Final = 100

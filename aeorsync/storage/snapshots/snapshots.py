@@ -1,4 +1,4 @@
-"""Makes, finds, renames and deletes snapshots and forks.
+"""Makes, finds, renames and deletes snapshots and forks, when asked or by the cluster's rules.
 
 Functions that take a draft run in the writer thread and need a commit of their own (`commit`
 below): they record the state of ``draft.view`` as the present tree.
@@ -6,14 +6,17 @@ below): they record the state of ``draft.view`` as the present tree.
 
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
+from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from itertools import islice
-from typing import TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.tree.merkle import Edited
+from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import Content, Version, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.runtime import randomness
@@ -25,12 +28,13 @@ from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import Promoted, new_fork_id
-from aeorsync.storage.snapshots.retention import check_writes
+from aeorsync.storage.snapshots.retention import check_writes, outlived, read_lifecycle
 from aeorsync.storage.tree.snapshot_records import (
     FORKS,
     SNAPSHOTS,
     Fork,
     Snapshot,
+    read_every,
     read_forks,
     read_snapshots,
 )
@@ -45,14 +49,18 @@ __all__ = (
     "snapshots",
 )
 
+T = TypeVar("T")
+Record = TypeVar("Record", Snapshot, Fork)
+
 MAX_NAME = 255
 """Most bytes of a name."""
 MAX_METADATA = 16 * 1024
 """Most bytes of all keys and values in a snapshot's metadata."""
 _BATCH = 200
 
-T = TypeVar("T")
-Record = TypeVar("Record", Snapshot, Fork)
+
+DELETE_MS: Final = 60_000
+"""Shortest time between two snapshots that are made before deletions."""
 
 
 def snapshots(repository: Repository) -> list[Snapshot]:
@@ -391,3 +399,86 @@ def _forget(draft: Draft, record: Snapshot) -> None:
     sight = draft.live(record.path)
     if sight is not None:
         draft.write(record.path, state_of(sight.winner, deleted=True, base=b""))
+
+
+def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
+    """Make a scheduled snapshot; None when nothing has changed since the latest one.
+
+    Raises:
+        DeniedError: Snapshots are switched off.
+    """
+    known = read_snapshots(draft.view, repository.read)
+    if known and is_present(repository, draft, known[-1]):
+        return None
+    return auto_snapshot(repository, draft, "")
+
+
+def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
+    """Whether the rules ask for a snapshot before a deletion made now. Blocking."""
+    with repository.view() as view:
+        rules = read_lifecycle(view, repository.read)
+        if not (rules.snapshot_before_delete and rules.snapshot_writes_enabled):
+            return False
+        return not any(
+            known.reason == "delete"
+            and known.node == view.head.node
+            and abs(now_ms - known.created_at) < DELETE_MS
+            for known in read_snapshots(view, repository.read)
+        )
+
+
+def prune_snapshots(repository: Repository, now_ms: int) -> int:
+    """Delete the snapshots that are older than the rules keep; return their number. Blocking."""
+    found = outlived(repository, now_ms)
+    for snapshot in found:
+        with suppress(NotFoundError):  # deleted meanwhile
+            commit(repository, partial(_prune, repository, snapshot.id)).result()
+    return len(found)
+
+
+def _prune(repository: Repository, name: str, draft: Draft) -> None:
+    delete_snapshot(repository, draft, name)
+
+
+class KeptTree(NamedTuple):
+    """A tree of a snapshot, or one that a fork began with.
+
+    Attributes:
+        root: Root of the tree.
+        name: Name for people, as in ``snapshot monday``.
+        is_grave: Whether it is a tree of tombstones.
+        node: Id of the node that made the snapshot or fork.
+    """
+
+    root: bytes
+    name: str
+    is_grave: bool
+    node: int
+
+
+def kept_trees(repository: Repository) -> list[KeptTree]:
+    """Return all trees of snapshots and forks.
+
+    Raises:
+        CorruptError: A record is damaged here, so its trees are unknown.
+    """
+    with repository.view() as view:
+        found_snapshots, found_forks = read_every(view, repository.read)
+    named: list[tuple[Snapshot | Fork, str]] = []
+    named += [(one, f"snapshot {one.name}") for one in found_snapshots]
+    named += [(one, f"base of fork {one.name}") for one in found_forks]
+    return [
+        KeptTree(root, name, is_grave, one.node)
+        for one, name in named
+        for root, is_grave in zip(one.trees, (False, True), strict=True)
+        if root != EMPTY
+    ]
+
+
+def kept_roots(repository: Repository) -> dict[bytes, str]:
+    """Return the names of all `kept_trees` by their roots.
+
+    Raises:
+        CorruptError: A record is damaged here, so its trees are unknown.
+    """
+    return {kept.root: kept.name for kept in kept_trees(repository)}

@@ -7,22 +7,56 @@ the *feed* of changes that led there, the paths in conflict, and *notes*: small 
 Every implementation passes ``tests/storage/test_store_contract.py``.
 """
 
+import threading
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from itertools import takewhile
+from typing import Final, Protocol, TypeAlias
 
 import msgspec
 
+from aeorsync.runtime import randomness
 from aeorsync.storage.store.disk_space import Room
-from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes
-from aeorsync.storage.store.ranges import ChunkRange, Place
-
-if TYPE_CHECKING:
-    from aeorsync.storage.store.pins import Pins
+from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes, NoteStore, packed
 
 OLDEST = 0
 """Birth (`Commit.nodes`) of tree nodes that no commit of this store made."""
+
+
+CARE = "care"
+"""Space of the local records about maintenance: what is due, and when it last ran."""
+AHEAD = Note(CARE, "ahead", FLAG)
+"""The local record that says that versions may have stamps from the future."""
+PERMIT = Note(CARE, "permit", RAW)
+"""The local record that names the one garbage collection which may drop what other nodes keep."""
+MISSING = Note(CARE, "missing", DECIMAL)
+"""The local record of a store that was opened without some of its packs, since when it may lack
+anything; removed once all is here again that files need."""
+LOST = Notes("lost chunks", DECIMAL)
+"""The local records that name damaged chunks; see `storage.content.files`."""
+UNREAD = Notes("unread chunks", RAW)
+"""The local records with the pack positions of chunks that could not be read intact."""
+SHORT_MS = 15 * 60_000
+"""How long garbage collection spares a touched chunk while the disk is full."""
+MAX_ANSWERS = 64 << 20
+"""Bytes of kept answers (`Commit.answers`); beyond it, the oldest are removed."""
+BACKUP_DAYS = 7
+"""How long a shared store keeps removed chunks in its bucket, for backups of its database."""
+ANSWER_COST = 128
+"""Bytes that each kept answer counts for in addition to its own."""
+TOUCH_MS = 12 * 3_600_000
+"""A chunk touched within this time is not touched again, which saves writes."""
+
+
+Place: TypeAlias = tuple[int, int, bytes, int]
+"""Where a durable chunk is: number of its pack, offset, id; then its stored size in bytes."""
+BEFORE_ALL: Final[Place] = (0, 0, b"", 0)
+
+
+EPOCHS: Final = Note("database", "epochs", packed(list[tuple[int, int]]))
+MAX_EPOCHS: Final = 10_000
+"""Epochs whose cursors stay valid; a peer with an older cursor lists everything again."""
 
 
 class StoredChunk(msgspec.Struct, frozen=True, gc=False):
@@ -78,31 +112,6 @@ class ChunkRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
     stored: int
     size: int
     touched: int
-
-
-CARE = "care"
-"""Space of the local records about maintenance: what is due, and when it last ran."""
-AHEAD = Note(CARE, "ahead", FLAG)
-"""The local record that says that versions may have stamps from the future."""
-PERMIT = Note(CARE, "permit", RAW)
-"""The local record that names the one garbage collection which may drop what other nodes keep."""
-MISSING = Note(CARE, "missing", DECIMAL)
-"""The local record of a store that was opened without some of its packs, since when it may lack
-anything; removed once all is here again that files need."""
-LOST = Notes("lost chunks", DECIMAL)
-"""The local records that name damaged chunks; see `storage.content.lost_chunks`."""
-UNREAD = Notes("unread chunks", RAW)
-"""The local records with the pack positions of chunks that could not be read intact."""
-SHORT_MS = 15 * 60_000
-"""How long garbage collection spares a touched chunk while the disk is full."""
-MAX_ANSWERS = 64 << 20
-"""Bytes of kept answers (`Commit.answers`); beyond it, the oldest are removed."""
-BACKUP_DAYS = 7
-"""How long a shared store keeps removed chunks in its bucket, for backups of its database."""
-ANSWER_COST = 128
-"""Bytes that each kept answer counts for in addition to its own."""
-TOUCH_MS = 12 * 3_600_000
-"""A chunk touched within this time is not touched again, which saves writes."""
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -171,6 +180,32 @@ class Compacted:
     moved_bytes: int = 0
     freed_bytes: int = 0
     damaged: tuple[bytes, ...] = ()
+
+
+class OpenFile(Protocol):
+    """A file that is open for as long as anything refers to this object."""
+
+    @property
+    def descriptor(self) -> int:
+        """Its descriptor."""
+
+
+class ChunkRange(msgspec.Struct, frozen=True, gc=False):
+    """The range of a file that holds the stored bytes of a chunk.
+
+    Attributes:
+        file: The file.
+        at: Offset of the first byte.
+        stored: Stored size in bytes.
+        size: Plain size in bytes.
+        codec: 0 plain, 1 zstd.
+    """
+
+    file: OpenFile
+    at: int
+    stored: int
+    size: int
+    codec: int
 
 
 class Store(Protocol):
@@ -430,3 +465,88 @@ class Store(Protocol):
 
     def close(self) -> None:
         """Flush and close all files; no method may be called afterwards."""
+
+
+class Pins:
+    """Counts the readers of each head, for the store that it belongs to. Safe from any thread.
+
+    Nodes that a commit replaced are removed by a later commit, once no reader has a head that
+    needs them.
+    """
+
+    def __init__(self) -> None:
+        """Start without readers."""
+        self._lock = threading.Lock()
+        self._readers: dict[int, int] = {}  # open views of each head, by its seq
+        self._dropped: dict[bytes, int] = {}  # first seq at which each node is not needed
+
+    def take(self, head: Callable[[], Head]) -> Head:
+        """Pin the current head and return it."""
+        with self._lock:
+            current = head()
+            self._readers[current.seq] = self._readers.get(current.seq, 0) + 1
+            return current
+
+    def release(self, seq: int) -> None:
+        """Undo one `take`."""
+        with self._lock:
+            left = self._readers[seq] - 1
+            if left:
+                self._readers[seq] = left
+            else:
+                del self._readers[seq]
+
+    def oldest(self) -> int | None:
+        """Return the ``seq`` of the oldest head that is being read; None when none is."""
+        with self._lock:
+            return min(self._readers, default=None)
+
+    def ripe(self, commit: Commit) -> list[bytes]:
+        """Return the nodes that a commit may remove: dropped earlier, and needed by no reader."""
+        with self._lock:
+            for name in commit.nodes:
+                self._dropped.pop(name, None)
+            oldest = min(self._readers, default=None)
+            if oldest is None:
+                return list(self._dropped)
+            # They are in the order in which they were dropped, and a reader may keep very many.
+            old = takewhile(lambda item: item[1] <= oldest, self._dropped.items())
+            return [name for name, _ in old]
+
+    def waiting(self) -> list[bytes]:
+        """Return dropped nodes that are still stored; they can go once all views are closed."""
+        with self._lock:
+            return list(self._dropped)
+
+    def record(self, commit: Commit, removed: list[bytes]) -> None:
+        """Record a commit that is now durable, and which nodes it removed."""
+        with self._lock:
+            for name in removed:
+                self._dropped.pop(name, None)
+            self._dropped.update(dict.fromkeys(commit.dropped, dropped_at(commit)))
+
+
+def dropped_at(commit: Commit) -> int:
+    """Return the first seq at which no reader needs the nodes that a commit dropped.
+
+    A commit that only removes tombstones keeps the seq of the head before it. With seq + 1,
+    readers of that head are not taken for readers of the new one.
+    """
+    return max(commit.after.seq, commit.before.seq + 1)
+
+
+def begin_epoch(store: NoteStore, seq: int) -> list[tuple[int, int]]:
+    """Record a new epoch behind ``seq``; return all, in order, each with its first ``seq``."""
+    epochs = [*known_epochs(store)[-MAX_EPOCHS:], (new_epoch(), seq + 1)]
+    EPOCHS.write(store, epochs)
+    return epochs
+
+
+def known_epochs(store: NoteStore) -> list[tuple[int, int]]:
+    """Return all recorded epochs, in order, each with its first ``seq``."""
+    return EPOCHS.read(store) or []
+
+
+def new_epoch() -> int:
+    """Return a random name for an epoch, 1 to 2**63 - 1."""
+    return randomness.nonzero(63)

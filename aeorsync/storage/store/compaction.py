@@ -11,23 +11,37 @@ The bytes in a pack never change. A pack with much garbage is *rewritten*:
 The packs with the fewest bytes in use come first, so that little free space is enough to gain
 more. A crash between two steps leaves the old pack and some unused bytes, which a later run gives
 back. A pack with a damaged chunk stays until that is mended, since a disk may fail for a moment.
+
+When the disk is so full that a node cannot even start, `cut_tails` makes room for that.
 """
 
+import sqlite3
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
 
 from aeorsync.errors import CorruptError, UnavailableError
-from aeorsync.storage.store.base import Compacted, StoredChunk
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.store.base import UNREAD, Compacted, StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.disk_space import DiskRoom
+from aeorsync.storage.store.disk_space import DiskRoom, refused
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
-from aeorsync.storage.store.tables import move_locations, refused
+from aeorsync.storage.store.tables import move_locations
 
 _PAGE = 1 << 16
 
 Found = list[tuple[bytes, Location]]
 Places = dict[bytes, Location]
+
+
+_log = get_logger(__name__)
+_ENDS: Final = "SELECT pack, max(at + stored) FROM chunks GROUP BY pack"
+_UNREAD: Final = "SELECT value FROM notes WHERE space = ?"
 
 
 class Compaction:
@@ -205,3 +219,37 @@ def is_whole(packs: Packs, name: bytes, location: Location) -> bool:
 def _is_due(size: int, used: int, garbage: float) -> bool:
     records = size - len(MAGIC)
     return records > used and records - used >= garbage * records
+
+
+def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
+    """Cut each pack behind its last indexed chunk; return the bytes freed.
+
+    Earlier processes may have appended chunks to packs and never committed them. Nothing refers to
+    these, so the ends of the packs are cut off. Then the node has space to start, and to collect
+    the rest of the garbage.
+
+    Args:
+        packs: The pack files; this process has not appended to them yet.
+        rows: Runs a query on the database.
+    """
+    ends: dict[int, int] = dict(rows(_ENDS))
+    for (value,) in rows(_UNREAD, (UNREAD.space,)):
+        # The unreadable chunk may be readable later (`Store.retry`), so its pack is not cut.
+        ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
+    freed = packs.cut_tails(ends)
+    if freed:
+        _log.warning("the disk was full: what was never committed is gone", freed=freed)
+    return freed
+
+
+def cut_closed(folder: Path) -> int:
+    """Do the same as `cut_tails` in a data folder whose database cannot be opened normally."""
+    path = (folder / "meta.sqlite3").absolute().as_uri()
+    try:
+        with closing(sqlite3.connect(f"{path}?mode=rw", uri=True)) as database:
+            # Otherwise SQLite would need space for the shared-memory file of its log.
+            database.execute("PRAGMA locking_mode=EXCLUSIVE")
+            packs = Packs(folder / "packs", 0, 0)
+            return cut_tails(packs, lambda *query: database.execute(*query).fetchall())
+    except (sqlite3.Error, msgspec.MsgspecError, OSError):
+        return 0  # opening the store reports the problem

@@ -35,7 +35,7 @@ CREATE TABLE nodes (
     name   BLOB NOT NULL UNIQUE,      -- core.hashing.node_id of the body
     born   INTEGER NOT NULL,          -- seq of the commit that made it
     body   BLOB NOT NULL,
-    sum    INTEGER                    -- of name and born; see storage.store.checksums
+    sum    INTEGER                    -- of name and born; see storage.store.tables
 );
 -- The index: where each chunk is in the packs.
 CREATE TABLE chunks (

@@ -1,23 +1,30 @@
 """Decides how much of the disk a node may still fill.
 
     files       are refused before the disk is full; the error says how much is free
-    database    may use the rest, and then the reserve (`storage.store.reserve`)
+    database    may use the rest, and then the reserve (`storage.store.disk_space`)
 
 So deletions, local records and garbage collection still work on a disk too full for files, and
 they free space. Safe from any thread.
 """
 
+import errno
+import os
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from functools import wraps
 from pathlib import Path
 from typing import Concatenate, Final, ParamSpec, Protocol, TypeVar
 
+import msgspec
+
 from aeorsync.errors import FullError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.store.reserve import FULL, Disk, Reserve
+
+T = TypeVar("T")
+
 
 KEPT: Final = 64 << 20
 """Bytes that files leave free; less on a small disk (`Disk.part`)."""
@@ -31,7 +38,19 @@ _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _log = get_logger(__name__)
 
 P = ParamSpec("P")
-T = TypeVar("T")
+
+
+NAME: Final = "reserve"
+SIZE: Final = 16 << 20
+SHARE: Final = 32
+"""On a small disk, the reserve is the disk's size divided by this."""
+_PARTS: Final = 4
+"""Number of parts in which the reserve is given back."""
+FULL: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
+"""Errors of the system for a full disk, a full quota, and a file over the size limit."""
+_ENDLESS: Final = 1 << 62
+_PROBE: Final = 64 << 10
+_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 class Room:
@@ -214,6 +233,12 @@ def is_full(error: OSError) -> bool:
     return error.errno in FULL
 
 
+def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableError:
+    """Return the error for a write that the disk refused."""
+    kind = FullError if is_full(error) else UnavailableError
+    return kind(f"the disk refused a write: {error.strerror}; {kept}")
+
+
 def no_room(size: int, spare: int) -> str:
     """Return the message for a file of ``size`` bytes when only ``spare`` bytes are free."""
     return f"no room on the disk of this node: {shown(size)} needed, {shown(spare)} free for files"
@@ -223,3 +248,93 @@ def shown(size: int) -> str:
     """Format a number of bytes for people."""
     power = min((len(str(size)) - 1) // 3, len(_UNITS) - 1)
     return f"{size / 1000**power:.{min(power, 1)}f} {_UNITS[power]}"
+
+
+class Disk(msgspec.Struct, frozen=True):
+    """Bytes of a file system: all of them, and those that ordinary users may still take."""
+
+    total: int
+    free: int
+
+    @classmethod
+    def of(cls, folder: Path) -> "Disk":
+        """Return the file system of a folder."""
+        try:
+            found = os.statvfs(folder)
+        except OSError:
+            return cls(_ENDLESS, _ENDLESS)  # the next write reports the problem
+        return cls(found.f_frsize * found.f_blocks, found.f_frsize * found.f_bavail)
+
+    def part(self, most: int) -> int:
+        """Return ``most`` bytes, or the disk's size divided by `SHARE` if that is less."""
+        return min(most, self.total // SHARE)
+
+
+class Reserve:
+    """The reserve of one data folder.
+
+    Other programs may fill the disk to the last byte. Then the file is cut in parts, and the
+    database uses the space. A running node makes the file whole again as soon as there is space.
+    Not safe from several threads; `storage.store.disk_space` locks it.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        """Start with the file as it is."""
+        self._folder = folder
+        self._path = folder / NAME
+
+    @property
+    def held(self) -> int:
+        """Size of the reserve now, in bytes."""
+        try:
+            return self._path.stat().st_size
+        except OSError:
+            return 0
+
+    @property
+    def missing(self) -> int:
+        """Bytes that the reserve lacks."""
+        return max(0, Disk.of(self._folder).part(SIZE) - self.held)
+
+    def grow(self) -> None:
+        """Add the missing bytes; if the disk refuses, a half, a quarter or an eighth of them."""
+        held, missing = self.held, self.missing
+        for part in range(_PARTS if missing else 0):
+            with suppress(OSError):
+                self._resize(held, held + (missing >> part))
+                return
+
+    def give(self) -> bool:
+        """Give back one part of the reserve; return False when nothing is left."""
+        held = self.held
+        if held:
+            part = Disk.of(self._folder).part(SIZE) // _PARTS
+            self._resize(held, max(0, held - max(part, 1)))
+        return bool(held)
+
+    def is_needed(self) -> bool:
+        """Whether the disk or quota is full, found out by growing the reserve for a moment."""
+        held = self.held
+        try:
+            self._resize(held, held + _PROBE)
+            self._resize(held + _PROBE, held)
+        except OSError as error:
+            return error.errno in FULL
+        finally:
+            if not held:
+                with suppress(OSError):
+                    self._path.unlink()
+        return False
+
+    def _resize(self, before: int, size: int) -> None:
+        handle = os.open(self._path, _FLAGS, 0o600)
+        try:
+            if size > before:
+                os.posix_fallocate(handle, before, size - before)
+            else:
+                os.ftruncate(handle, size)
+        except OSError:
+            os.ftruncate(handle, before)
+            raise
+        finally:
+            os.close(handle)

@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.core.lost_bytes import is_garbage, is_lost
 from aeorsync.errors import CorruptError, StaleError, UnavailableError
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.storage.store import origin, own_log
+from aeorsync.storage.store import origin
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     LOST,
@@ -29,21 +29,25 @@ from aeorsync.storage.store.base import (
     SHORT_MS,
     TOUCH_MS,
     UNREAD,
+    ChunkRange,
     Commit,
     Compacted,
     Head,
+    Pins,
     StoredChunk,
 )
-from aeorsync.storage.store.compaction import Compaction, find_records, is_whole
+from aeorsync.storage.store.compaction import (
+    Compaction,
+    cut_closed,
+    cut_tails,
+    find_records,
+    is_whole,
+)
 from aeorsync.storage.store.database import REMEDY, Database
 from aeorsync.storage.store.disk_space import DiskRoom, lent
 from aeorsync.storage.store.lock import FolderLock
-from aeorsync.storage.store.lost_packs import are_back, look_at_packs, note_packs
-from aeorsync.storage.store.pack_tails import cut_closed, cut_tails
-from aeorsync.storage.store.packs import Location, Packs
-from aeorsync.storage.store.pending import Pending
-from aeorsync.storage.store.pins import Pins
-from aeorsync.storage.store.ranges import ChunkRange
+from aeorsync.storage.store.origin import are_back, look_at_packs, note_packs
+from aeorsync.storage.store.packs import Location, Packs, Pending
 from aeorsync.storage.store.tables import (
     END,
     HEAD,
@@ -92,7 +96,7 @@ class EmbeddedStore(Records):
         self._lock = FolderLock(folder)
         self.room = DiskRoom(folder, self._wall)
         try:
-            own_log.require_own_log(self._file)
+            origin.require_own_log(self._file)
             self.room.last = partial(cut_closed, folder)
             self._database = self.room.lend(partial(Database, self._file))
             self.room.relief = self._database.fold
@@ -106,7 +110,7 @@ class EmbeddedStore(Records):
             now_ms = self._wall.now_ms()
             self.room.lend(lambda: look_at_packs(self, self._database, self._packs, now_ms))
             self.room.lend(lambda: origin.begin(self, folder))
-            own_log.begin(self._database, self._file)
+            origin.mark_log(self._database, self._file)
         except BaseException:
             self._database.close()
             self._lock.release()
@@ -392,7 +396,7 @@ class EmbeddedStore(Records):
                 self.commit(Commit(self._head, self._head))
                 note_packs(self, self._packs)
                 origin.end(self, self._folder)
-                own_log.end(self._database, self._file)
+                origin.unmark_log(self._database, self._file)
         finally:
             self._database.close()
             self.room.save()

@@ -23,7 +23,7 @@ from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundErro
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.identities import is_used
-from aeorsync.storage.store.base import UNREAD
+from aeorsync.storage.store.base import BEFORE_ALL, UNREAD
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.movable import (
     ARRIVED,
@@ -34,7 +34,6 @@ from aeorsync.storage.store.movable import (
     Movable,
     refuse_moved,
 )
-from aeorsync.storage.store.ranges import BEFORE_ALL
 
 _PAGE: Final = 100_000
 """Chunks after which the copies become durable."""

@@ -5,10 +5,12 @@ needs are kept until it is closed.
 """
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from types import TracebackType
-from typing import Self
+from typing import Final, Self
 
 import msgspec
 from blake3 import blake3
@@ -18,11 +20,10 @@ from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.merkle import Edited
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, Reader, decode_node
+from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, Reader, child_id, decode_node
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.tree.read_ahead import ReadAhead
 
 CACHED_BYTES = 32 << 20
 """Approximate bytes of memory that decoded tree nodes may take."""
@@ -31,6 +32,17 @@ _KEY_BYTES = 90
 """Bytes of memory for a decoded node, and for each key in it, in addition to the encoded bytes."""
 SYSTEM_KEY = to_key(SYSTEM)
 _SYSTEM_END = SYSTEM_KEY + b"\x01"
+
+
+PLACES: Final = 4
+HOLD_S: Final = 30.0
+TOLD_PLACES: Final = 4096
+TOLD_HOLD_S: Final = 300.0
+TOLD_BEHIND: Final = 100_000
+"""Changes after which such a tree is given up earlier, since it keeps the nodes they replaced."""
+
+
+_MOST: Final = 64
 
 
 class NodeCache:
@@ -335,3 +347,107 @@ def _ranges(folder: TreePath, after: bytes, *, system: bool) -> list[tuple[bytes
 def is_system_key(key: bytes) -> bool:
     """Whether a key lies in the system namespace."""
     return SYSTEM_KEY <= key < _SYSTEM_END
+
+
+class PinnedViews:
+    """Views that somebody goes on reading. Safe from any thread.
+
+    A commit removes the tree nodes that the new head does not use. These readers need them longer:
+
+    - A peer that compares its trees with ours asks for our nodes level by level, in many requests.
+      So this node keeps the trees whose roots it has sent: at most `PLACES`, each for `HOLD_S`
+      seconds.
+    - A live query tells what changed since the tree that its client has, also after the client was
+      cut off. The node keeps these trees as the `TOLD_…` say.
+
+    Args:
+        monotonic: A clock that never jumps, in seconds.
+        places: Views that are kept at most.
+        hold_s: Seconds for which each is kept; `HOLD_S` if None.
+        most_behind: Changes after which a view is closed earlier.
+    """
+
+    def __init__(
+        self,
+        monotonic: Callable[[], float],
+        places: int = PLACES,
+        hold_s: float | None = None,
+        most_behind: int = 1 << 63,
+    ) -> None:
+        self._monotonic = monotonic
+        self._places = places
+        self._hold_s = HOLD_S if hold_s is None else hold_s
+        self._most_behind = most_behind
+        self._lock = threading.Lock()
+        self._views: dict[int, tuple[float, View]] = {}  # by seq, in the order in which they end
+
+    def put(self, view: View) -> None:
+        """Keep a view open, then close it; replaces one of the same head."""
+        seq = view.head.seq
+        with self._lock:
+            _, same = self._views.pop(seq, (0, None))
+            self._views[seq] = self._monotonic() + self._hold_s, view
+        if same is not None:
+            same.close()
+        self.tidy()
+
+    def touch(self, head: Head) -> bool:
+        """Keep the view of a head as long as if it had just come; False if it is closed."""
+        with self._lock:
+            _, view = self._views.get(head.seq, (0, None))
+            if view is None or view.head.root != head.root:
+                return False
+            del self._views[head.seq]
+            self._views[head.seq] = self._monotonic() + self._hold_s, view
+            return True
+
+    def find(self, is_it: Callable[[bytes], bool]) -> Head | None:
+        """Return the head of the view whose live root is the one looked for; None if none is."""
+        with self._lock:
+            heads = [view.head for _, view in self._views.values()]
+        return next((head for head in heads if is_it(head.root)), None)
+
+    def tidy(self, before: int = 0) -> None:
+        """Close the views whose time is over, and those of heads before a ``seq``."""
+        now = self._monotonic()
+        with self._lock:
+            before = max(before, max(self._views, default=0) - self._most_behind)
+            extra = len(self._views) - self._places
+            gone = [
+                seq
+                for at, (seq, (until, _)) in enumerate(self._views.items())
+                if at < extra or until <= now or seq < before
+            ]
+            closed = [self._views.pop(seq)[1] for seq in gone]
+        for view in closed:
+            view.close()
+
+
+class ReadAhead:
+    """A `Reader` for one scan.
+
+    A store that takes long to answer sends them along. Most scans end soon, so it is asked for as
+    many as this one has read before.
+    """
+
+    def __init__(self, read: Callable[[bytes, Callable[[], Sequence[bytes]]], Node]) -> None:
+        """Begin; ``read`` returns a node, and may ask which ones follow."""
+        self._read = read
+        self._done = Counter[int]()
+        self._parents: dict[int, Node] = {}  # the last one read above each level
+
+    def __call__(self, name: bytes) -> Node:
+        """Return a node by id."""
+        node = self._read(name, partial(self._following, name))
+        self._done[node.level] += 1
+        if node.level:
+            self._parents[node.level - 1] = node
+        return node
+
+    def _following(self, name: bytes) -> Sequence[bytes]:
+        for level, parent in self._parents.items():
+            names = [*map(child_id, parent.values)]
+            if name in names:
+                first = names.index(name) + 1
+                return names[first : first + min(self._done[level], _MOST)]
+        return ()

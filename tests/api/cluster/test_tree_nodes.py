@@ -9,8 +9,8 @@ import pytest
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
-from aeorsync.storage.tree import pinned_views as shelf_module
-from aeorsync.storage.tree.pinned_views import PLACES, PinnedViews
+from aeorsync.storage.tree import views as shelf_module
+from aeorsync.storage.tree.views import PLACES, PinnedViews
 from aeorsync.wire.framing import Decoder, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import MAX_NODES, NodesHeader

@@ -10,7 +10,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.keep_both import keep_both
+from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock
 from tests.support.repositories import entry_at, exchange, files, get, memory_repository, put

@@ -10,9 +10,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import Entry, Kind, Version, covers
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.keep_both import keep_both
-from aeorsync.storage.changes.resolve import give_up, resolve
-from aeorsync.storage.changes.undo import undo
+from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
 from aeorsync.storage.commit.given_up import Settlement, find_settlement
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.repository import Repository

@@ -2,8 +2,8 @@
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
-from aeorsync.storage.commit.bases import MAX_SIZE
 from aeorsync.storage.commit.given_up import given_up_at
+from aeorsync.storage.commit.past import MAX_BASE
 from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, Collector
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock
@@ -42,7 +42,7 @@ def test_the_base_of_an_edit_that_comes_late_is_kept() -> None:
 
 def test_nothing_is_kept_of_a_large_file_nor_where_there_is_no_conflict() -> None:
     node = memory_repository(1, FakeClock())
-    put(node, "/f", bytes(MAX_SIZE + 1))
+    put(node, "/f", bytes(MAX_BASE + 1))
     seen = entry_at(node, "/f").context
     for text in (b"first", b"second"):
         put(node, "/f", text, base=seen)

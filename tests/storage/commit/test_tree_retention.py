@@ -18,8 +18,7 @@ from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.revisions import PastRevision
-from aeorsync.storage.snapshots.roots import kept_roots
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, kept_roots
 from aeorsync.storage.store.base import Store
 from tests.support.memory_store import MemoryStore
 from tests.support.repositories import (

@@ -14,8 +14,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.tree.check import TreePosition, children, node_problem
 from aeorsync.core.tree.nodes import Node, decode_node, encode_node
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
-from aeorsync.storage.maintenance.findings import Verified
-from aeorsync.storage.maintenance.verify import verify
+from aeorsync.storage.maintenance.verify import Verified, verify
 from aeorsync.storage.repository import Repository
 from tests.storage.maintenance.test_collector import take_snapshot
 from tests.support.clock import FakeClock

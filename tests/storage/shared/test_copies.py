@@ -13,9 +13,9 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared import home
+from aeorsync.storage.shared import claim
+from aeorsync.storage.shared.claim import Home
 from aeorsync.storage.shared.database import Postgres
-from aeorsync.storage.shared.home import Home
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from tests.support.postgres import Server, serving
@@ -162,7 +162,7 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
 ) -> None:
     running = world.start(real)
     monkeypatch.setattr(Postgres, "address", lambda _: ("db2.example", ""))
-    monkeypatch.setattr(home, "_ASK", home._ASK.replace("extract(epoch from", "'again' || (", 1))
+    monkeypatch.setattr(claim, "_ASK", claim._ASK.replace("extract(epoch from", "'again' || (", 1))
     assert "may be a copy" in str(world.start(real).objection())
     assert running.objection() is None
     mark_again(running)

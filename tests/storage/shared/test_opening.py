@@ -7,7 +7,7 @@ import psycopg
 import pytest
 from obstore.store import MemoryStore as Bucket
 
-from aeorsync.config.shared import with_keys
+from aeorsync.config.settings import with_keys
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.storage.shared import database, opening

@@ -1,7 +1,10 @@
-"""Packs in a bucket: what comes back is what was stored, or nobody takes it for that."""
+"""Stores packs as objects in a bucket: many chunks each, written once and never changed."""
 
 import random
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
+from typing import Any
 
 import pytest
 from obstore.exceptions import GenericError
@@ -9,12 +12,13 @@ from obstore.store import MemoryStore
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.runtime.concurrency import threads
 from aeorsync.storage.shared import bucket as bucket_module
 from aeorsync.storage.shared import packs as module
 from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.packs import ObjectPacks
-from aeorsync.storage.shared.read_ahead import BLOCK
+from aeorsync.storage.shared.packs import BLOCK, ObjectPacks, ReadAhead
 from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.packs import RECORD_HEAD
 
 
 def packs_in(bucket: MemoryStore) -> ObjectPacks:
@@ -111,3 +115,28 @@ def test_a_bucket_that_refuses_is_told_from_one_that_does_not_answer(
             call()
     error = FileNotFoundError(_answer("404 Not Found", "NoSuchKey"))
     assert not packs.has(1)
+
+
+class Busy(threads.Threads):
+    """All threads have other work."""
+
+    def submit(self, call: Callable[[], Any]) -> "Future[Any]":
+        del call
+        return Future()
+
+
+def test_two_who_read_the_same_while_all_threads_are_busy_both_get_it() -> None:
+    others: list[Future[bytes]] = []
+    at = 100 + RECORD_HEAD
+    with ThreadPoolExecutor() as pool, threads.done_by(Busy()):
+
+        def fetch(_pack: int, start: int, size: int) -> bytes:
+            if start == 0 and not others:
+                others.append(pool.submit(ahead.read, 1, at, 10))
+                wait(others, timeout=0.2)
+            return bytes(size)
+
+        ahead = ReadAhead(fetch)
+        ahead._goes_on = lambda *_: True  # type: ignore[method-assign]  # both go on there
+        assert ahead.read(1, at, 10) == bytes(10)
+        assert others[0].result() == bytes(10)

@@ -12,7 +12,6 @@ import pytest
 
 from aeorsync.errors import FullError, UnavailableError
 from aeorsync.runtime.shared_place import SharedPlace
-from aeorsync.storage.shared import sending
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import connect
 from tests.support.buckets import S3Server
@@ -55,7 +54,7 @@ def taking(rate: float) -> Iterator[tuple[str, list[int]]]:
 
 
 def test_an_upload_may_take_long_as_long_as_it_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sending, "SILENCE_S", 0.5)
+    monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
     with taking(600_000) as (url, got):
         began = time.monotonic()
         calls(url).put("packs/1", BODY)
@@ -64,7 +63,7 @@ def test_an_upload_may_take_long_as_long_as_it_goes_on(monkeypatch: pytest.Monke
 
 
 def test_an_upload_ends_when_the_bucket_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sending, "SILENCE_S", 0.5)
+    monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
     with taking(0) as (url, got):
         with pytest.raises(UnavailableError, match="does not answer"):
             calls(url).put("packs/1", BODY)

@@ -7,8 +7,7 @@ from aeorsync.core.tree.nodes import child_id, decode_node
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import contents_of_tree
-from aeorsync.storage.snapshots.roots import kept_roots
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, snapshots
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, kept_roots, snapshots
 from tests.support.repositories import memory_repository, put
 
 

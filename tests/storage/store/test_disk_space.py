@@ -15,8 +15,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
-from aeorsync.storage.store.disk_space import DiskRoom
-from aeorsync.storage.store.reserve import Disk
+from aeorsync.storage.store.disk_space import Disk, DiskRoom
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.repositories import files, get, open_repository, put

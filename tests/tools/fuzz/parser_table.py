@@ -74,7 +74,7 @@ from aeorsync.remote.framed import told_error
 from aeorsync.remote.peer import read_nodes, read_page, read_same
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
-from aeorsync.search import decoding, old_office, rich_text, web_page
+from aeorsync.search import decoding, office
 from aeorsync.search.words import parse_question
 from aeorsync.storage.commit import past
 from aeorsync.storage.records import node_facts, purges
@@ -1549,23 +1549,23 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "text of a web page",
-        web_page.page_text,
+        decoding.page_text,
         [b"<meta charset=koi8-r><p>a<b>b</b><script>c</script>&amp;"],
-        ("search.web_page:page_text",),
+        ("search.decoding:page_text",),
     ),
     Parser(
         "text of an RTF file",
-        lambda data: "".join(rich_text.rich_text(data)),
+        lambda data: "".join(office.rich_text(data)),
         [rb"{\rtf1{\fonttbl{\f1\fcharset204 A;}}\f1\'cf\u233?\bin1 x\par{\*\a b}}"],
-        ("search.rich_text:_Reader.take", "search.rich_text:_Reader._say"),
+        ("search.office:_Reader.take", "search.office:_Reader._say"),
         errors=(ValueError,),
     ),
     Parser(
         "text of a doc or ppt file",
-        lambda data: "".join(old_office.old_office_text(data)),
+        lambda data: "".join(office.old_office_text(data)),
         [saved("report.doc")],
         tuple(
-            f"search.old_office:{name}"
+            f"search.office:{name}"
             for name in ("_Compound.__init__", "_numbers", "_pieces", "_slides")
         ),
         errors=(ValueError, IndexError, StructError),

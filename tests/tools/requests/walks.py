@@ -27,7 +27,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.tree.pinned_views import PinnedViews
+from aeorsync.storage.tree.views import PinnedViews
 from tests.api.conftest import Running, running
 from tests.api.desk import STRANGERS, Caller, Desk, callers
 from tests.promises.test_matrix import DAV, ROWS, fill

@@ -14,7 +14,6 @@ from aeorsync.core.versions import Content, Kind, Version, covers
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes.batch import Batch, Delete, Folder, Outcome, Put
 from aeorsync.storage.changes.batch import run as run_bundle
-from aeorsync.storage.changes.keep_both import keep_both
 from aeorsync.storage.changes.operations import (
     Conditions,
     FileState,
@@ -27,8 +26,7 @@ from aeorsync.storage.changes.operations import (
     rename,
     restore,
 )
-from aeorsync.storage.changes.resolve import give_up, resolve
-from aeorsync.storage.changes.undo import undo
+from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import find_settlement
 from aeorsync.storage.commit.intent import OURS, Intent

@@ -27,7 +27,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.node_facts import NodeFacts
-from aeorsync.storage.tree.pinned_views import PinnedViews
+from aeorsync.storage.tree.views import PinnedViews
 from tests.support.versionless import versionless_peers
 from tests.tools.simulation.net import HERE, Network, Place, Way
 from tests.tools.simulation.nodes import Node

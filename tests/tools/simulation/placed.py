@@ -47,7 +47,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
 from aeorsync.storage.records.placement import Placement
-from aeorsync.storage.snapshots.roots import kept_trees
+from aeorsync.storage.snapshots.snapshots import kept_trees
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, is_sound
 from aeorsync.storage.tree.views import is_system_key

@@ -1,13 +1,21 @@
-"""Views that are kept for a while: how long, how many, and what they keep."""
+"""Reads the trees as they were at one head."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from itertools import islice
+from unittest.mock import patch
 
 import pytest
 
+from aeorsync.core.paths import ROOT, parse
+from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.pinned_views import PinnedViews
+from aeorsync.storage.tree.views import PinnedViews
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository, put
+
+FILES = 3000
 
 
 @pytest.fixture
@@ -63,3 +71,44 @@ def test_a_tree_goes_early_when_much_changed_since_or_it_is_in_the_way(
     shelf.tidy(before=repository.head.seq)
     assert shelf.find(lambda name: name in {second, third}) is None
     assert repository.store.pins.oldest() is None
+
+
+@contextmanager
+def asked(repository: Repository) -> Iterator[list[int]]:
+    """How many tree nodes each question to the store was for, where answers take long."""
+    found: list[int] = []
+    sent: set[bytes] = set()
+    whole = repository.store.node
+
+    def node(name: bytes, following: Collection[bytes] = ()) -> bytes:
+        if name not in sent:
+            found.append(1 + len(following))
+            sent.update(following)
+        return whole(name)
+
+    with (
+        patch.object(repository.store, "node", node),
+        patch.object(repository.store, "is_shared", new=True),
+    ):
+        repository._cache.clear()
+        yield found
+
+
+def test_a_long_folder_is_read_by_many_tree_nodes_at_once() -> None:
+    repository = memory_repository()
+
+    def put_all(draft: Draft) -> None:
+        file = FileState(repository.store_small(b"x"), "text/plain")
+        for number in range(FILES):
+            put_file(draft, parse(f"/{number:04d}"), file)
+
+    repository.commit(put_all).result()
+    for read in (lambda view: view.children(ROOT), lambda view: view.walk()):
+        with repository.view() as view:
+            with asked(repository) as found:
+                assert len(list(read(view))) == FILES
+            assert len(found) < sum(found) / 4
+            with asked(repository) as found:
+                assert len(list(islice(read(view), 5))) == 5
+            assert sum(found) <= 5
+    repository.close()

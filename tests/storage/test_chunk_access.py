@@ -12,11 +12,9 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, parse
 from aeorsync.core.versions import decode_entry
+from aeorsync.storage import chunk_access
 from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.chunk_access import readable
-from aeorsync.storage.chunk_access.idsets import IdSet
-from aeorsync.storage.chunk_access.readable import Readable
-from aeorsync.storage.chunk_access.uploaded import DAY_MS, UPLOADED, UploadedChunks
+from aeorsync.storage.chunk_access import DAY_MS, UPLOADED, IdSet, Readable, UploadedChunks
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.support.clock import FakeClock
@@ -55,7 +53,7 @@ def test_it_follows_every_change_as_looking_at_everything_would(
     paths = ["/single", "/open/a", "/open/d/b", "/hidden/a", "/hidden/b", "/open/d/c"]
     texts = [b"text %d" % number for number in range(8)]
     names = [chunk_id(text) for text in texts]
-    with patch.object(readable, "_MAX_BEHIND", behind):
+    with patch.object(chunk_access, "_MAX_BEHIND", behind):
         for _ in range(150):
             path, text = draw.choice(paths), draw.choice(texts)
             with repository.view() as view:

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.maintenance.bloom import BloomFilter
+from aeorsync.storage.maintenance.marking import BloomFilter
 
 ids = st.binary(min_size=32, max_size=32)
 

@@ -1,0 +1,326 @@
+"""Decides which chunks a client may use whose key is limited to some paths.
+
+Knowing the id of a chunk gives no right to its bytes:
+
+    chunk                                                       read    commit
+    -----                                                       ----    ------
+    of a version that the client may read now, winner or loser  yes     yes
+    named by an answer to it in the last hour (`Readable.tell`) yes     yes
+    uploaded by it in the last day (`UploadedChunks`)           no      yes
+    any other, held here or not                                 no      no
+
+The store does not know which files a chunk belongs to. So `Readable` reads the allowed part of the
+tree once, then follows the feed and reads each changed path again. It keeps the chunk ids by path
+in a temporary file, to save memory.
+
+The list of uploads survives restarts, so that a client can go on with an interrupted upload. Each
+batch is a local record in `UPLOADED`, named by its time; the oldest are removed first.
+"""
+
+import sqlite3
+import threading
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.chunks.manifest import pieces
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.versions import Content, Kind, decode_entry
+from aeorsync.errors import CorruptError
+from aeorsync.runtime import randomness
+from aeorsync.runtime.clock import WallClock
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import Store
+from aeorsync.storage.store.database import batches
+from aeorsync.storage.store.notes import RAW, Notes
+from aeorsync.storage.tree.views import View, is_system_key
+
+TOLD_MS: Final = 3_600_000
+_MAX_BEHIND = 100_000
+"""Changes that are read one by one; after more of them the whole tree is read again."""
+_ROWS = 1000
+_SCHEMA = """
+CREATE TABLE held (id BLOB, place INTEGER, PRIMARY KEY (id, place)) WITHOUT ROWID;
+CREATE INDEX places ON held (place);
+"""
+
+
+UPLOADED: Final = Notes("brought chunks", RAW)
+DAY_MS: Final = 24 * 3_600_000
+MAX_IDS: Final = 2_000_000
+_ID = 32
+
+
+class Readable:
+    """The chunks that clients with one set of permissions may read.
+
+    Blocking. One thread at a time may use it, but any thread may call `tell` at any time.
+    """
+
+    def __init__(self, repository: Repository, access: Access, wall: WallClock) -> None:
+        """Start without chunks; the first call of `find` reads the tree."""
+        self._repository = repository
+        self._access = access
+        self._wall = wall
+        self._told = IdSet()
+        self._base: sqlite3.Connection | None = None
+        self._seq = 0
+
+    def tell(self, ids: Collection[bytes]) -> None:
+        """Allow chunks that are being named in an answer to such a client, for an hour."""
+        now_ms = self._wall.now_ms()
+        self._told.forget(now_ms - TOLD_MS)
+        self._told.add(ids, now_ms)
+
+    def find(self, ids: Collection[bytes]) -> set[bytes]:
+        """Return those chunks that may be read."""
+        found = self._told.found(ids, self._wall.now_ms() - TOLD_MS)
+        rest = [name for name in ids if name not in found]
+        if not rest or self._access.is_nobody:
+            return found
+        base = self._follow()
+        for marks, batch in batches(rest):
+            rows = base.execute(f"SELECT id FROM held WHERE id IN ({marks})", batch)  # noqa: S608
+            found.update(row[0] for row in rows)
+        return found
+
+    def __del__(self) -> None:
+        # Removes the file when the last user drops this.
+        if hasattr(self, "_base"):
+            self._drop()
+
+    def _drop(self) -> None:
+        base, self._base = self._base, None
+        if base is not None:
+            base.close()
+
+    def _follow(self) -> sqlite3.Connection:
+        """Update the temporary database to the current head, and return it."""
+        with self._repository.view() as view:
+            seq = view.head.seq
+            can_follow = self._base is not None and self._repository.reaches_back_to(self._seq)
+            try:
+                if self._base is None or not can_follow or seq - self._seq > _MAX_BEHIND:
+                    self._drop()
+                    self._base = _new_base()
+                    self._walk(self._base, view)
+                elif seq > self._seq:
+                    self._catch_up(self._base, view)
+            except BaseException:
+                self._drop()
+                raise
+            self._seq = seq
+            return self._base
+
+    def _walk(self, base: sqlite3.Connection, view: View) -> None:
+        base.execute("BEGIN")
+        self._insert(base, self._readable_items(view))
+        base.execute("COMMIT")
+
+    def _readable_items(self, view: View) -> Iterator[tuple[bytes, bytes]]:
+        for text in self._access.bounds(Op.READ):
+            path = TreePath(text)
+            key = to_key(path)
+            data = view.live_data(key) if key else None
+            if data is not None:
+                yield key, data
+            yield from view.walk(path)
+
+    def _catch_up(self, base: sqlite3.Connection, view: View) -> None:
+        seq, end = self._seq, view.head.seq
+        base.execute("BEGIN")
+        while seq < end:
+            rows = self._repository.changes(seq, _ROWS)
+            keys = {row.key for row in rows if row.seq <= end}
+            if not rows:
+                break
+            seq = rows[-1].seq
+            base.executemany("DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys))
+            datas = ((key, view.live_data(key)) for key in keys)
+            self._insert(base, ((key, data) for key, data in datas if data is not None))
+        base.execute("COMMIT")
+
+    def _insert(self, base: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
+        base.executemany(
+            "INSERT OR IGNORE INTO held (id, place) VALUES (?, ?)",
+            ((name, hash(key)) for key, data in items for name in self._chunks(key, data)),
+        )
+
+    def _chunks(self, key: bytes, data: bytes) -> Iterator[bytes]:
+        """Yield the chunks of an entry's visible versions; none if the path may not be read."""
+        path = from_key(key)
+        if is_system_key(key) or not self._access.may(path, Op.READ):
+            return
+        sight = visible_versions(decode_entry(data))
+        for version in (sight.winner, *sight.losers):
+            if version.kind == Kind.FILE and not version.deleted:
+                yield from chunks_of(self._repository, version.content)
+
+
+def chunks_of(repository: Repository, content: Content) -> Iterator[bytes]:
+    """Yield the ids of a file's chunks and manifest pieces.
+
+    Chunks that only a missing piece lists are left out, since they cannot be known.
+    """
+    with suppress(CorruptError):
+        yield from pieces(content, lambda name: bytes(repository.plain_chunk(name)))
+    with suppress(CorruptError):
+        yield from (name for _, name, _ in repository.references(content))
+
+
+def _new_base() -> sqlite3.Connection:
+    base = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+    for setting in ("journal_mode=OFF", "synchronous=OFF", "cache_size=-8192"):
+        base.execute(f"PRAGMA {setting}")
+    base.executescript(_SCHEMA)
+    return base
+
+
+class _Note(NamedTuple):
+    at_ms: int
+    name: str
+    size: int
+
+
+class IdSet:
+    """Ids, each with a time in milliseconds since the Unix epoch.
+
+    The file has no name, so the system removes it when the process ends. Each id has the time at
+    which it was last added. Safe from any thread.
+    """
+
+    def __init__(self) -> None:
+        """Start empty."""
+        self._lock = threading.Lock()
+        # An empty name means a temporary database, which SQLite writes to disk when its cache is
+        # full.
+        self._base = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+        for setting in ("journal_mode=OFF", "synchronous=OFF", "cache_size=-1024"):
+            self._base.execute(f"PRAGMA {setting}")
+        self._base.execute("CREATE TABLE ids (id BLOB PRIMARY KEY, at INTEGER) WITHOUT ROWID")
+
+    def add(self, ids: Iterable[bytes], at_ms: int) -> None:
+        """Add ids, or update the time of those already in the set."""
+        with self._lock:
+            self._base.execute("BEGIN")
+            self._base.executemany(
+                "REPLACE INTO ids (id, at) VALUES (?, ?)", ((name, at_ms) for name in ids)
+            )
+            self._base.execute("COMMIT")
+
+    def found(self, ids: Collection[bytes], since_ms: int = 0) -> set[bytes]:
+        """Return those ids that are in the set and were last added at ``since_ms`` or later."""
+        found: set[bytes] = set()
+        with self._lock:
+            for marks, batch in batches(ids):
+                rows = self._base.execute(
+                    f"SELECT id FROM ids WHERE at >= ? AND id IN ({marks})",  # noqa: S608 - marks
+                    (since_ms, *batch),
+                )
+                found.update(row[0] for row in rows)
+        return found
+
+    def forget(self, before_ms: int) -> None:
+        """Remove ids that were last added before a time."""
+        with self._lock:
+            self._base.execute("DELETE FROM ids WHERE at < ?", (before_ms,))
+
+    def __len__(self) -> int:
+        with self._lock:
+            (count,) = self._base.execute("SELECT count(*) FROM ids").fetchone()
+        return int(count)
+
+    def __del__(self) -> None:
+        # Removes the file when the last user drops the set.
+        if hasattr(self, "_base"):
+            self._base.close()
+
+
+class UploadedChunks:
+    """Uploaded chunks by owner. Blocking; safe from any thread."""
+
+    def __init__(self, store: Store, wall: WallClock, limit: int = MAX_IDS) -> None:
+        """Start with the local records of a store; they are read when first needed.
+
+        Args:
+            store: The store with the local records.
+            wall: The clock.
+            limit: Most chunks that are remembered, of all owners together.
+        """
+        self._store = store
+        self._wall = wall
+        self._limit = limit
+        self._lock = threading.Lock()
+        self._ids: IdSet | None = None
+        self._notes: deque[_Note] = deque()
+        self._count = 0
+
+    def note(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
+        """Record that an owner has uploaded chunks; durable on return.
+
+        Args:
+            owner: 16 bytes that name the owner.
+            ids: Ids of the chunks, which are stored already; each once.
+
+        Returns:
+            The ids that the owner had uploaded before.
+        """
+        if not ids:
+            return set()
+        with self._lock:
+            known = self._load()
+            before = self._found(owner, ids)
+            at_ms = self._wall.now_ms()
+            name = f"{at_ms:015d} {owner.hex()} {randomness.token_hex(8)}"
+            UPLOADED.at(name).write(self._store, b"".join(ids))
+            known.add([owner + chunk for chunk in ids], at_ms)
+            self._notes.append(_Note(at_ms, name, len(ids)))
+            self._count += len(ids)
+            self._trim(known, at_ms)
+        return before
+
+    def held(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
+        """Return those chunks that an owner has uploaded in the last day."""
+        with self._lock:
+            found = self._found(owner, ids)
+            if self._store.is_shared and len(found) < len(set(ids)):
+                self._ids = None  # they may have come by another process
+                found = self._found(owner, ids)
+        return found
+
+    def _found(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
+        since = self._wall.now_ms() - DAY_MS
+        found = self._load().found([owner + chunk for chunk in ids], since)
+        return {name[len(owner) :] for name in found}
+
+    def _load(self) -> IdSet:
+        if self._ids is not None:
+            return self._ids
+        known = IdSet()
+        self._notes.clear()
+        self._count = 0
+        for name, joined in UPLOADED.all(self._store).items():  # sorted, so by time
+            moment, owner, _ = name.split(" ")
+            at_ms, prefix = int(moment), bytes.fromhex(owner)
+            ids = [prefix + joined[at : at + _ID] for at in range(0, len(joined), _ID)]
+            known.add(ids, at_ms)
+            self._notes.append(_Note(at_ms, name, len(ids)))
+            self._count += len(ids)
+        self._ids = known
+        self._trim(known, self._wall.now_ms())
+        return known
+
+    def _trim(self, known: IdSet, now_ms: int) -> None:
+        forgotten = 0
+        while self._notes and (
+            self._notes[0].at_ms < now_ms - DAY_MS or self._count > self._limit
+        ):
+            eldest = self._notes.popleft()
+            self._count -= eldest.size
+            UPLOADED.at(eldest.name).remove(self._store)
+            forgotten = eldest.at_ms + 1
+        if forgotten:
+            known.forget(forgotten)
