@@ -14,9 +14,14 @@ A JSON pointer (RFC 6901) names one value of a document, which is returned as it
     {"a": [1.50, {"b/c": 2}]}     /a/0 is 1.50     /a/1/b~1c is 2     the empty pointer is all
 
 Each name costs time proportional to the document, so a pointer has at most `MAX_NAMES`.
+
+No other thread runs while the parser does, so long objects and arrays are parsed in pieces.
 """
 
 import re
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
 from typing import TypeAlias
 
 import msgspec
@@ -28,9 +33,13 @@ ALL = -1
 MAX_LEVELS = 32
 """Nested objects of a patch that are merged, at most; values that replace others may be deeper."""
 
+_STEP = 1 << 17
+"""Bytes that are parsed at a time, and members that are written at a time."""
+_TRIES = 8
 _OBJECT = re.compile(rb"[ \t\r\n]*\{")
 _Object: TypeAlias = dict[str, msgspec.Raw]
 _decode_object = msgspec.json.Decoder(_Object).decode
+_skim = msgspec.json.Decoder(msgspec.Raw).decode
 _encode = msgspec.json.Encoder().encode
 
 
@@ -71,9 +80,8 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
         return patch
     if not levels:
         raise BadRequestError(f"the patch has more than {MAX_LEVELS} objects in each other")
-    is_merged = document is not None and _is_object(document)
-    members: _Object = _decode_object(document) if document is not None and is_merged else {}
-    for name, value in _decode_object(patch).items():
+    members = _members(document) if document is not None and _is_object(document) else {}
+    for name, value in _members(patch).items():
         change = bytes(value)
         if change == b"null":
             members.pop(name, None)
@@ -81,7 +89,52 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
             old = members.get(name) if _is_object(change) else None
             before = None if old is None else bytes(old)
             members[name] = msgspec.Raw(_merge(before, change, depth - 1, levels - 1))
-    return _encode(members)
+    return _object(members)
+
+
+def _members(text: bytes) -> _Object:
+    members: _Object = {}
+    for piece in _pieces(text.strip()):
+        members.update(_decode_object(piece))
+    return members
+
+
+def _object(members: _Object) -> bytes:
+    if len(members) <= _STEP:
+        return _encode(members)
+    rest = iter(members.items())
+    pieces = (_encode(dict(islice(rest, _STEP)))[1:-1] for _ in range(0, len(members), _STEP))
+    return b"{%s}" % b",".join(pieces)
+
+
+def _pieces(text: bytes) -> Iterator[bytes]:
+    """Cut an object or array, without blanks around it, into some that have its members.
+
+    A comma stands between two members if what is before it can be closed. Where a few commas in a
+    row do not, the members are long and so there are few of them: the piece may be longer.
+    """
+    opening, closing = text[:1], text[-1:]
+    start, reach = 1, _STEP
+    while start + reach < len(text):
+        cut = _comma(text, start, start + reach)
+        if cut is None:
+            reach *= 4
+        else:
+            yield opening + text[start:cut] + closing
+            start, reach = cut + 1, _STEP
+    yield text if start == 1 else opening + text[start:]
+
+
+def _comma(text: bytes, start: int, near: int) -> int | None:
+    """Return where a member ends soon after ``near``, given that one begins at ``start``."""
+    for _ in range(_TRIES):
+        near = text.find(b",", near + 1)
+        if near < 0:
+            break
+        with suppress(msgspec.DecodeError):
+            _skim(text[:1] + text[start:near] + text[-1:])
+            return near
+    return None
 
 
 def _is_object(text: bytes) -> bool:
@@ -122,13 +175,14 @@ def _unescape(name: str) -> str:
 
 
 def _step(value: bytes, name: str) -> bytes | None:
+    found = None
     if value[:1] == b"{":
-        found = _decode_object(value).get(name)
-        return None if found is None else bytes(found).strip()
-    if value[:1] == b"[" and _is_index(name):
-        items = _decode_array(value)
-        return bytes(items[int(name)]).strip() if int(name) < len(items) else None
-    return None
+        for piece in _pieces(value):  # of two members with one name the last one counts
+            found = _decode_object(piece).get(name, found)
+    elif value[:1] == b"[" and _is_index(name):
+        items = (item for piece in _pieces(value) for item in _decode_array(piece))
+        found = next(islice(items, int(name), None), None)
+    return None if found is None else bytes(found).strip()
 
 
 def _is_index(name: str) -> bool:

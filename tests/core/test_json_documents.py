@@ -6,11 +6,13 @@ JSON pointers name what RFC 6901 says.
 import json
 import time
 from typing import Any
+from unittest import mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from aeorsync.core import json_documents
 from aeorsync.core.json_documents import MAX_LEVELS, MAX_NAMES, merge_patch, resolve_pointer
 from aeorsync.errors import BadRequestError, NotFoundError
 
@@ -152,3 +154,32 @@ def test_a_pointer_has_only_so_many_names() -> None:
     assert resolve_pointer(document, "/a" * MAX_NAMES).startswith(b'{"a":')
     with pytest.raises(BadRequestError):
         resolve_pointer(document, "/a" * (MAX_NAMES + 1))
+
+
+@given(JSON, JSON, st.sampled_from([None, 1]), st.integers(1, 9))
+def test_the_size_of_the_steps_changes_nothing(
+    document: object, patch: object, indent: int | None, step: int
+) -> None:
+    tricky = ['a,"}', [1, [2, 3], {"x": "],"}], document, patch]
+    old, change = (
+        json.dumps({"list": tricky, "a,b": value, "z": 1}, indent=indent).encode()
+        for value in (document, patch)
+    )
+
+    def results() -> list[bytes]:
+        pointers = ("/a,b", "/z", *(f"/list/{at}" for at in range(len(tricky))))
+        return [merge_patch(old, change), *(resolve_pointer(old, one) for one in pointers)]
+
+    whole = results()
+    with mock.patch.object(json_documents, "_STEP", step):
+        assert results() == whole
+
+
+def test_many_names_are_read_in_steps_between_which_other_threads_run() -> None:
+    names = {f"n{at}": [at, at] for at in range(100_000)}
+    document = json.dumps(names).encode()
+    decode = mock.Mock(wraps=json_documents._decode_object)
+    with mock.patch.object(json_documents, "_decode_object", decode):
+        assert json.loads(merge_patch(document, document)) == names
+        assert resolve_pointer(document, "/n99999/1") == b"99999"
+    assert max(len(one.args[0]) for one in decode.call_args_list) < len(document) / 5

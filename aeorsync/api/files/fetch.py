@@ -33,6 +33,7 @@ from aeorsync.api.files.fetch_bodies import (
     Span,
 )
 from aeorsync.api.request import etag_headers
+from aeorsync.api.state.memory_budget import Share
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.state.tree_walks import FEW
 from aeorsync.api.web.endpoint import FORK, SNAPSHOT, Access, Call, Json, Revisions, Routes
@@ -123,9 +124,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Send many files, or parts of them, in one answer."""
     with call.node.limits.budget.share(call.caller.payer) as share:
         body = await read_bytes(call, share, limits.MAX_FETCH_BODY)
-        share.take_parsed(body)
-        request = await bridge.run(call.parse, body, FetchRequest)
-        items = _items(request)
+        request, items = await bridge.run(_read, call, share, body)
         call.share.take(_SENDING + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > FEW or any(item.range.mode in _SEARCHED for item in items)
@@ -136,12 +135,22 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     return StreamingResponse(streamed(made), media_type="application/json")
 
 
+def _read(call: Call, share: Share, body: bytes) -> tuple[FetchRequest, list[FetchItem]]:
+    share.take_parsed(body)
+    request = call.parse(body, FetchRequest)
+    return request, _items(request)
+
+
 def _items(request: FetchRequest) -> list[FetchItem]:
     if (request.paths is None) == (request.items is None):
         raise BadRequestError("say either paths or items")
     if not 0 <= request.max_bytes <= limits.MAX_FETCH:
         raise BadRequestError(f"max_bytes must be 0 to {limits.MAX_FETCH}")
-    named = dict.fromkeys(request.paths or [])
+    named: dict[str, None] = {}
+    for path in request.paths or ():
+        named[path] = None
+        if len(named) > limits.MAX_FETCH_ITEMS:
+            break
     if len(request.items or named) > limits.MAX_FETCH_ITEMS:
         raise TooLargeError(f"fetch at most {limits.MAX_FETCH_ITEMS} items at a time")
     return request.items or [FetchItem(path) for path in named]
