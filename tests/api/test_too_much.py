@@ -1,16 +1,19 @@
 """No key holds up others, or takes more than its share; too much is refused at once."""
 
 import threading
-from collections.abc import AsyncIterator, Callable
-from typing import Any
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any, cast
 
 import httpx
 import msgspec
 import pytest
 
 from aeorsync.api.blobs import commit_request, commits
+from aeorsync.api.files import fetch
+from aeorsync.api.files.fetch_bodies import FetchRequest
 from aeorsync.api.state.tree_walks import FEW, WalkLimit
 from aeorsync.core.globs import Glob
+from aeorsync.errors import TooLargeError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing, limits
 from aeorsync.wire.sync import FRAMES_TYPE
@@ -141,6 +144,32 @@ def test_only_who_may_read_the_root_is_told_the_names_of_snapshots_and_forks(
     for rule, count in ((READS, 1), ({"/team/**": "crudl---"}, 0)):
         key = key_with(call, [rule]).json()["key"]
         assert len(call("GET", f"/versions/{kind}", token=key).json()["items"]) == count
+
+
+def test_a_history_calls_snapshots_by_their_ids_for_who_may_not_read_the_root(
+    call: Browser,
+) -> None:
+    call("PUT", "/files/team/plan", content=b"old")
+    call("POST", "/versions/snapshots", json={"name": "before the layoffs"})
+    call("PUT", "/files/team/plan", content=b"new")
+    for rule, is_told in ((READS, True), ({"/team/**": "crudl---"}, False)):
+        key = key_with(call, [rule]).json()["key"]
+        reply = call("GET", "/versions/history/team/plan", token=key)
+        assert ("layoffs" in reply.text) == is_told
+        called = reply.json()["history"][-1]["snapshot"]
+        assert call("GET", f"/files/team/plan?snapshot={called}", token=key).content == b"old"
+    guessed = call("GET", "/files/team/plan?snapshot=before the layoff", token=key)
+    assert (guessed.status_code, "layoffs" in guessed.text) == (404, False)
+
+
+def test_a_fetch_of_too_many_paths_is_refused_without_a_look_at_the_rest() -> None:
+    def paths() -> Iterator[str]:
+        yield from map(str, range(limits.MAX_FETCH_ITEMS + 1))
+        pytest.fail("looked further")
+
+    with pytest.raises(TooLargeError):
+        fetch._items(FetchRequest(paths=cast("list[str]", paths())))
+    assert len(fetch._items(FetchRequest(paths=["/a"] * 2 * limits.MAX_FETCH_ITEMS))) == 1
 
 
 def test_others_do_not_wait_with_their_writes_while_slow_rules_are_matched(

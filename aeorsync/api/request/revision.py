@@ -90,7 +90,7 @@ def find_fork(node: Node, text: str) -> Fork:
     """Return the fork with this id or name, if this node has its whole tree. Blocking."""
     fork = choose(forks(node.repository), text, "fork")
     if not node.repository.has_trees(fork.trees):
-        raise not_here(f"what the fork {fork.name} began with")
+        raise not_here(f"what the fork {text} began with")
     return fork
 
 
@@ -98,7 +98,7 @@ def find_snapshot(node: Node, text: str) -> Snapshot:
     """Return the snapshot with this id, name or root, if this node has its tree. Blocking."""
     snapshot = choose(snapshots(node.repository), text, "snapshot")
     if not node.repository.has_trees(snapshot.trees):
-        raise not_here(f"the snapshot {snapshot.name}")
+        raise not_here(f"the snapshot {text}")
     return snapshot
 
 

@@ -9,16 +9,16 @@ from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.replies import HistoryReply, HistoryRow
-from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, answer
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath
+from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit.given_up import PastVersion
 from aeorsync.storage.snapshots.history import Step, history
+from aeorsync.storage.tree.snapshot_records import Snapshot
 
 _DEFAULT, _MOST = 200, 1000
 _NO_MORE = "-"
@@ -46,14 +46,16 @@ async def show(call: Call) -> Json[HistoryReply]:
     paging = Paging.read(Query(call.request.scope["query_string"]), _DEFAULT, _MOST)
     path = call.path
     permissions.require(call, path, Op.READ, _unknown(path).message)
-    return answer(await bridge.run(_show, call.node, path, paging, permissions.positions_of(call)))
+    reply = await bridge.run(_show, call, paging, permissions.positions_of(call))
+    return answer(reply)
 
 
 def _unknown(path: TreePath) -> NotFoundError:
     return NotFoundError(f"nothing is known of {path}")
 
 
-def _show(node: Node, path: TreePath, paging: Paging, places: FeedPositions) -> HistoryReply:
+def _show(call: Call, paging: Paging, places: FeedPositions) -> HistoryReply:
+    node, path = call.node, call.path
     found = history(node.repository, path)
     if not (found.steps or found.unseen or found.past):
         raise _unknown(path)
@@ -64,12 +66,12 @@ def _show(node: Node, path: TreePath, paging: Paging, places: FeedPositions) -> 
     page, last_step = paging.cut(older, _place)
     past = (one for one in found.past if not paging.after or _past_place(one) < past_mark)
     versions, last_past = paging.cut(past, _past_place)
-    rows = [_row(node, path, head, step) for step in page]
+    rows = [_row(call, head, step) for step in page]
     given_up = [
         msgspec.structs.replace(kept(path, one), author=node.files.authors.of(one.version))
         for one in versions
     ]
-    unseen = [one.name for one in found.unseen]
+    unseen = [_called(call, one) for one in found.unseen]
     following = None
     if last_step or last_past:
         following = f"{last_step or _NO_MORE}/{last_past or _NO_MORE}"
@@ -87,9 +89,15 @@ def _place(step: Step) -> str:
     return "now" if snapshot is None else f"{snapshot.created_at:016d} {snapshot.id}"
 
 
-def _row(node: Node, path: TreePath, head: str, step: Step) -> HistoryRow:
+def _called(call: Call, snapshot: Snapshot) -> str:
+    """Return the name of a snapshot; its id for a caller that may not list snapshots."""
+    return snapshot.name if call.caller.access.may_know(ROOT) else snapshot.id
+
+
+def _row(call: Call, head: str, step: Step) -> HistoryRow:
+    node, path = call.node, call.path
     version, snapshot = step.version, step.snapshot
-    name, at = ("HEAD", head) if snapshot is None else (snapshot.name, snapshot.id)
+    name, at = ("HEAD", head) if snapshot is None else (_called(call, snapshot), snapshot.id)
     if step.entry is None:
         return HistoryRow(at, name, step.when, step.change, version.kind, conflict=False)
     is_file = version.kind == Kind.FILE

@@ -237,7 +237,8 @@ class HistoryRow(msgspec.Struct, frozen=True):
 
     Attributes:
         id: Of the first snapshot that has it so; root of the present tree for the present.
-        snapshot: Name of that snapshot; ``HEAD`` for the present.
+        snapshot: Name of that snapshot, or its id for a key that may not read the root; ``HEAD``
+            for the present.
         timestamp: When that snapshot was made; for the present, when the state was written.
         change_type: ``added``, ``modified`` or ``deleted``.
         entry_type: 2 file, 3 folder, 8 symlink.
