@@ -1,6 +1,7 @@
 """``aeorsync purge``: removes a path for good, and tells which nodes have done so."""
 
 import asyncio
+import textwrap
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Final
 
@@ -30,6 +31,7 @@ _PATIENCE: Final = 60
 """How often to look whether the nodes that can be reached are done."""
 _LOOK_S: Final = 1.0
 _SHOWN: Final = 5
+_WIDTH: Final = 80
 _STAYS: Final = (
     "Exports, backups, and copies under other names or on other computers stay."
     " If a password leaked, change it first."
@@ -124,12 +126,12 @@ def _words(one: Reply) -> str:
 
 def _draw_done(reply: Reply) -> Iterable[Text]:
     path = printable(str(reply["path"]))
-    waiting = [one for one in reply["nodes"] if not one["done"]]
+    waiting = _waiting(reply)
     if not waiting:
         return [Text(f"{path} is gone from all nodes")]
     return [
         Text(f"{path} is gone, but not all of it from these nodes:"),
-        *(Text(f"  {_words(one)}", "yellow") for one in waiting),
+        *waiting,
         Text("To see how far they are:", "dim"),
         Text("  aeorsync purge --status", "cyan"),
     ]
@@ -138,12 +140,23 @@ def _draw_done(reply: Reply) -> Iterable[Text]:
 def _draw_all(reply: Reply) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
-    rows = []
-    for one in reply["items"]:
-        left = "; ".join(_words(node) for node in one["nodes"] if not node["done"])
-        again = (
-            f" ({count(one['entries'], 'entry', 'entries')} there now)" if one["entries"] else ""
-        )
-        path = printable(str(one["path"]))
-        rows.append((when(int(one["purged_at"])), path + again, left or "gone from all nodes"))
-    return listed(("PURGED", "PATH", "NODES"), rows)
+    rows = [(when(int(one["purged_at"])), printable(str(one["path"]))) for one in reply["items"]]
+    head, *lines = listed(("PURGED", "PATH"), rows)
+    drawn = [head]
+    for one, line in zip(reply["items"], lines, strict=True):
+        drawn.append(line)
+        if one["entries"]:
+            drawn += _below(f"{count(one['entries'], 'entry', 'entries')} there now", "dim")
+        drawn += _waiting(one) or _below("gone from all nodes", "green")
+    return drawn
+
+
+def _waiting(one: Reply) -> list[Text]:
+    """Return the lines about the nodes that have not done a purge yet."""
+    left = (_words(node) for node in one["nodes"] if not node["done"])
+    return [line for words in left for line in _below(words, "yellow")]
+
+
+def _below(words: str, style: str) -> list[Text]:
+    lines = textwrap.wrap(words, _WIDTH, initial_indent="  ", subsequent_indent="    ")
+    return [Text(line, style) for line in lines]

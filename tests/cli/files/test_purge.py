@@ -1,0 +1,17 @@
+"""``aeorsync purge --status`` tells how far each node is."""
+
+from aeorsync.cli.files import purge
+
+
+def test_the_status_fits_80_columns_however_many_nodes_are_not_done() -> None:
+    node = {"node_id": 1, "done": False, "is_older": False, "is_linked": False, "left": None}
+    nodes = [
+        {**node, "name": "office"},
+        {**node, "name": "cellar", "is_older": True},
+        {**node, "name": "attic", "is_linked": True, "left": "it waits for the deletions, " * 4},
+    ]
+    item = {"path": "/notes/private/passwords of 2026.txt", "purged_at": 1, "entries": 12}
+    lines = [str(line) for line in purge._draw_all({"items": [{**item, "nodes": nodes}]})]
+    assert max(map(len, lines)) <= 80
+    assert lines[1].endswith("/notes/private/passwords of 2026.txt")
+    assert "office is away, and does it when it is back" in lines[3]
