@@ -14,9 +14,11 @@ from uuid import UUID
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
+from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.public_links import LinkUse
 
 _EVERY_S: Final = 1.0
+_log = get_logger(__name__)
 
 Note = Callable[[KeyRecord, LinkUse], "Future[None]"]
 """Counts uses of a link in a commit."""
@@ -30,6 +32,7 @@ class LinkTally:
         self._waiting: dict[UUID, tuple[KeyRecord, LinkUse]] = {}
         self._written: dict[UUID, float] = {}
         self._has_some = asyncio.Event()
+        self._is_failing = False
 
     async def count(self, key: KeyRecord, use: LinkUse, now: float, note: Note) -> bool:
         """Count a use of a link; return whether it is its first in this second.
@@ -66,8 +69,13 @@ class LinkTally:
     async def _write(self, key: KeyRecord, use: LinkUse, note: Note) -> None:
         try:
             await bridge.await_result(note(key, use))
-        except AeorError:  # a node that cannot write still gives what it has
+        except AeorError as error:  # a node that cannot write still gives what it has
+            if not self._is_failing:
+                _log.warning("uses of public links wait to be written", reason=error.message)
+            self._is_failing = True
             self._hold(key, use)
+        else:
+            self._is_failing = False
 
     def _hold(self, key: KeyRecord, use: LinkUse) -> None:
         self._waiting[key.key_id] = key, self.waiting(key.key_id) + use

@@ -1,15 +1,21 @@
 """A download counts when its bytes begin, and opening a page never does."""
 
 import time
+from concurrent.futures import Future
+from unittest import mock
+from uuid import UUID
 
 import pytest
 from httpx import AsyncClient
+from structlog.testing import capture_logs
 
+from aeorsync.api.state.link_tally import LinkTally
 from aeorsync.errors import FullError
 from aeorsync.storage.records.public_links import LinkUse, PublicLinks
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import JSON, PAGE, Make, ask, later, put
 from tests.api.streams import served
+from tests.support.loops import run
 
 
 def downloads(call: Browser) -> int:
@@ -126,3 +132,20 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     ask(call, url)
     links = call.here.node.accounts.public_links
     assert links.use(links.find(url.rpartition("/")[2]).key_id).downloads == 2
+
+
+def test_counts_that_cannot_be_written_are_logged_once_until_one_is() -> None:
+    tally, key = LinkTally(), mock.Mock(key_id=UUID(int=1))
+    written: Future[None] = Future()
+    written.set_result(None)
+    full = mock.Mock(side_effect=FullError("the disk is full"))
+
+    async def story() -> None:
+        for now in (0.0, 10.0):
+            await tally.count(key, LinkUse(), now, full)
+            await tally.flush(full)
+            await tally.flush(lambda *_: written)
+
+    with capture_logs() as logged:
+        run(story())
+    assert [one["reason"] for one in logged] == ["the disk is full"] * 2
