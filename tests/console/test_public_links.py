@@ -1,5 +1,6 @@
 """Somebody shares from the console, and people without a key look, download and hand in."""
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -56,7 +57,7 @@ def test_a_long_list_is_said_to_be_on_its_way_and_no_file_waits_for_it(
     page, url = stranger, share("/notes")
     held: list[Route] = []
     page.route(
-        url,
+        lambda asked: asked.partition("?")[0] == url,
         lambda way: way.continue_() if way.request.is_navigation_request() else held.append(way),
     )
     page.goto(url)
@@ -64,6 +65,25 @@ def test_a_long_list_is_said_to_be_on_its_way_and_no_file_waits_for_it(
     page.goto(f"{url}/shopping.txt")
     expect(page.get_by_role("button", name="Download")).to_be_visible()
     page.unroute_all(behavior="ignoreErrors")
+
+
+def test_the_first_names_of_a_long_folder_are_shown_while_the_others_come(
+    node: NodeProcess, stranger: Page, share: Callable[..., str]
+) -> None:
+    files = [{"path": f"/many/{at}.txt", "chunks": []} for at in range(1200)]
+    with node.client() as client:
+        client.post("/blobs/commit", json={"files": files}).raise_for_status()
+    page = stranger
+    held: list[Route] = []
+    page.route(re.compile(r"after=\d"), lambda way: held.append(way))  # noqa: PLW0108
+    with page.expect_request(re.compile(r"after=\d")):
+        page.goto(share("/many"))
+    expect(page.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
+    expect(page.get_by_text("1,000 names so far")).to_be_visible()
+    page.get_by_label("Find a name").fill("999")
+    held[0].continue_()
+    expect(page.get_by_text("1,200 files")).to_be_visible()
+    expect(page.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
 
 
 def test_a_password_opens_the_page_for_a_day(

@@ -5,8 +5,9 @@ save a file whatever its type, and would open it only in a sandbox.
 """
 
 from collections import Counter
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cache, partial
 from itertools import islice
 from typing import Final
 
@@ -20,10 +21,11 @@ from aeorsync.api.files.listing import HIDDEN, Options
 from aeorsync.api.files.resolve import Found
 from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, nothing_here
+from aeorsync.api.request.paging import Paging, key_of
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Json, answer, walked
 from aeorsync.core import paths
-from aeorsync.core.auth.access import Access
+from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
@@ -81,9 +83,10 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
         hand_in: Whether files are handed in here, and none are shown.
         expires_at: When the link ends.
         entry_type: 2 if the path is a file, which is then the only item; 3 for a folder.
-        items: Folders first, then by name.
+        items: Folders first, then by name; a page has them in the order of their names' bytes.
         has_previews: Whether files may be looked at before they are downloaded.
         space: Most bytes that may be handed in by all together.
+        next: What to go on after for the next page; null on the last one.
     """
 
     title: str
@@ -93,6 +96,7 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
     items: list[SharedItem]
     has_previews: bool = False
     space: int | None = None
+    next: str | None = None
 
 
 async def listed(here: Visit) -> Json[SharedReply]:
@@ -114,24 +118,33 @@ def _list(here: Visit) -> SharedReply:
     )
     if link.hand_in:
         return reply
-    access = here.call.caller.access
+    query = Query(here.call.request.scope["query_string"])
+    is_paged = query.text("after") is not None or query.text("limit") is not None
+    paging = Paging.read(query) if is_paged else Paging("", MAX_DOWNLOAD_ENTRIES)
     with here.call.node.repository.view() as view:
         found = _find(view, here)
         if found.sight is not None and found.kind != Kind.DIRECTORY:
             only = [_item(paths.name(found.asked), found.sight.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
-        items = []
-        figures = _Figures.of(view, found.path, access)
-        for child in view.children(found.path):
-            wait_for_end()
-            here.call.share.take(_ROW_COST)
-            item = _shown(view, child, access, figures)
-            if item is not None:
-                items.append(item)
-            if len(items) > MAX_DOWNLOAD_ENTRIES:
-                raise TooLargeError("there are too many names in this folder to list them here")
-    items.sort(key=lambda one: (one.entry_type != Kind.DIRECTORY, one.name.casefold(), one.name))
-    return msgspec.structs.replace(reply, items=items)
+        rows = _rows(view, here, found.path, paging.after)
+        items, last = paging.cut(rows, lambda one: one.name)
+    if not is_paged:
+        if last is not None:
+            raise TooLargeError("there are too many names in this folder; ask for pages: ?after=")
+        items.sort(key=lambda it: (it.entry_type != Kind.DIRECTORY, it.name.casefold(), it.name))
+    return msgspec.structs.replace(reply, items=items, next=last)
+
+
+def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
+    """Yield what the link shows in a folder, behind a name."""
+    access = here.call.caller.access
+    figures = cache(partial(_Figures.of, view, folder, access))
+    for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
+        wait_for_end()
+        here.call.share.take(_ROW_COST)
+        item = _shown(view, child, access, figures)
+        if item is not None:
+            yield item
 
 
 def _find(view: View, here: Visit) -> Found:
@@ -149,8 +162,13 @@ def _find(view: View, here: Visit) -> Found:
     return found
 
 
-def _shown(view: View, child: Child, access: Access, figures: "_Figures") -> SharedItem | None:
+def _shown(
+    view: View, child: Child, access: Access, counted: Callable[[], "_Figures"]
+) -> SharedItem | None:
     """Return a row; None for what the link does not show."""
+    if child.version is not None and child.kind == Kind.FILE:
+        is_shown = access.may(child.path, Op.READ) and not child.path.startswith(HIDDEN)
+        return _item(paths.name(child.path), child.version) if is_shown else None
     try:
         found = resolve.find(view, child.path, access=access)
     except AeorError:
@@ -160,6 +178,7 @@ def _shown(view: View, child: Child, access: Access, figures: "_Figures") -> Sha
     name = paths.name(child.path)
     if found.sight is not None and found.kind != Kind.DIRECTORY:
         return _item(name, found.sight.winner)
+    figures = counted()
     is_counted = figures.is_whole and found.path == child.path
     return SharedItem(
         name=name,

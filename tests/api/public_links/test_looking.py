@@ -330,3 +330,17 @@ def test_links_and_keys_of_minutes_end_on_time_with_their_tokens(call: Browser) 
     assert statuses() == [200, 200, 200]
     later(call, 20)
     assert statuses() == [410, 401, 401]
+
+
+def test_a_folder_is_listed_page_by_page_for_who_asks_so(call: Browser, share: Make) -> None:
+    for path in ("a", "b/1", "b/2", "b.txt", "c/1", "d"):
+        put(call, f"/d/{path}")
+    assert call("PUT", "/links/d/bb", json={"target": "/elsewhere"}).status_code == 201
+    url = share("/d")["url"]
+    pages, after = [], ""
+    while after is not None:
+        page = ask(call, f"{url}?limit=2&after={after}", JSON).json()
+        pages.append([(one["name"], one["files"]) for one in page["items"]])
+        after = page["next"]
+    assert pages == [[("a", None), ("b", 2)], [("b.txt", None), ("c", 1)], [("d", None)]]
+    assert names(ask(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]

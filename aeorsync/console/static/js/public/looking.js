@@ -1,11 +1,12 @@
 /** Shows a folder or a file that is shared. */
+import { isAbort } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, size, some } from "../parts/words.js";
 import { preview } from "../files/preview.js";
-import { download, place, shared } from "./link.js";
+import { complete, download, place, shared } from "./link.js";
 
 /** @typedef {import("./link.js").Item} Item @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
 
@@ -27,27 +28,36 @@ const sorted = (items) =>
 
 /** @param {Shared} shown @param {string[]} names @param {AbortSignal} signal @returns {Child[]} */
 function folder(shown, names, signal) {
-  const items = sorted(shown.items);
+  let items = sorted(shown.items);
+  let found = items;
   const rows = h("ul", { class: "lines" });
+  const facts = h("span");
   const end = h("p", { class: "soft", role: "status" });
-  const draw = (/** @type {Item[]} */ chosen) => {
-    const more = () => rows.append(...chosen.slice(rows.childElementCount, rows.childElementCount + AT_ONCE).map((item) => row(item, names)));
+  const find = h("input", { type: "search", "aria-label": t`Find a name`, placeholder: t`Find a name`, autocomplete: "off" });
+  const more = (count = AT_ONCE) => rows.append(...found.slice(rows.childElementCount, rows.childElementCount + count).map((item) => row(item, names)));
+  const tell = () => (facts.textContent = shown.next ? t`${some(shown.items.length, "name")} so far…` : total(items));
+  const draw = (count = AT_ONCE) => {
+    const text = find.value.trim().toLowerCase();
+    found = items.filter(({ name }) => name.toLowerCase().includes(text));
     rows.replaceChildren();
-    more();
-    end.textContent = chosen.length ? "" : t`No name here has this in it.`;
-    return more;
+    more(count);
+    end.textContent = found.length || !text ? "" : shown.next ? t`Looking what is here…` : t`No name here has this in it.`;
+    tell();
   };
-  let more = draw(items);
+  draw();
+  find.oninput = () => draw();
   const watch = new IntersectionObserver((seen) => seen.some((one) => one.isIntersecting) && more(), { rootMargin: "2000px" });
   watch.observe(end);
   signal.addEventListener("abort", () => watch.disconnect());
-  const find = h("input", { type: "search", "aria-label": t`Find a name`, placeholder: t`Find a name`, autocomplete: "off" });
-  find.oninput = () => {
-    const text = find.value.trim().toLowerCase();
-    more = draw(items.filter(({ name }) => name.toLowerCase().includes(text)));
+  // Rows move only once, when all names are there.
+  const finish = async () => {
+    await complete(shown, names, signal, tell);
+    items = sorted(shown.items);
+    draw(Math.max(AT_ONCE, rows.childElementCount));
   };
+  if (shown.next) finish().catch((error) => isAbort(error) || (facts.textContent = t`Not all names have come. Load the page again.`));
   return [
-    head(names, shown.title, total(items), items.length ? t`Download all` : ""),
+    head(names, shown.title, facts, items.length ? t`Download all` : ""),
     items.length > MANY && h("div", { class: "field" }, find),
     items.length ? h("div", { class: "card" }, rows) : h("p", { class: "soft" }, t`Nothing is in here yet.`),
     end,
@@ -98,7 +108,7 @@ async function file(shown, names, signal) {
   return [
     head(names, names.length ? item.name : shown.title, facts, t`Download`),
     seen ? h("figure", { class: "preview" }, seen) : h("p", { class: "soft" }, t`It can be downloaded, but not looked at here.`),
-    names.length > 0 && later(others(names)),
+    names.length > 0 && later(others(names, signal)),
   ];
 }
 
@@ -109,10 +119,12 @@ function later(coming) {
   return gap;
 }
 
-/** The ways to the files before and after this one. @param {string[]} names */
-async function others(names) {
+/** The ways to the files before and after this one. @param {string[]} names @param {AbortSignal} signal */
+async function others(names, signal) {
   const above = names.slice(0, -1);
-  const files = sorted((await shared(above)).items).filter((one) => one.entry_type !== FOLDER);
+  const shown = await shared(above);
+  await complete(shown, above, signal);
+  const files = sorted(shown.items).filter((one) => one.entry_type !== FOLDER);
   const at = files.findIndex((one) => one.name === names.at(-1));
   const way = (/** @type {Item | undefined} */ one, /** @type {"back" | "next"} */ side) => {
     if (!one) return h("span");
@@ -123,7 +135,7 @@ async function others(names) {
   return h("nav", { class: "row turn", "aria-label": t`Other files` }, way(files[at - 1], "back"), way(files[at + 1], "next"));
 }
 
-/** @param {string[]} names @param {string} title @param {string} facts @param {string} verb of the button; empty for none */
+/** @param {string[]} names @param {string} title @param {Child} facts @param {string} verb of the button; empty for none */
 function head(names, title, facts, verb) {
   const above = names.slice(0, -1);
   const back = h("a", { class: "way-back", href: place(above), "data-inside": true }, icon("back"), above.at(-1) ?? t`All files`);
