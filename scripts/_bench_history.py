@@ -31,7 +31,7 @@ from _measure import (
     wait_until,
 )
 
-from aeorsync.cluster.members.upkeep import INTERVAL_S
+from aeorsync.cluster.members.upkeep import THINNING_S
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Content
@@ -95,7 +95,7 @@ def _save(draft: Draft, saves: Sequence[tuple[int, Content]], now_ms: int) -> No
 
 def seed(store: EmbeddedStore, repository: Repository, case: Case, clock: Past) -> None:
     """Make all saves of a case."""
-    turns = max(1, int(INTERVAL_S * 1000) // case.pause_ms)
+    turns = max(1, int(THINNING_S * 1000) // case.pause_ms)
     for first in range(0, case.saves, turns):
         waiting = []
         for _ in range(min(turns, case.saves - first)):

@@ -71,11 +71,11 @@ _EVERYTHING = Filter()
 MAX_SCAN = 20_000
 """Most entries of a listing, or rows of the feed, that are read for one page."""
 
-MOST_ALONG: Final = 16
+MOST_INLINE: Final = 16
 """About how many files one page includes; for more, a further request costs little."""
-_FEW: Final = 4 * MOST_ALONG
+_FEW: Final = 4 * MOST_INLINE
 """Most small files of a page that are looked up in the store, unless all of them came inline."""
-LARGEST_ALONG: Final = 4 * KIB
+LARGEST_INLINE: Final = 4 * KIB
 """Bytes of the largest inline file: of the same order of magnitude as its entry."""
 
 
@@ -87,7 +87,7 @@ class Page(msgspec.Struct, frozen=True):
         cursor: The reader's cursor once it has taken the page.
         has_more: Whether more pages follow.
         head: The head that was read.
-        fresh: The first files, about `MOST_ALONG`, that were written on this node since the
+        fresh: The first files, about `MOST_INLINE`, that were written on this node since the
             reader's cursor. They are sent inline, since the reader can seldom have them yet.
         kept_back: Whether the filters of this node hid any change from the reader.
     """
@@ -141,7 +141,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
 def read_page(
     repository: Repository,
     cursor: Cursor | None,
-    sieve: ReaderFilter,
+    reader_filter: ReaderFilter,
     max_content: int | None = None,
     held: tuple[str, str] | None = None,
 ) -> Page:
@@ -151,7 +151,7 @@ def read_page(
         repository: This node's files.
         cursor: The reader's cursor. With None, or one that is no longer usable, a listing of all
             entries begins.
-        sieve: Decides which changes the reader gets.
+        reader_filter: Decides which changes the reader gets.
         max_content: End the page before its files have more than so many bytes together; a single
             file may have more. None for no such limit.
         held: Hex roots of the reader's own trees, of live entries and of tombstones. If this node
@@ -170,7 +170,7 @@ def read_page(
             cursor = start(repository, head)
             if held == (head.root.hex(), head.graves.hex()):
                 cursor = Cursor(repository.epoch, head.seq)
-        for step in walk(repository, view, cursor, sieve):
+        for step in walk(repository, view, cursor, reader_filter):
             if max_content is not None:
                 content += _content_size(step)
                 if items and content > max_content:
@@ -180,7 +180,7 @@ def read_page(
             if step.key is not None and step.data is not None:
                 items.append((step.key, step.data))
                 size += len(step.key) + len(step.data)
-                fresh += _written_here(step) if len(fresh) < MOST_ALONG else ()
+                fresh += _written_here(step) if len(fresh) < MOST_INLINE else ()
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
                 break
     return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
@@ -334,7 +334,7 @@ def is_done(cursor: Cursor, head: Head) -> bool:
 
 
 def walk(
-    repository: Repository, view: View, cursor: Cursor, sieve: ReaderFilter
+    repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[Step]:
     """Yield what a reader gets from ``cursor`` on, reading at most `MAX_SCAN` entries or rows.
 
@@ -347,23 +347,23 @@ def walk(
     # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
     cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)
     if cursor.phase == Phase.FEED:
-        yield from _follow(repository, view, cursor, sieve)
+        yield from _follow(repository, view, cursor, reader_filter)
     else:
-        yield from _list(view, cursor, sieve)
+        yield from _list(view, cursor, reader_filter)
 
 
-def _list(view: View, cursor: Cursor, sieve: ReaderFilter) -> Iterator[Step]:
+def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
     scanned, kept_back = 0, False
     for phase in (Phase.LIVE, Phase.GRAVES):
-        if phase < cursor.phase or (phase is Phase.GRAVES and not sieve.shows_graves):
+        if phase < cursor.phase or (phase is Phase.GRAVES and not reader_filter.shows_graves):
             continue
         if phase != cursor.phase:
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
         read = view.walk if phase is Phase.LIVE else view.tombstones
         for key, data in read(system=True, after=cursor.key):
             here = msgspec.structs.replace(cursor, key=key)
-            kept_back = kept_back or sieve.keeps_back(key)
-            if sieve.passes(key):
+            kept_back = kept_back or reader_filter.keeps_back(key)
+            if reader_filter.passes(key):
                 yield Step(here, key, stored=data, kept_back=kept_back)
             scanned += 1
             if scanned >= MAX_SCAN:
@@ -373,7 +373,7 @@ def _list(view: View, cursor: Cursor, sieve: ReaderFilter) -> Iterator[Step]:
 
 
 def _follow(
-    repository: Repository, view: View, cursor: Cursor, sieve: ReaderFilter
+    repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[Step]:
     last = view.head.seq
     rows = [row for row in repository.changes(cursor.seq, MAX_SCAN) if row.seq <= last]
@@ -381,10 +381,10 @@ def _follow(
         raise StaleError("the feed was cut short while it was read; ask again")
     end = rows[-1].seq if rows else cursor.seq
     found = spans(rows)
-    kept_back = any(sieve.keeps_back(span.key) for span in found)
+    kept_back = any(reader_filter.keeps_back(span.key) for span in found)
     for at, span in enumerate(found):
-        is_echo = sieve.asker != 0 and span.via == sieve.asker
-        if is_echo or not sieve.passes(span.key):
+        is_echo = reader_filter.asker != 0 and span.via == reader_filter.asker
+        if is_echo or not reader_filter.passes(span.key):
             continue
         # All rows before the first one of the next span are about paths that were yielded.
         reached = found[at + 1].first - 1 if at + 1 < len(found) else end
@@ -425,7 +425,7 @@ class InlineFiles(msgspec.Struct, frozen=True):
     is_all: bool = False
 
 
-NOTHING: Final = InlineFiles()
+NO_INLINE: Final = InlineFiles()
 
 
 def inline_frames(repository: Repository, contents: Iterable[Content]) -> list[bytes]:
@@ -445,7 +445,7 @@ def store_inline(
 ) -> InlineFiles:
     """Store the inline chunks that are missing here. Blocking; readable on return.
 
-    On any error the result is `NOTHING`, and the chunks are requested like all others. If a page
+    On any error the result is `NO_INLINE`, and the chunks are requested like all others. If a page
     needs only a few small files, those that are stored here already are read and proven at once,
     so that no request and no survey is left to do.
 
@@ -462,14 +462,14 @@ def store_inline(
     if not may_be_all:
         contents = inline  # the others are looked up before they are requested
     if not contents:
-        return NOTHING
+        return NO_INLINE
     try:
         lacking, are_pieces = repository.touch(list(contents))
         came = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
         stored = [StoredChunk(*chunk) for chunk in came.values()]
         plain = dict(zip(came, repository.receive(stored), strict=True))
     except (CorruptError, FullError):
-        return NOTHING
+        return NO_INLINE
     is_all = (
         may_be_all
         and plain.keys() >= lacking.keys()
@@ -495,4 +495,4 @@ def _is_proven(
 def _is_small(content: Content) -> bool:
     """Return whether a file consists of one small chunk."""
     is_one = content.depth == 0 and len(content.refs) == REF_SIZE
-    return is_one and content.size <= LARGEST_ALONG
+    return is_one and content.size <= LARGEST_INLINE

@@ -49,7 +49,9 @@ from aeorsync.cluster.peers.records import (
 )
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
-from aeorsync.cluster.placement.placed_content import PlacedContent
+from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.keeper import Keeper
+from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.cluster.source import Source
@@ -114,7 +116,7 @@ class Member:
         commits: Bus[Committed] | None = None,
         dial: Dial = dial,
         jitter: Callable[[], float] = randomness.fraction,
-        tally: SyncStats | None = None,
+        stats: SyncStats | None = None,
         defaults: LinkDefaults = DEFAULTS,
         role: Said = NOTHING_SAID,
         terms: Terms = EVENTUAL,
@@ -134,7 +136,7 @@ class Member:
             commits: Publishes local commits; None to push at intervals only.
             dial: Makes a `Remote` for an address, without connecting.
             jitter: Returns a random number from 0 to 1.
-            tally: Counts the cycles; None for counts that are lost when the process ends.
+            stats: Counts the cycles; None for counts that are lost when the process ends.
             defaults: What this node's settings say about all links.
             role: What they say of what this node is there for.
             terms: What they say about consistency.
@@ -147,19 +149,19 @@ class Member:
         self.absence = Absence(repository, wall, grave_retention_s)
         self.shut_out = ShutOut(repository)
         self._own_url = own_url
-        self._graves: Tombstones | None = None
+        self._tombstones: Tombstones | None = None
         knowledge_s = MAX_INTERVAL_S
         if grave_retention_s is not None:
-            self._graves = Tombstones(repository, wall, grave_retention_s)
-            knowledge_s = self._graves.interval_s
-        self._site = LinkContext(
+            self._tombstones = Tombstones(repository, wall, grave_retention_s)
+            knowledge_s = self._tombstones.interval_s
+        self._context = LinkContext(
             repository,
             self.node_id,
             wall,
             lambda to: self.roster.introduce(dial(to, mint), answers_at),
             sync_interval_s,
             jitter,
-            tally or SyncStats(wall=wall),
+            stats or SyncStats(wall=wall),
             commits,
             self.roster,
             self.absence,
@@ -168,18 +170,23 @@ class Member:
             defaults,
             self.rights,
         )
-        self.guarantees = Guarantees(
-            self._site, self.roster, lambda: self.links.all, self.roles, terms
-        )
+
+        def links() -> Mapping[int, Link]:
+            return self.links.all
+
+        self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
         self.source = Source(repository, self.connections)
-        self.placed = PlacedContent(
-            self._site, lambda: self.links.all, self.source, self.guarantees
+        placement = repository.placement
+        self.holdings = Holdings(repository, placement, links, wall)
+        self.keeper = Keeper(
+            repository, placement, links, self.holdings, self.source, defaults.replace_after_s
         )
+        self.leaving = Leaving(self._context, placement, self.holdings, self.guarantees, links)
         whole = Source(repository, partial(self.connections, is_whole=True))
         self.past = SnapshotTrees(repository, whole)
         self.versionless = versionless
-        self.links = LinkRegistry(self._site, self.roster, self.ways, versionless)
-        self.mesh = Mesh(self._site, self.links, self.roster, self.roles.leaving)
+        self.links = LinkRegistry(self._context, self.roster, self.ways, versionless)
+        self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
         self._watch = PresenceWatch(self.links.all.values, wall, defaults.detector.heartbeat_s)
         self._stack = AsyncExitStack()
 
@@ -194,13 +201,13 @@ class Member:
         supervisor.start("source", self.source.run)
         supervisor.start("past trees", self.past.run)
         supervisor.start("presence", self._watch.run)
-        supervisor.start("placement", self.placed.keeper.run)
-        supervisor.start("leaving", self.placed.leaving.run)
+        supervisor.start("placement", self.keeper.run)
+        supervisor.start("leaving", self.leaving.run)
         supervisor.start("absence", self.absence.run)
         supervisor.start("mesh", self.mesh.run)
-        if self._graves is not None:
-            supervisor.start("graves", self._graves.run)
-        supervisor.start("thinning", partial(thin_regularly, self._site.repository))
+        if self._tombstones is not None:
+            supervisor.start("graves", self._tombstones.run)
+        supervisor.start("thinning", partial(thin_regularly, self._context.repository))
 
     async def stop(self) -> None:
         """Stop all links and background tasks, and wait until their writes are done."""
@@ -223,7 +230,7 @@ class Member:
     def refusal_at(self, path: TreePath) -> str | None:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
         why = self.shut_out.reason or self.roles.refusal()
-        writers = () if why else self._site.repository.policies.at(path).writers
+        writers = () if why else self._context.repository.policies.at(path).writers
         if not writers or has_writer(writers, self.roster.gone() | self.roles.leaving()):
             return why
         return (
@@ -242,7 +249,7 @@ class Member:
 
     def set_sync_interval(self, seconds: float) -> None:
         """Change the time between two pulls from a peer that reports no news."""
-        self._site.sync_interval_s = seconds
+        self._context.sync_interval_s = seconds
         for link in self.links.all.values():
             link.wake()
 
@@ -261,10 +268,10 @@ class Member:
             ConflictError: The address leads to this node itself.
             RemovedError: The node was removed from the cluster.
         """
-        address, changes = parse_address(address), parse_terms(terms, self._site.wall.now_ms())
+        address, changes = parse_address(address), parse_terms(terms, self._context.wall.now_ms())
         self._refuse_own(address)
         if node_id is None:
-            node_id = await introduce(self._site, address)
+            node_id = await introduce(self._context, address)
         if node_id == self.node_id:
             raise ConflictError(f"{address} leads to this node itself; nothing was changed")
         if node_id is not None:
@@ -294,16 +301,16 @@ class Member:
             ConflictError: Another node answers at the new address; nothing was changed.
             NotFoundError: No such peer.
         """
-        changes = parse_terms(terms, self._site.wall.now_ms())
+        changes = parse_terms(terms, self._context.wall.now_ms())
         answering = None
         if isinstance(address := changes.get("address"), str):
             self._refuse_own(address)
-            answering = await introduce(self._site, address)
+            answering = await introduce(self._context, address)
         return await self.links.change(node_id, {**changes, "meshed": False}, answering)
 
     async def identify(self, address: str) -> int | None:
         """Return the id of the node of this cluster that answers at an address; None without."""
-        return await introduce(self._site, address)
+        return await introduce(self._context, address)
 
     async def agree(self, node_id: int, terms: PeerTerms) -> PeerState:
         """Change settings of a link, and its direction at the other end, too.
@@ -312,9 +319,9 @@ class Member:
             AeorError: The peer does not answer, or a setting is malformed; nothing was changed.
             NotFoundError: No such peer.
         """
-        parse_terms(terms, self._site.wall.now_ms())
+        parse_terms(terms, self._context.wall.now_ms())
         if isinstance(terms.direction, str):
-            remote = self._site.dial(self.links.found(node_id).record.address)
+            remote = self._context.dial(self.links.found(node_id).record.address)
             try:
                 await tell_direction(remote, self.node_id, terms.direction)
             finally:
@@ -345,7 +352,7 @@ class Member:
         record = await self.links.forget(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
-        return await notify_removal(self._site, record)
+        return await notify_removal(self._context, record)
 
     async def forget_peer(self, node_id: int) -> LinkRecord | None:
         """Remove the link to a peer that has removed its link to this node; durable on return.
@@ -383,9 +390,11 @@ class Member:
             NotFoundError: No such peer.
         """
         peers = [link.record.peer_id for link in self.links.meant(node_id)]
-        return [CycleStopped(peer, way) for peer in peers for way in self._site.tally.stop(peer)]
+        return [
+            CycleStopped(peer, way) for peer in peers for way in self._context.stats.stop(peer)
+        ]
 
-    def stance(self, node_id: int) -> PushPolicy:
+    def push_policy(self, node_id: int) -> PushPolicy:
         """Return whether this node takes pushed changes from a peer, and with which filters."""
         link = self.links.known(node_id)
         if link is None:
@@ -406,13 +415,13 @@ class Member:
             address: The address that the peer says it answers at; None if it gave none.
         """
         if address is not None:
-            self.links.whereabouts.hear(node_id, address)
+            self.links.discovery.hear(node_id, address)
         self.mesh.greet(node_id)
         for link in self.links.all.values():
             if link.record.node_id in {None, node_id}:
                 link.wake()
                 if repair:
-                    link.mender.ask()
+                    link.repairs.ask()
 
     async def repair(self, node_id: int | None = None) -> Repaired:
         """Compare trees with every active peer, or with one, now, and wait for the results.
@@ -426,12 +435,13 @@ class Member:
         """Return a new `Remote` for each active peer that may not write everywhere."""
         links = active_nodes(self.links.all.values())
         limited = [link for link in links if self.rights.of(link.record.peer_id) != EVERYTHING]
-        return [self._site.dial(link.record.address) for link in limited]
+        return [self._context.dial(link.record.address) for link in limited]
 
     def ways(self) -> list[Remote]:
         """Return a new `Remote` for each active peer with versions; the caller closes them."""
         return [
-            self._site.dial(link.record.address) for link in active_nodes(self.links.all.values())
+            self._context.dial(link.record.address)
+            for link in active_nodes(self.links.all.values())
         ]
 
     def connections(self, *, is_whole: bool = False) -> list[Remote]:
@@ -459,4 +469,4 @@ class Member:
 
 def _distance(link: Link) -> tuple[bool, float]:
     """Return how near a peer is; one that may be gone comes after all others."""
-    return link.presence.state is not Presence.ACTIVE, link.standing.clock.round_trip_ms
+    return link.presence.state is not Presence.ACTIVE, link.status.clock.round_trip_ms

@@ -160,7 +160,7 @@ async def _repair(link: Link) -> RepairResult:
     node_id = link.record.peer_id
     try:
         async with asyncio.timeout(REPAIR_S):
-            report = await link.mender.repaired()
+            report = await link.repairs.repaired()
     except TimeoutError:
         text = f"no end after {REPAIR_S:g} s; it goes on in the background"
         return RepairResult(node_id=node_id, ok=False, error=text)

@@ -35,7 +35,7 @@ from aeorsync.cluster.feed import (
     entry_frames,
     read_page,
 )
-from aeorsync.cluster.peers.records import Filters, LinkBook, PushRecord
+from aeorsync.cluster.peers.records import LinkBook, PushRecord
 from aeorsync.cluster.peers.scope import scope_of_all
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
 from aeorsync.cluster.pull.fetch import (
@@ -66,6 +66,7 @@ from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
 from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
 from aeorsync.core.versions import Content, Vector, decode_entry
+from aeorsync.core.write_rights import Filters
 from aeorsync.errors import (
     UNREADABLE,
     BadRequestError,
@@ -143,7 +144,7 @@ async def run_push(
         # The knowledge is read before the page, so the trees contain all that it covers.
         known = await bridge.run(context.repository.known)
         page = await bridge.run(
-            read_page, context.repository, push.cursor, push.sieve, MAX_CONTENT
+            read_page, context.repository, push.cursor, push.reader_filter, MAX_CONTENT
         )
         has_more = page.has_more
         if has_more and not page.items:
@@ -169,7 +170,7 @@ class _Push:
 
     Attributes:
         cursor: Where the next page begins.
-        sieve: Decides which changes are offered.
+        reader_filter: Decides which changes are offered.
         report: What was sent so far.
     """
 
@@ -183,7 +184,7 @@ class _Push:
     ) -> None:
         begin = ahead or (None if mark is None else mark.cursor)
         self.cursor = None if begin is None else parse_cursor(begin)
-        self.sieve = _filter(context)
+        self.reader_filter = _filter(context)
         self.report = Pushed()
         self._context = context
         self._is_asked_for = is_asked_for
@@ -472,7 +473,7 @@ class PushReceiver:
         """Begin without requested chunks."""
         self._expected: dict[int, frozenset[bytes]] = {}
 
-    async def take(self, repository: Repository, offer: Offer, stance: PushPolicy) -> OfferReply:
+    async def take(self, repository: Repository, offer: Offer, policy: PushPolicy) -> OfferReply:
         """Apply an offer, or request the missing chunks first.
 
         If the offer was applied, that is durable on return.
@@ -487,15 +488,15 @@ class PushReceiver:
         reply = OfferReply(
             node_id=head.node,
             database=repository.database_id,
-            linked=stance.is_linked,
-            takes=stance.takes,
+            linked=policy.is_linked,
+            takes=policy.takes,
             known=is_known(repository, offer.header.receipt),
-            sync_paths=stance.sync_paths,
-            excludes=stance.excludes,
+            sync_paths=policy.sync_paths,
+            excludes=policy.excludes,
         )
         if not (reply.takes and reply.known):
             return reply
-        plan = await bridge.run(_plan, repository, offer.parts, stance)
+        plan = await bridge.run(_plan, repository, offer.parts, policy)
         complete, lacking = await _complete(repository, plan, offer.missing)
         if lacking:
             self._expect(sender, lacking)
@@ -504,7 +505,7 @@ class PushReceiver:
         applied = await bridge.await_result(repository.apply(items, sender))
         self._expected.pop(sender, None)
         knowledge = offer.header.knowledge
-        takes_everything = not (stance.sync_paths or stance.excludes or complete.problems)
+        takes_everything = not (policy.sync_paths or policy.excludes or complete.problems)
         if knowledge is not None and takes_everything and is_vector(knowledge):
             await bridge.run(repository.learn, dict(knowledge))
         return msgspec.structs.replace(
@@ -647,8 +648,8 @@ class _Intake:
         self.stored += len(ready) - len(received.bad)
 
 
-def _plan(repository: Repository, parts: Sequence[bytes], stance: PushPolicy) -> Plan:
-    return make_plan(repository, parts, Filter.parse(stance.sync_paths, stance.excludes))
+def _plan(repository: Repository, parts: Sequence[bytes], policy: PushPolicy) -> Plan:
+    return make_plan(repository, parts, Filter.parse(policy.sync_paths, policy.excludes))
 
 
 async def _complete(
@@ -658,9 +659,9 @@ async def _complete(
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     spoiled: Spoiled = {}
     whole: list[Content] = []
-    fitting = SpaceCheck(repository, ours_of(plan))
+    space = SpaceCheck(repository, ours_of(plan))
     for group in groups(needed_of(plan)):
-        found = await bridge.run(find_missing_that_fit, repository, group, lost, fitting)
+        found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return Complete([], []), list(islice(found.wanted, limits.MAX_LACKING))
         spoiled.update(found.spoiled)

@@ -112,7 +112,7 @@ class SrvPeers:
         node_id = await member.identify(address)
         if node_id in {None, member.node_id}:
             return node_id
-        member.links.whereabouts.hear(node_id, address)
+        member.links.discovery.hear(node_id, address)
         if member.links.known(node_id) is None and await member.mesh.may_link(node_id):
             try:
                 await member.add_peer(address, node_id=node_id)

@@ -99,7 +99,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._idle: list[Http1Connection] = []
         self._busy: set[Http1Connection] = set()
         self._times = times
-        self._doubts = LivenessCheck(self._ask_beside, self._renew, times, clock)
+        self._liveness = LivenessCheck(self._ask_beside, self._renew, times, clock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request; see `httpx.AsyncBaseTransport`.
@@ -116,15 +116,15 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             raise httpx.PoolTimeout("all connections are in use") from error
         line: Http1Connection | None = None
         try:
-            connect_s = self._times.again_s if self._doubts.is_alone else limits.get("connect")
+            connect_s = self._times.again_s if self._liveness.is_alone else limits.get("connect")
             origin = _origin(request.url)
             line = self._take(origin) or await self._connect(origin, connect_s)
             self._busy.add(line)
             if self._members is not None and line.serial is not None:
                 self._members.vet(line.serial)
-            self._doubts.begin(line, request)
+            self._liveness.begin(line, request)
             await line.ask(request, limits.get("read"), limits.get("write"))
-            self._doubts.hear(line)
+            self._liveness.hear(line)
         except BaseException:
             self._give_back(line, room)
             raise
@@ -133,7 +133,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
     async def aclose(self) -> None:
         """Close all connections."""
-        self._doubts.close()
+        self._liveness.close()
         for line in (*self._idle, *self._busy):
             line.abort()
         self._idle.clear()
@@ -149,7 +149,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         if line is None:
             return
         self._busy.discard(line)
-        self._doubts.end(line)
+        self._liveness.end(line)
         if line.is_free and len(self._idle) < self.size:
             line.since = asyncio.get_running_loop().time()
             line.is_used = True
@@ -159,7 +159,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
     def _take(self, origin: tuple[str, str, int]) -> Http1Connection | None:
         """Return the idle connection that was used last; None if none is usable."""
-        self._doubts.notice_sleep()
+        self._liveness.notice_sleep()
         oldest = asyncio.get_running_loop().time() - self.keep_s
         while self._idle:
             line = self._idle.pop()
@@ -304,12 +304,12 @@ class _Body(httpx.AsyncByteStream):
 
     def __init__(
         self,
-        engine: ConnectionPool,
+        pool: ConnectionPool,
         line: Http1Connection,
         room: asyncio.Semaphore,
         read_s: float | None,
     ) -> None:
-        self._engine = engine
+        self._pool = pool
         self._line = line
         self._room = room
         self._read_s = read_s
@@ -318,7 +318,7 @@ class _Body(httpx.AsyncByteStream):
         return self._line.body(self._read_s)
 
     async def aclose(self) -> None:
-        self._engine.end(self._line, self._room)
+        self._pool.end(self._line, self._room)
 
 
 def _origin(url: httpx.URL) -> tuple[str, str, int]:

@@ -276,7 +276,7 @@ async def _running(  # a node is put together here, by name
         own_url=own_url(settings, port),
         answers_at=answers_at(settings, port),
         facts=own_facts(settings, port),
-        tally=tally,
+        stats=tally,
         commits=bus,
         grave_retention_s=settings.grave_retention,
         dial=dialer(tls.trust),
@@ -349,7 +349,7 @@ async def _running(  # a node is put together here, by name
         gate.close()
         await _stop(node, supervisor, drain)
         await bridge.run(aeordb_book.close)
-        await bridge.run(tally.ledger.close)
+        await bridge.run(tally.history.close)
         await bridge.run(data.repository.close)
 
 

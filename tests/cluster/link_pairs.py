@@ -46,7 +46,7 @@ async def _nowhere(_: LinkRecord) -> str | None:
 @asynccontextmanager
 async def running(link: Link) -> AsyncIterator[Link]:
     task = asyncio.create_task(
-        keep_connected(link, _nowhere, versionless_peers(link.site.repository))
+        keep_connected(link, _nowhere, versionless_peers(link.context.repository))
     )
     try:
         yield link

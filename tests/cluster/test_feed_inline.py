@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import (
-    LARGEST_ALONG,
-    MOST_ALONG,
+    LARGEST_INLINE,
+    MOST_INLINE,
     ReaderFilter,
     inline_frames,
     store_inline,
@@ -119,7 +119,7 @@ def test_of_small_files_that_are_here_nothing_is_left_to_do(
     ours: Repository, theirs: Repository
 ) -> None:
     put(ours, "/here", b"the same")
-    put(ours, "/large", noise(LARGEST_ALONG + 1))
+    put(ours, "/large", noise(LARGEST_INLINE + 1))
     put(theirs, "/there", b"not here")
     here, large = content_of(ours, "/here"), content_of(ours, "/large")
     assert store_inline(ours, [here], []).is_all
@@ -136,9 +136,9 @@ def test_of_small_files_that_are_here_nothing_is_left_to_do(
 def test_all_that_came_along_is_proven_however_many_there_are(
     ours: Repository, theirs: Repository
 ) -> None:
-    for number in range(8 * MOST_ALONG):
+    for number in range(8 * MOST_INLINE):
         put(theirs, f"/f{number}", b"text %d" % number)
-    contents = [content_of(theirs, f"/f{number}") for number in range(8 * MOST_ALONG)]
+    contents = [content_of(theirs, f"/f{number}") for number in range(8 * MOST_INLINE)]
     chunks = [
         parse_chunk(frame.payload)
         for frame in Decoder().feed(b"".join(inline_frames(theirs, contents)))
@@ -163,13 +163,13 @@ def test_only_what_was_written_here_a_moment_ago_goes_along(
 
 def test_what_is_large_and_what_is_many_stays_behind(theirs: Repository) -> None:
     seq = theirs.head.seq
-    put(theirs, "/large", noise(LARGEST_ALONG + 1))
+    put(theirs, "/large", noise(LARGEST_INLINE + 1))
     assert along(theirs, "", seq) == []
-    put(theirs, "/largest", noise(LARGEST_ALONG, 2))
+    put(theirs, "/largest", noise(LARGEST_INLINE, 2))
     assert len(along(theirs, "", seq)) == 1
-    for number in range(2 * MOST_ALONG):
+    for number in range(2 * MOST_INLINE):
         put(theirs, f"/many{number}", b"%d" % number)
-    assert len(along(theirs, "", seq)) < 2 * MOST_ALONG
+    assert len(along(theirs, "", seq)) < 2 * MOST_INLINE
 
 
 def test_it_is_asked_for_from_a_place_and_not_in_a_listing(

@@ -223,7 +223,7 @@ def test_a_peer_that_does_not_take_from_us_is_asked_to_and_then_left_alone(
     async def main() -> None:
         async with running(make_link(ours, peer, interval=0.01)) as link:
             await until(lambda: link.peer_state().sync_status.total_syncs > 10)
-            await until(lambda: link.mender.report)
+            await until(lambda: link.repairs.report)
             cycles = link.peer_state().sync_status.total_syncs
             await until(lambda: link.peer_state().sync_status.total_syncs > cycles + 10)
 

@@ -288,7 +288,7 @@ def test_a_liar_is_named_on_the_link(ours: Repository, theirs: Repository, peer:
             put(ours, "/b", b"b")
             peer.node = lying_node
             with pytest.raises(AeorError, match="nobody asked for"):
-                await link.mender.repaired()
+                await link.repairs.repaired()
             await until(lambda: link.peer_state().sync_status.last_error)
             state = link.peer_state()
             assert "nobody asked for" in (state.sync_status.last_error or "")
@@ -347,11 +347,11 @@ def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
 
     async def main() -> None:
         async with running(make_link(ours, peer)) as link:
-            link.mender.ask()
-            await until(lambda: link.mender.report)
-            assert link.mender.report is not None
-            assert link.mender.report.is_ahead
-            assert not link.mender.report.asked_peer
+            link.repairs.ask()
+            await until(lambda: link.repairs.report)
+            assert link.repairs.report is not None
+            assert link.repairs.report.is_ahead
+            assert not link.repairs.report.asked_peer
 
     run(main())
 
@@ -359,7 +359,7 @@ def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
 def test_doubt_that_cannot_be_settled_runs_once_in_a_while(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loops, "PAUSE_S", 0.01)
+    monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.01)
     mender = RepairLoop(lambda _: None)
 
     async def main() -> None:
@@ -406,7 +406,7 @@ def test_a_repair_that_fails_again_and_again_takes_the_connection_with_it_ever_l
 def test_a_filtered_link_repairs_when_it_is_asked_to_and_not_by_itself(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loops, "INTERVAL_S", 0.005)
+    monkeypatch.setattr(loops, "ROUTINE_S", 0.005)
     put(peer.repository, "/in/a", b"one")
     mender = RepairLoop(lambda _: None)
 
@@ -435,7 +435,7 @@ def test_a_peer_that_cannot_be_told_does_not_undo_a_repair(
 def test_trees_are_compared_now_and_then_without_any_reason(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(loops, "INTERVAL_S", 0.01)
+    monkeypatch.setattr(loops, "ROUTINE_S", 0.01)
     put(peer.repository, "/a", b"one")
 
     async def main() -> None:
@@ -454,7 +454,7 @@ def test_who_waits_for_a_repair_hears_when_the_link_is_lost(
     async def main() -> None:
         async with running(make_link(ours, peer)) as link:
             await until(lambda: link.is_active)
-            waiting = asyncio.create_task(link.mender.repaired())
+            waiting = asyncio.create_task(link.repairs.repaired())
             await until(lambda: peer.asked("/sync/nodes"))
             await peer.hang_up()
             with pytest.raises(UnavailableError):

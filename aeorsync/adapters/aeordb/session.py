@@ -34,10 +34,10 @@ class AeordbSession:
         Raises:
             AeorError: The peer does not answer.
         """
-        reason = await self._peer.unsettled(self._link.site.wall)
+        reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
-        link.standing.clock = self._peer.clock
-        link.presence.hear(max(ANSWER_S, SILENT_PULLS * link.site.sync_interval_s))
+        link.status.clock = self._peer.clock
+        link.presence.hear(max(ANSWER_S, SILENT_PULLS * link.context.sync_interval_s))
         return reason
 
     async def exchange(self) -> None:
@@ -56,7 +56,7 @@ class AeordbSession:
 
     async def _pull(self, _: str | None) -> Report:
         link, peer = self._link, self._peer
-        site = link.site
+        site = link.context
         await self._judge()
         context = AeordbContext(
             site.repository,
@@ -68,7 +68,7 @@ class AeordbSession:
             peer.is_first,
         )
         cycle = partial(run_aeordb_cycle, context)
-        report = await site.tally.watch(link.record, "pull", cycle)
+        report = await site.stats.watch(link.record, "pull", cycle)
         peer.root, peer.is_first = report.root, False
         return report
 
@@ -82,10 +82,10 @@ async def open_aeordb_session(link: Link, remote: Remote, book: AeordbPeerBook) 
         DeniedError: This node has a shared store.
         UnavailableError: No AeorDB node answers.
     """
-    if link.site.absence is not None:
-        await link.site.absence.require_over()
+    if link.context.absence is not None:
+        await link.context.absence.require_over()
     link.versionless = peer = await greet(remote)
-    refuse_shared(link.site.repository.store)
+    refuse_shared(link.context.repository.store)
     if peer.node_id is not None:
         await link.meet(peer.node_id)
     link.step(LinkEvent.CONNECTED, "looking how it is")

@@ -20,7 +20,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
     request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
     if max(len(request.files), len(request.trees)) > MAX_ASKED:
         raise TooLargeError(f"one request asks about at most {MAX_ASKED} files, and as many trees")
-    holdings = call.node.member.placed.holdings
+    holdings = call.node.member.holdings
     whole = await bridge.run(holdings.whole, request.trees)
     reply = await holdings.confirm(request.files)
     return answer(HoldingReply(reply.held, whole, reply.lost))

@@ -11,20 +11,20 @@ routes = Routes()
 @routes.add("GET", "/sync/leaving")
 async def show_leaving(call: Call) -> Json[LeavingState]:
     """Show whether this node is leaving the cluster, and how far it is."""
-    return answer(call.node.member.placed.leaving.state)
+    return answer(call.node.member.leaving.state)
 
 
 @routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(ID,))
 async def leave(call: Call) -> Json[LeavingState]:
     """Let this node leave: others take over all that only it has."""
     permissions.require_person(call, "cannot make a node leave")
-    await call.node.member.placed.leaving.begin(call.intent)
-    return answer(call.node.member.placed.leaving.state)
+    await call.node.member.leaving.begin(call.intent)
+    return answer(call.node.member.leaving.state)
 
 
 @routes.add("DELETE", "/sync/leaving", parameters=(ID,))
 async def stay(call: Call) -> Json[LeavingState]:
     """Let this node stay after all."""
     permissions.require_person(call, "cannot make a node stay")
-    await call.node.member.placed.leaving.stay(call.intent)
-    return answer(call.node.member.placed.leaving.state)
+    await call.node.member.leaving.stay(call.intent)
+    return answer(call.node.member.leaving.state)

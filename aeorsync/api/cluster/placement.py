@@ -135,7 +135,7 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
 
 def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:
     """Compute the answer. Blocking."""
-    placed, names = node.member.placed, node.member.names()
+    names = node.member.names()
     placement = node.repository.placement
     folders: dict[Rule, list[str]] = {}
     for folder, rule in sorted({ROOT: EVERYWHERE, **placement.rules()}.items()):
@@ -148,7 +148,7 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
     complete = (present | {node.member.node_id}) - placement.nodes
     return PlacementReply(
         [_folder(placement, rule, some, names, partitions) for rule, some in folders.items()],
-        placed.keeper.moves,
+        node.member.keeper.moves,
         failed=sorted(placement.failed),
         leaving=sorted(placement.leaving),
         complete=sorted(complete),
@@ -208,8 +208,7 @@ async def work_of_all(node: Node) -> list[NodeWork]:
 
 
 def _own_work(node: Node) -> NodeWork:
-    placed = node.member.placed
-    return NodeWork(node.member.node_id, placed.keeper.moves, placed.leaving.state)
+    return NodeWork(node.member.node_id, node.member.keeper.moves, node.member.leaving.state)
 
 
 async def _work_of(link: Link) -> list[NodeWork]:

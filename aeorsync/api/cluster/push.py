@@ -39,12 +39,12 @@ async def take_offer(call: Call) -> Json[OfferReply]:
     offer = await read_offer(_frames(call, MAX_FRAME))
     node = call.node
     sender = offer.header.node_id
-    stance = node.member.stance(sender)
+    stance = node.member.push_policy(sender)
     await node.member.links.note_given(offer.header)
     reply = await node.offers.take(node.repository, offer, stance)
     link = node.member.links.known(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:
-        link.standing.note_offer()
+        link.status.note_offer()
     return answer(
         msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.standing())
     )

@@ -92,7 +92,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             search=None if node.search is None else await bridge.run(node.search.state),
             exposed_keys=node.files.exposed.found,
             held_back=node.repository.store.held_back,
-            lost_packs=_lost(member.placed.keeper.moves) if has_lost else None,
+            lost_packs=_lost(member.keeper.moves) if has_lost else None,
         )
     )
 

@@ -100,7 +100,7 @@ async def collect(
     began = node.wall.monotonic()
     if not dry_run:
         announce(node, "gc_started", {"dry_run": False})
-    released = await node.member.placed.holdings.release()
+    released = await node.member.holdings.release()
     run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
     found = await bridge.run(run, progress=progress, check=check)
     if not dry_run:

@@ -72,7 +72,7 @@ async def show_metrics(call: Call) -> Response:
         verdict=_verdict(node),
         waiting=node.repository.waiting,
         streams=node.bus.listeners,
-        moves=node.member.placed.keeper.moves,
+        moves=node.member.keeper.moves,
         search=None if node.search is None else await bridge.run(node.search.state),
     )
     text = await bridge.run(_render, node, facts)
@@ -128,7 +128,7 @@ async def show_history(call: Call) -> Json[CyclesReply]:
         raise BadRequestError(f"limit must be a whole number from 1 to {MAX_LIMIT}")
     # One row more than the limit shows whether there are older ones.
     rows = await bridge.run(
-        call.node.tally.ledger.rows,
+        call.node.tally.history.rows,
         peer=_number(query, "peer"),
         direction=_word(query, "direction", DIRECTIONS),
         status=_word(query, "status", STATUSES),

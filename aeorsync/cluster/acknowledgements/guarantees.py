@@ -77,7 +77,7 @@ class Guarantees:
 
     def __init__(
         self,
-        site: LinkContext,
+        context: LinkContext,
         roster: Roster,
         links: Callable[[], Mapping[int, Link]],
         roles: Roles,
@@ -86,26 +86,28 @@ class Guarantees:
         """Begin without acknowledgements, and let the links tell and hear them.
 
         Args:
-            site: The dependencies of this node's links.
+            context: The dependencies of this node's links.
             roster: The members of the cluster.
             links: Returns the links.
             roles: What each node is there for.
             terms: What this node's settings say.
         """
-        own = site.node_id
+        own = context.node_id
         self.terms = terms
-        self.positions = Positions(site.repository, self._is_there)
-        self.vote = OwnVote(site.repository, roster, self.positions, self._linked, self._greet_all)
+        self.positions = Positions(context.repository, self._is_there)
+        self.vote = OwnVote(
+            context.repository, roster, self.positions, self._linked, self._greet_all
+        )
         self.writers = Writers(
             self.positions, Voters(own, frozenset(), {}), self.voters, self._wake
         )
-        self._repository = site.repository
-        self._commits, self._rights = site.commits, site.rights
+        self._repository = context.repository
+        self._commits, self._rights = context.commits, context.rights
         self._roster = roster
         self._links = links
-        self._policies, self._roles = site.repository.policies, roles
-        site.take, site.hear = self.vote.take, self.acknowledged
-        self._times = CommitTimes(site.wall)
+        self._policies, self._roles = context.repository.policies, roles
+        context.take, context.hear = self.vote.take, self.acknowledged
+        self._times = CommitTimes(context.wall)
         self._repository.listen(self._times.note)
 
     def _is_there(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name

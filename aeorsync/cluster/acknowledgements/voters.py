@@ -19,12 +19,13 @@ import msgspec
 
 from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import Filters, LinkRecord
+from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
+from aeorsync.core.write_rights import Filters
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import JOINING

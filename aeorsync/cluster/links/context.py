@@ -32,7 +32,7 @@ class LinkContext:
         dial: Makes a `Remote` for an address, without connecting.
         sync_interval_s: Seconds between two pulls from a peer that reports no news.
         jitter: Returns a random number from 0 to 1.
-        tally: Counts the cycles.
+        stats: Counts the cycles.
         commits: Publishes local commits; None to push at intervals only.
         roster: The nodes that belong to the cluster; None to record no members.
         absence: Knows whether this node was away for so long that it has to ask its peers what
@@ -53,7 +53,7 @@ class LinkContext:
     dial: Callable[[str], Remote]
     sync_interval_s: float
     jitter: Callable[[], float]
-    tally: SyncStats = field(default_factory=SyncStats)
+    stats: SyncStats = field(default_factory=SyncStats)
     commits: Bus[Committed] | None = None
     roster: Roster | None = None
     absence: Absence | None = None

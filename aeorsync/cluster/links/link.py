@@ -21,11 +21,12 @@ import msgspec
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, Waiters
 from aeorsync.cluster.links.status import LinkStatus, PeerPresence
-from aeorsync.cluster.peers.records import Filters, LinkBook, LinkRecord, PeerState
+from aeorsync.cluster.peers.records import LinkBook, LinkRecord, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import LinkEvent, LinkState
+from aeorsync.core.write_rights import Filters
 from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
@@ -56,12 +57,12 @@ class Link:
     """The link to one peer. Belongs to one event loop.
 
     Attributes:
-        site: Dependencies shared with the other links.
+        context: Dependencies shared with the other links.
         record: The stored record.
-        standing: State, clock and statistics.
+        status: State, clock and statistics.
         presence: Whether the peer is there.
         pusher: Pushes this node's changes to the peer.
-        mender: Compares the peer's trees with this node's.
+        repairs: Compares the peer's trees with this node's.
         throttle: Limits the rate of what is fetched and sent.
         versionless: What is known of the peer by whoever speaks with it, while it is connected
             and tells no versions (`cluster.links.versionless`); None for all others.
@@ -75,23 +76,23 @@ class Link:
 
     def __init__(
         self,
-        site: LinkContext,
+        context: LinkContext,
         record: LinkRecord,
         claim: "Callable[[Link, int], Awaitable[None]]",
     ) -> None:
         """Make a link that is not connected.
 
         Args:
-            site: Dependencies shared with the other links.
+            context: Dependencies shared with the other links.
             record: The stored record.
             claim: Called when another node than the recorded one answers; raises ConflictError
                 if this link may not lead to that node.
         """
         self.record = record
-        self.standing = LinkStatus(site.wall, is_paused=not record.enabled)
-        self.presence = PeerPresence(site.defaults.detector, self._note_presence)
-        self.pusher = PushLoop(site)
-        self.mender = RepairLoop(self.standing.note_failure, auto_sync=site.defaults.auto_sync)
+        self.status = LinkStatus(context.wall, is_paused=not record.enabled)
+        self.presence = PeerPresence(context.defaults.detector, self._note_presence)
+        self.pusher = PushLoop(context)
+        self.repairs = RepairLoop(self.status.note_failure, auto_sync=context.defaults.auto_sync)
         self.versionless: object | None = None
         self.remote: Remote | None = None
         self.failures = 0
@@ -99,10 +100,10 @@ class Link:
         self.news = asyncio.Event()
         self.worked = asyncio.Event()
         self.worked.set()
-        self.site = site
+        self.context = context
         self.throttle = Throttle(self._bandwidth * 1000)
         self._claim = claim
-        self._book = LinkBook(site.repository)
+        self._book = LinkBook(context.repository)
         self._ahead: str | None = None
         self._is_stopped = False
         self._hurry = asyncio.Event()
@@ -112,21 +113,21 @@ class Link:
     @property
     def is_active(self) -> bool:
         """Whether data may flow."""
-        return self.standing.state is LinkState.ACTIVE
+        return self.status.state is LinkState.ACTIVE
 
     @property
     def compression(self) -> Encoding:
         """How the peer compresses its answers."""
-        return self.record.compression or self.site.defaults.compression
+        return self.record.compression or self.context.defaults.compression
 
     @property
     def _bandwidth(self) -> int:
         own = self.record.bandwidth_limit
-        return self.site.defaults.bandwidth_limit if own is None else own
+        return self.context.defaults.bandwidth_limit if own is None else own
 
     def peer_state(self) -> PeerState:
         """Return the state of this link as the API shows it."""
-        state, auto_sync = self.standing.tell(self.record), self.site.defaults.auto_sync
+        state, auto_sync = self.status.tell(self.record), self.context.defaults.auto_sync
         is_waiting, silence = self.is_active and not auto_sync, self.presence.silence_s
         return msgspec.structs.replace(
             state,
@@ -137,10 +138,12 @@ class Link:
             inherited=tuple(name for name in _INHERITED if getattr(self.record, name) is None),
             last_push_at=self.pusher.pushed_at,
             push_error=self.pusher.error,
-            progress=self.site.tally.progress(self.record.peer_id),
+            progress=self.context.stats.progress(self.record.peer_id),
             presence=self.presence.state,
             phi=round(self.presence.phi, 2),
-            heard_at=None if silence is None else self.site.wall.now_ms() - round(silence * 1000),
+            heard_at=None
+            if silence is None
+            else self.context.wall.now_ms() - round(silence * 1000),
         )
 
     # Called by the API and by peers
@@ -182,8 +185,8 @@ class Link:
             self.record = record
             self._ahead = None
             self.throttle.change(self._bandwidth * 1000)
-        if self.site.roster is not None:
-            self.site.roster.look_again()
+        if self.context.roster is not None:
+            self.context.roster.look_again()
 
     async def note_given(self, given: Filters, *, kept_back: bool) -> None:
         """Store the filters that the peer applies to what it sends this node; durable on return.
@@ -218,13 +221,13 @@ class Link:
     def note_attempt(self) -> None:
         """Record that a connection begins; a `wake` from here on shortens the next pause."""
         self._hurry.clear()
-        self.standing.note_attempt()
+        self.status.note_attempt()
 
     def step(self, event: LinkEvent, reason: str | None = None) -> None:
         """Apply an event to the state of the link; see `LinkStatus.step`."""
-        was = self.standing.state
-        self.standing.step(self.record, event, reason)
-        if self.standing.state is not was:
+        was = self.status.state
+        self.status.step(self.record, event, reason)
+        if self.status.state is not was:
             self._tell_change()
 
     async def meet(self, node_id: int) -> None:
@@ -233,7 +236,7 @@ class Link:
         Raises:
             ConflictError: This node itself answers, or one that this link may not lead to.
         """
-        if node_id != self.record.node_id or node_id == self.site.node_id:
+        if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)
             await self.amend(node_id=node_id)
 
@@ -265,12 +268,12 @@ class Link:
         self.is_forced = False
         self.step(LinkEvent.LOST, error.message)
         if not is_ours:
-            self.standing.note_failure(error.message)
+            self.status.note_failure(error.message)
         self._waiters.take().fail(error)
         self.pusher.lose(error)
-        self.mender.fail(error)
+        self.repairs.fail(error)
         if isinstance(error, CorruptError):
-            self.mender.doubt()
+            self.repairs.doubt()
 
     async def rest(self, seconds: float) -> None:
         """Wait for so many seconds; `wake` ends the pause early, but not before `FLOOR_S`."""
@@ -294,23 +297,23 @@ class Link:
             AeorError: Anything else that ends the connection.
         """
         self._ahead = None
-        auto_sync = self.site.defaults.auto_sync
-        rounds = FullPullTimer(
-            self.site.repository,
-            self.standing,
-            lambda: self.site.sync_interval_s,
+        auto_sync = self.context.defaults.auto_sync
+        timer = FullPullTimer(
+            self.context.repository,
+            self.status,
+            lambda: self.context.sync_interval_s,
             seeks_room=auto_sync,
         )
         while True:
-            is_due = await self._occasion(rounds)
+            is_due = await self._occasion(timer)
             waiters = self._waiters.take()
             if not self.record.pulls:
-                rounds.put_off()
+                timer.put_off()
                 waiters.fail(ConflictError("nothing is pulled over a link of direction push"))
                 self.worked.set()
                 continue
             if not (auto_sync or waiters):
-                rounds.put_off()
+                timer.put_off()
                 with suppress(StoppedError):
                     await attend()
                 self._note_work()
@@ -321,11 +324,11 @@ class Link:
                 # due, since that reads everything from the recorded cursor on.
                 ahead = None if is_due or waiters else self._ahead
                 report = await self._run(cycle, ahead)
-                if ahead is None and rounds.is_doubtful(self.record, report, is_due=is_due):
-                    self.mender.doubt()
+                if ahead is None and timer.is_doubtful(self.record, report, is_due=is_due):
+                    self.repairs.doubt()
             except StoppedError as error:
                 waiters.fail(error)
-                rounds.put_off()
+                timer.put_off()
                 continue
             except BaseException as error:
                 waiters.fail(error)
@@ -334,39 +337,39 @@ class Link:
             if self.news.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 
-    async def _occasion(self, rounds: "FullPullTimer") -> bool:
+    async def _occasion(self, timer: "FullPullTimer") -> bool:
         """Wait until a cycle has to run; return whether an interval is over.
 
         After a person has stopped a cycle, news does not begin another one.
         """
         while True:
-            await rounds.wait(self.news)
+            await timer.wait(self.news)
             # Checked even if there is news: with a peer that always has some, files that were
             # left out would otherwise never be requested again.
-            is_due = rounds.due_in_s() <= 0
+            is_due = timer.due_in_s() <= 0
             self.news.clear()
             if is_due or self._waiters or not self._is_stopped:
                 return is_due
 
     async def _run(self, cycle: Cycle, ahead: str | None) -> Report:
-        self.standing.note_attempt()
+        self.status.note_attempt()
         record = self.record
         self._is_stopped = False
         try:
             report = await cycle(ahead)
         except StoppedError as error:
             self._is_stopped = True
-            self.standing.note_failure(error.message)
+            self.status.note_failure(error.message)
             raise
         self._note_work()
-        self.standing.note_room(self.record, report.awaited, is_whole=ahead is None)
+        self.status.note_room(self.record, report.awaited, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
         self._ahead = report.reached if is_behind and record is self.record else None
         if report.complaint is not None:
-            self.standing.note_failure(report.complaint)
+            self.status.note_failure(report.complaint)
         elif ahead is None:
-            self.standing.note_success()
+            self.status.note_success()
         await self.note_given(report.given, kept_back=report.kept_back)
         return report
 
@@ -386,8 +389,8 @@ class Link:
 
     def _tell_change(self) -> None:
         """Tell all who listen that the link or the presence of the peer has changed."""
-        state, presence = self.standing.state.value, self.presence.state.value
-        self.site.tally.tell("peers_changed", PeerChanged(self.record.peer_id, state, presence))
+        state, presence = self.status.state.value, self.presence.state.value
+        self.context.stats.tell("peers_changed", PeerChanged(self.record.peer_id, state, presence))
 
 
 class FullPullTimer:
@@ -403,7 +406,7 @@ class FullPullTimer:
     def __init__(
         self,
         repository: Repository,
-        standing: LinkStatus,
+        status: LinkStatus,
         interval_s: Callable[[], float],
         *,
         seeks_room: bool = True,
@@ -412,13 +415,13 @@ class FullPullTimer:
 
         Args:
             repository: This node's files.
-            standing: The status of the link.
+            status: The status of the link.
             interval_s: Returns the seconds between two full pulls.
             seeks_room: Whether one is due as soon as there is room for files that wait for it.
         """
         self._seeks_room = seeks_room
         self._repository = repository
-        self._standing = standing
+        self._status = status
         self._patience = 1
         self._interval_s = interval_s
         self._clock = asyncio.get_running_loop().time
@@ -432,7 +435,7 @@ class FullPullTimer:
     async def wait(self, news: asyncio.Event) -> None:
         """Wait until the peer has news, a full pull is due, or there is room for waiting files."""
         while not news.is_set() and (rest := self.due_in_s()) > 0:
-            awaited = self._standing.awaited if self._seeks_room else 0
+            awaited = self._status.awaited if self._seeks_room else 0
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, LOOK_S) if awaited else rest):
                     await news.wait()

@@ -16,9 +16,9 @@ A repair compares the peer's trees with this node's, and takes over what differs
     ------           ------------------------
     a person asks    none; the repair then runs as fast as possible
     the peer asks    `ASKED_PAUSE_S`; the peer found something that this node lacks
-    doubt            `PAUSE_S`; nothing changes, the peer has sent everything, and the trees still
-                     differ
-    routine          `INTERVAL_S`
+    doubt            `DOUBT_PAUSE_S`; nothing changes, the peer has sent everything, and the
+                     trees still differ
+    routine          `ROUTINE_S`
 
 The pause before a run that no person waits for doubles after each run that failed or changed
 nothing. So two peers that can never become equal, since one takes nothing from the other, cost
@@ -62,8 +62,8 @@ _MAX_WAITING: Final = 16
 Begin = Callable[[], PeerContext]
 """Returns the context for a cycle that begins now."""
 
-INTERVAL_S: Final = 6 * 3600.0
-PAUSE_S: Final = 300.0
+ROUTINE_S: Final = 6 * 3600.0
+DOUBT_PAUSE_S: Final = 300.0
 """Pause between two runs because of doubt, before it doubles."""
 ASKED_PAUSE_S: Final = 2.0
 """Pause between two runs that the peer asked for, before it doubles."""
@@ -82,15 +82,15 @@ class PushLoop:
         error: Why the last push failed or was incomplete; None when nothing is wrong.
     """
 
-    def __init__(self, site: LinkContext) -> None:
+    def __init__(self, context: LinkContext) -> None:
         """Prepare; `run` pushes.
 
         Args:
-            site: Dependencies shared by all links.
+            context: Dependencies shared by all links.
         """
         self.pushed_at: int | None = None
         self.error: str | None = None
-        self._site = site
+        self._context = context
         self._rests = True
         self._is_pushing = False
         self._pulls_until = 0.0
@@ -125,7 +125,7 @@ class PushLoop:
     def note_pull(self) -> None:
         """Put the next push off until the peer has had time to pull again."""
         now = asyncio.get_running_loop().time()
-        self._pulls_until = now + self._site.sync_interval_s + GRACE_S
+        self._pulls_until = now + self._context.sync_interval_s + GRACE_S
         if not self._failures:
             self._due_at = self._pulls_until
 
@@ -141,10 +141,10 @@ class PushLoop:
         self._offers_echo = True
         self._tells_at = asyncio.get_running_loop().time()
         self._due_at = self._tells_at + GRACE_S
-        if self._site.commits is None:
+        if self._context.commits is None:
             await self._turns(begin)
             return
-        with self._site.commits.listen(limit=_MAX_WAITING) as heard:
+        with self._context.commits.listen(limit=_MAX_WAITING) as heard:
             await task_group(self._hear(heard, begin), self._turns(begin))
 
     async def _hear(self, heard: Listener[Committed], begin: Begin) -> None:
@@ -164,90 +164,90 @@ class PushLoop:
             await asyncio.sleep(DEBOUNCE_S)
             self._news.clear()
             is_due = loop.time() >= self._due_at
-            may_push = self._site.defaults.auto_sync and begin().link.pushes
+            may_push = self._context.defaults.auto_sync and begin().link.pushes
             if not (self._waiters or may_push):
-                self._due_at = loop.time() + self._site.sync_interval_s
+                self._due_at = loop.time() + self._context.sync_interval_s
             elif is_due or self._waiters or not self._rests:
                 self._is_pushing = True
                 await self._turn(begin(), is_due=is_due)
                 self._is_pushing = False
 
-    async def _turn(self, context: PeerContext, *, is_due: bool) -> None:
+    async def _turn(self, peer: PeerContext, *, is_due: bool) -> None:
         waiters = self._waiters.take()
         try:
-            if not context.link.pushes:
+            if not peer.link.pushes:
                 raise ConflictError("this link only pulls; nothing was pushed")  # noqa: TRY301
             # Changes that the peer did not take are offered again only when an interval is over.
-            ahead = None if is_due or waiters else self._mark(context)
-            if self._site.roster is not None:
-                await self._site.roster.admit(context.link.peer_id)
+            ahead = None if is_due or waiters else self._mark(peer)
+            if self._context.roster is not None:
+                await self._context.roster.admit(peer.link.peer_id)
             now = asyncio.get_running_loop().time()
-            context = msgspec.structs.replace(
-                context,
-                asker=None if self._offers_echo else context.asker,
+            peer = msgspec.structs.replace(
+                peer,
+                asker=None if self._offers_echo else peer.asker,
                 asks_knowledge=now >= self._tells_at,
             )
-            push = partial(run_push, context, ahead, is_asked_for=bool(waiters))
+            push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))
             is_enquiry = self._rests and not waiters
-            pushed = await self._site.tally.watch(
-                context.link,
+            pushed = await self._context.stats.watch(
+                peer.link,
                 "push",
                 push,
-                context.progress,
+                peer.progress,
                 is_enquiry=is_enquiry,
-                tell=context.tell,
+                tell=peer.tell,
             )
         except AeorError as error:
             waiters.fail(error)
-            self._note_failure(context, error)
+            self._note_failure(peer, error)
         except BaseException as error:
             waiters.fail(error)
             raise
         else:
-            self._note(context, pushed, is_whole=ahead is None)
-            if pushed.taken is not None and self._site.hear is not None:
-                await self._site.hear(context.link.peer_id, pushed.taken)
+            self._note(peer, pushed, is_whole=ahead is None)
+            if pushed.taken is not None and self._context.hear is not None:
+                await self._context.hear(peer.link.peer_id, pushed.taken)
             waiters.tell(pushed)
 
-    def _mark(self, context: PeerContext) -> str | None:
+    def _mark(self, peer: PeerContext) -> str | None:
         """Return the cursor a partial cycle reached; None if the link's record changed since."""
         link, cursor = self._ahead or (None, None)
-        return cursor if link is context.link else None
+        return cursor if link is peer.link else None
 
-    def _note(self, context: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
+    def _note(self, peer: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
         self._failures = 0
         self._rests = pushed.is_linked or not pushed.takes
         if is_whole and not (self._rests or pushed.is_partial):
             self._offers_echo = False
-        if is_whole and context.asks_knowledge:
-            self._tells_at = asyncio.get_running_loop().time() + self._site.knowledge_s
+        if is_whole and peer.asks_knowledge:
+            self._tells_at = asyncio.get_running_loop().time() + self._context.knowledge_s
         if is_whole:
-            self._due_at = asyncio.get_running_loop().time() + self._site.sync_interval_s
+            self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s
         is_behind = not is_whole or pushed.is_partial
         has_mark = is_behind and pushed.reached is not None
-        self._ahead = (context.link, pushed.reached) if has_mark and pushed.reached else None
+        self._ahead = (peer.link, pushed.reached) if has_mark and pushed.reached else None
         if pushed.complaint is not None or is_whole:
             self.error = pushed.complaint
         if is_whole and not self._rests and self.error is None:
-            self.pushed_at = self._site.wall.now_ms()
+            self.pushed_at = self._context.wall.now_ms()
         if pushed.changed or pushed.is_partial:
             _log.info(
                 "pushed",
-                peer=context.link.address,
+                peer=peer.link.address,
                 changed=pushed.changed,
                 chunks=pushed.chunks,
                 why=pushed.complaint,
             )
 
-    def _note_failure(self, context: PeerContext, error: AeorError) -> None:
+    def _note_failure(self, peer: PeerContext, error: AeorError) -> None:
         self._failures += 1
         self._rests = True
-        wait = backoff(self._failures, BACK_OFF_S, BACK_OFF_CAP_S, self._site.jitter())
+        wait = backoff(self._failures, BACK_OFF_S, BACK_OFF_CAP_S, self._context.jitter())
         if isinstance(error, StoppedError):
-            self._failures, wait = 0, self._site.sync_interval_s
+            self._failures, wait = 0, self._context.sync_interval_s
         self._due_at = asyncio.get_running_loop().time() + wait
         self.error = error.message
-        _log.info("not pushed", peer=context.link.address, why=error.message)
+        _log.info("not pushed", peer=peer.link.address, why=error.message)
 
 
 class RepairLoop:
@@ -299,11 +299,11 @@ class RepairLoop:
         """Raise an error in the callers of `repaired`, since the connection is lost."""
         self._waiters.take().fail(error)
 
-    async def run(self, context: Callable[[], PeerContext]) -> None:
+    async def run(self, begin: Begin) -> None:
         """Repair whenever there is a reason to, until a repair fails.
 
         Args:
-            context: Returns the context for a repair that begins now.
+            begin: Returns the context for a repair that begins now.
 
         Raises:
             AeorError: A repair failed.
@@ -313,39 +313,39 @@ class RepairLoop:
         while True:
             await self._until_due(self._began)
             self._ran_at = asyncio.get_running_loop().time()
-            wishes, current = self._take(), context()
-            if not (self._auto_sync or wishes.waiters or wishes.is_doubted):
+            request, current = self._take(), begin()
+            if not (self._auto_sync or request.waiters or request.is_doubted):
                 continue
             if not current.link.pulls:
                 text = "nothing is taken over a link that only pushes"
-                wishes.waiters.fail(ConflictError(text))
-            elif not (wishes.is_routine and current.link.is_filtered):
-                await self._serve(wishes, current)
+                request.waiters.fail(ConflictError(text))
+            elif not (request.is_routine and current.link.is_filtered):
+                await self._serve(request, current)
 
     def _take(self) -> "_Request":
-        wishes = _Request(self._is_doubted, self._peer_asks, self._waiters.take())
+        request = _Request(self._is_doubted, self._peer_asks, self._waiters.take())
         self._is_doubted = self._peer_asks = False
-        return wishes
+        return request
 
-    async def _serve(self, wishes: "_Request", context: PeerContext) -> None:
+    async def _serve(self, request: "_Request", peer: PeerContext) -> None:
         """Run one repair.
 
         Raises:
             AeorError: The repair failed; its reasons are kept for the next run.
         """
-        is_gentle = not wishes.waiters
+        is_gentle = not request.waiters
         # A node that was asked by its peer must not ask back: two that cannot agree would go on
         # for ever.
-        asks_peer = bool(wishes.waiters) or not wishes.peer_asks
+        asks_peer = bool(request.waiters) or not request.peer_asks
         try:
-            report = await mend(context, is_gentle=is_gentle, asks_peer=asks_peer)
+            report = await mend(peer, is_gentle=is_gentle, asks_peer=asks_peer)
         except BaseException as error:
-            self._is_doubted |= wishes.is_doubted
-            self._peer_asks |= wishes.peer_asks
+            self._is_doubted |= request.is_doubted
+            self._peer_asks |= request.peer_asks
             if isinstance(error, AeorError) and not isinstance(error, UnavailableError):
                 # The error ends the connection, and would probably end the next one, too.
                 self._vain += 1
-            wishes.waiters.fail(error)
+            request.waiters.fail(error)
             raise
         finally:
             self._ran_at = asyncio.get_running_loop().time()
@@ -354,14 +354,14 @@ class RepairLoop:
         if report.pulled.changed or report.regained:
             _log.info(
                 "trees repaired",
-                peer=context.link.address,
+                peer=peer.link.address,
                 entries=report.pulled.changed,
                 tree_nodes=report.regained,
                 round_trips=report.round_trips,
             )
         if report.pulled.complaint is not None:
             self._note_failure(report.pulled.complaint)
-        wishes.waiters.tell(report)
+        request.waiters.tell(report)
 
     async def _until_due(self, began: float) -> None:
         while (seconds := self._due_in_s(began)) > 0:
@@ -373,16 +373,16 @@ class RepairLoop:
     def _due_in_s(self, began: float) -> float:
         if self._waiters:
             return 0
-        pause = INTERVAL_S
+        pause = ROUTINE_S
         if self._is_doubted:
-            pause = PAUSE_S
+            pause = DOUBT_PAUSE_S
         if self._peer_asks:
             pause = ASKED_PAUSE_S
         is_first = self._ran_at is None
-        if is_first and pause < INTERVAL_S:
+        if is_first and pause < ROUTINE_S:
             return 0
         since = began if self._ran_at is None else self._ran_at
-        pause = min(pause * 2.0 ** min(self._vain, 64), INTERVAL_S)
+        pause = min(pause * 2.0 ** min(self._vain, 64), ROUTINE_S)
         return since + pause - asyncio.get_running_loop().time()
 
 
@@ -443,15 +443,15 @@ class _Request:
         return not (self.is_doubted or self.peer_asks or self.waiters)
 
 
-async def mend(context: PeerContext, *, is_gentle: bool, asks_peer: bool) -> RepairReport:
+async def mend(peer: PeerContext, *, is_gentle: bool, asks_peer: bool) -> RepairReport:
     """Compare trees with a peer (`run_repair`), or list all its entries if it hides its tree."""
     try:
-        return await run_repair(context, is_gentle=is_gentle, asks_peer=asks_peer)
+        return await run_repair(peer, is_gentle=is_gentle, asks_peer=asks_peer)
     except NotFoundError:
         # The peer filters what it gives to this node, and so refuses tree nodes. It lists the
         # entries that pass its filters instead.
-        report = await run_cycle(context, lists_all=True)
+        report = await run_cycle(peer, lists_all=True)
     if asks_peer:
         with suppress(AeorError):
-            await context.remote.wake(context.repository.head.node, repair=True)
+            await peer.remote.wake(peer.repository.head.node, repair=True)
     return RepairReport(compared=report.told, pulled=report, asked_peer=asks_peer)

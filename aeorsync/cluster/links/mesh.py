@@ -68,7 +68,7 @@ class Mesh:
 
     def __init__(
         self,
-        site: LinkContext,
+        context: LinkContext,
         links: LinkRegistry,
         roster: Roster,
         leaving: Callable[[], frozenset[int]] = frozenset,
@@ -76,16 +76,16 @@ class Mesh:
         """Prepare; `run` makes the links.
 
         Args:
-            site: Dependencies shared by all links.
+            context: Dependencies shared by all links.
             links: The links of this node.
             roster: The members, and what they say about themselves.
             leaving: Returns the nodes that are leaving the cluster.
         """
-        self._site = site
+        self._context = context
         self._links = links
         self._roster = roster
         self._leaving = leaving
-        self._parted = PartedNodes(site.repository)
+        self._parted = PartedNodes(context.repository)
         self._searches: dict[int, _Search] = {}
         self._greeted: set[int] = set()
         self._revoked: set[int] = set()
@@ -137,12 +137,12 @@ class Mesh:
             return
         staying = present - await bridge.run(self._leaving)
         linked = {link.record.node_id for link in self._links.all.values()}
-        heir = min(staying | {self._site.node_id})
-        if None in linked or linked & staying or heir == self._site.node_id:
+        heir = min(staying | {self._context.node_id})
+        if None in linked or linked & staying or heir == self._context.node_id:
             return
         with suppress(AeorError):
             # The nodes that leave know where it is, as long as they answer.
-            if address := await self._links.whereabouts.locate(heir):
+            if address := await self._links.discovery.locate(heir):
                 await self._links.add(address, {"meshed": False}, heir)
                 _log.info("linked, since the others are leaving", node=heir, peer=address)
 
@@ -151,14 +151,14 @@ class Mesh:
     async def _turn(self) -> float:
         """Make and remove links, as far as it can be done now; return the seconds to the next."""
         members = await self._roster.members()
-        own, me = self._roster.facts.own, members.get(self._site.node_id)
+        own, me = self._roster.facts.own, members.get(self._context.node_id)
         if own is None or me is None or me.is_removed:
             return IDLE_S
         await self._say(own, members)
         facts = await bridge.run(self._roster.facts.all)
-        own = facts[self._site.node_id]
+        own = facts[self._context.node_id]
         part = part_of(
-            self._site.node_id,
+            self._context.node_id,
             {node_id: fact.linked for node_id, fact in facts.items()},
             {node_id: fact.limited for node_id, fact in facts.items()},
         )
@@ -176,7 +176,7 @@ class Mesh:
             and facts[node_id].topology is Topology.MESH
             and self._links.known(node_id) is None
         }
-        return await self._seek(wanted - parted - {self._site.node_id}, greeted, len(members))
+        return await self._seek(wanted - parted - {self._context.node_id}, greeted, len(members))
 
     async def _say(self, own: NodeFacts, members: Iterable[int]) -> None:
         """Tell all others which links somebody made here, and whether this node has its files."""
@@ -201,7 +201,7 @@ class Mesh:
     def _is_taking_first_files(self) -> bool:
         """Whether this node has not had all files of any peer yet, and may get them soon."""
         links = [link for link in self._links.all.values() if link.record.enabled]
-        if not self._site.defaults.auto_sync or any(map(_has_synced, links)):
+        if not self._context.defaults.auto_sync or any(map(_has_synced, links)):
             return False
         now = asyncio.get_running_loop().time()
         if links:
@@ -232,7 +232,7 @@ class Mesh:
     async def _seek(self, wanted: set[int], greeted: set[int], members: int) -> float:
         """Look for some of the members that are due; return the seconds until more are."""
         now = asyncio.get_running_loop().time()
-        spread = SPREAD_S * members * self._site.jitter()
+        spread = SPREAD_S * members * self._context.jitter()
         for node_id in greeted:
             self._searches.pop(node_id, None)
         self._searches = {
@@ -250,14 +250,14 @@ class Mesh:
         """Link to a member if it answers at any address that is known."""
         search = self._searches[node_id]
         with suppress(AeorError):
-            address = await self._links.whereabouts.locate(node_id)
+            address = await self._links.discovery.locate(node_id)
             if address is not None:
                 await self._links.mesh(address, node_id)
                 _log.info("linked by the mesh", node=node_id, peer=address)
                 del self._searches[node_id]
                 return
         search.failures += 1
-        pause = backoff(search.failures, BACK_OFF_S, BACK_OFF_CAP_S, self._site.jitter())
+        pause = backoff(search.failures, BACK_OFF_S, BACK_OFF_CAP_S, self._context.jitter())
         search.due_at = asyncio.get_running_loop().time() + pause
 
 
@@ -266,4 +266,4 @@ def _may_link(facts: NodeFacts, node_id: int, part: set[int]) -> bool:
 
 
 def _has_synced(link: Link) -> bool:
-    return link.standing.synced_at is not None or link.standing.offered_at is not None
+    return link.status.synced_at is not None or link.status.offered_at is not None

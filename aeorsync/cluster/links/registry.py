@@ -76,12 +76,12 @@ class LinkRegistry:
 
     Attributes:
         all: All links by the id of their record, oldest first.
-        whereabouts: Finds the new addresses of nodes that moved.
+        discovery: Finds the new addresses of nodes that moved.
     """
 
     def __init__(
         self,
-        site: LinkContext,
+        context: LinkContext,
         roster: Roster,
         helpers: Callable[[], list[Remote]],
         versionless: VersionlessPeers,
@@ -89,18 +89,18 @@ class LinkRegistry:
         """Begin without links; `start` reads the stored ones.
 
         Args:
-            site: Dependencies shared by all links.
+            context: Dependencies shared by all links.
             roster: The nodes that belong to the cluster.
             helpers: Returns a new `Remote` for each active peer; the caller closes them.
             versionless: Speaks with peers that tell no versions.
         """
         self.all: dict[int, Link] = {}
-        self.whereabouts = PeerDiscovery(site, helpers)
-        self._site = site
-        site.heard = self.heard
+        self.discovery = PeerDiscovery(context, helpers)
+        self._context = context
+        context.heard = self.heard
         self._roster = roster
         self._versionless = versionless
-        self._book = LinkBook(site.repository)
+        self._book = LinkBook(context.repository)
         self._supervisor: Supervisor | None = None
         self._lock = asyncio.Lock()
         self._met: dict[str, int] = {}
@@ -149,7 +149,7 @@ class LinkRegistry:
     def given(self, node_id: int | None) -> PeerScope:
         """Return what a node may get from this one; ``node_id`` is None if it does not say it."""
         links = [link.record for link in self.all.values()]
-        return self._site.rights.given(scope_of_links(node_id, links))
+        return self._context.rights.given(scope_of_links(node_id, links))
 
     async def note_given(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""
@@ -258,7 +258,7 @@ class LinkRegistry:
 
     async def _may_be(self, link: Link, node_id: int) -> bool:
         """Return whether a link may lead to another node than the recorded one."""
-        if node_id == self._site.node_id or self.known(node_id) not in {None, link}:
+        if node_id == self._context.node_id or self.known(node_id) not in {None, link}:
             return False
         # A versionless peer that lost its data returns with a new id. It is no member of the
         # cluster, so its address is all that identifies it.
@@ -274,11 +274,11 @@ class LinkRegistry:
         vacant += [link.record.address for link in others if not link.is_active]
         if self.all[record.id].may_be_https:
             vacant.insert(0, encrypted(record.address))
-        return await self.whereabouts.find(record, vacant)
+        return await self.discovery.find(record, vacant)
 
     def _answers(self, node_id: int, address: object) -> str:
         """Return a sentence that says which node answers at an address."""
-        if node_id == self._site.node_id:
+        if node_id == self._context.node_id:
             return f"{address} leads to this node itself"
         link = self.known(node_id)
         who = "" if link is None or not link.record.label else f" ({link.record.label})"
@@ -313,7 +313,7 @@ class LinkRegistry:
                 if unanswered or not known.is_active:
                     settings |= _moved(known.record, address)
                 await self._change(known, settings)
-            elif member is not None and not member.is_removed and node_id != self._site.node_id:
+            elif member is not None and not member.is_removed and node_id != self._context.node_id:
                 await self._add(address, settings, node_id)
             for link in here:
                 if link in unanswered or (link is not known and self._is_given_up(link)):
@@ -321,9 +321,9 @@ class LinkRegistry:
 
     def _is_given_up(self, link: Link) -> bool:
         """Return whether a link whose address another node took may be removed."""
-        since = link.standing.behind_since
+        since = link.status.behind_since
         is_plain = not link.record.said().keys() - {"label"}
-        is_old = since is not None and self._site.wall.now_ms() - since > GIVEN_UP_MS
+        is_old = since is not None and self._context.wall.now_ms() - since > GIVEN_UP_MS
         return is_plain and is_old and not link.is_active
 
     def _at(self, address: str) -> Link | None:
@@ -346,7 +346,7 @@ class LinkRegistry:
             id=new_node_id(),
             address=address,
             node_id=node_id,
-            added_at=self._site.wall.now_ms(),
+            added_at=self._context.wall.now_ms(),
         )
         record = msgspec.structs.replace(record, **changes)
         await bridge.run(self._book.save, record)
@@ -375,11 +375,11 @@ class LinkRegistry:
         await self._versionless.forget(link.record.id)
         del self.all[link.record.id]
         if link.record.node_id is not None:  # for whoever wants the link back
-            self.whereabouts.hear(link.record.node_id, link.record.address)
+            self.discovery.hear(link.record.node_id, link.record.address)
         _log.info("link removed", peer=link.record.address, node=link.record.peer_id)
 
     def _make(self, record: LinkRecord) -> Link:
-        link = self.all[record.id] = Link(self._site, record, self.claim)
+        link = self.all[record.id] = Link(self._context, record, self.claim)
         return link
 
     def _run(self, link: Link) -> None:
@@ -428,14 +428,14 @@ class PeerDiscovery:
     along.
     """
 
-    def __init__(self, site: LinkContext, helpers: Callable[[], list[Remote]]) -> None:
+    def __init__(self, context: LinkContext, helpers: Callable[[], list[Remote]]) -> None:
         """Begin without known addresses.
 
         Args:
-            site: Dependencies shared by all links.
+            context: Dependencies shared by all links.
             helpers: Returns a new `Remote` for each active peer; the caller closes them.
         """
-        self._site = site
+        self._context = context
         self._helpers = helpers
         self._heard: dict[int, str] = {}
 
@@ -476,13 +476,13 @@ class PeerDiscovery:
         """Return the addresses at which a node says that it answers."""
         heard = self._heard.get(node_id)
         said = None
-        if self._site.roster is not None:
-            said = (await bridge.run(self._site.roster.facts.all)).get(node_id)
+        if self._context.roster is not None:
+            said = (await bridge.run(self._context.roster.facts.all)).get(node_id)
         return [*([heard] if heard else []), *(said.addresses if said else ())]
 
     async def _ask(self, node_id: int, addresses: list[str]) -> str | None:
         """Return the first of some addresses at which a node answers; None without one."""
-        answers = await asyncio.gather(*(introduce(self._site, one) for one in addresses))
+        answers = await asyncio.gather(*(introduce(self._context, one) for one in addresses))
         there = list(zip(addresses, answers, strict=True))
         for address, answer in there:
             if answer is not None:
@@ -524,11 +524,11 @@ def _fit(known: str, addresses: Iterable[str]) -> list[str]:
     return [one for one in dict.fromkeys(addresses) if not is_weaker(one, known)]
 
 
-async def introduce(site: LinkContext, address: str) -> int | None:
+async def introduce(context: LinkContext, address: str) -> int | None:
     """Return the id of the node that answers at an address; None without a prompt answer."""
-    remote = site.dial(address)
+    remote = context.dial(address)
     try:
-        reply = await remote.clock(site.wall.now_ms(), deadline_s=INTRODUCE_S)
+        reply = await remote.clock(context.wall.now_ms(), deadline_s=INTRODUCE_S)
     except AeorError:
         return None
     finally:
@@ -556,12 +556,12 @@ async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
 
-async def notify_removal(site: LinkContext, record: LinkRecord) -> Removal:
+async def notify_removal(context: LinkContext, record: LinkRecord) -> Removal:
     """Ask a peer to remove its link to this node; a failure is told in the result, not raised."""
-    remote = site.dial(record.address)
+    remote = context.dial(record.address)
     try:
         # Any answer will do: the peer has removed its link, or had none.
-        await remote.leave(site.node_id, record.node_id, LEAVE_S)
+        await remote.leave(context.node_id, record.node_id, LEAVE_S)
     except AeorError as error:
         _log.warning("peer was not told", peer=record.address, why=error.message)
         return Removal(record.peer_id, peer_told=False, reason=error.message)

@@ -70,7 +70,7 @@ Find = Callable[[LinkRecord], Awaitable[str | None]]
 
 RELAY_S: Final = 5.0
 """Seconds in which changes have to come from the nodes from which the peer has them."""
-LOOK_S: Final = 0.5
+RELAY_LOOK_S: Final = 0.5
 """Pause between two looks whether they have come."""
 STREAM_S: Final = 150.0
 """Age at which an event stream is replaced. The peer ends it with the token that opened it, which
@@ -78,7 +78,7 @@ would end the whole connection, whatever is being transferred."""
 
 BURST: Final = 5
 """Probes in a row when a connection begins."""
-PATIENCE: Final = 3
+MAX_MISSED: Final = 3
 """Probes in a row without an answer, after which the clocks no longer count as compared."""
 REST_BEATS: Final = 4
 """Heartbeats for each probe of a clock that goes as expected."""
@@ -86,7 +86,7 @@ _TOLERANCE_MS: Final = 1_000
 _SAMPLES: Final = 8
 _MAX_READING: Final = (1 << 63) - 1
 
-PAUSE_S: Final = 1.0
+NOTES_PAUSE_S: Final = 1.0
 
 OTHERS_S: Final = 60.0
 """Time that other nodes get to rewrite their own versions. Afterwards this node rewrites those
@@ -103,8 +103,8 @@ async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) 
         find: Called after each failure, to find the node's new address.
         versionless: Speaks with peers that tell no versions.
     """
-    mark = await bridge.run(LinkBook(link.site.repository).cursor, link.record)
-    link.standing.recall(mark.synced_at if mark else None)
+    mark = await bridge.run(LinkBook(link.context.repository).cursor, link.record)
+    link.status.recall(mark.synced_at if mark else None)
     while True:
         link.note_attempt()
         try:
@@ -115,13 +115,13 @@ async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) 
             await _connect(link, versionless)
         except AeorError as error:
             link.lose(error)
-            if link.site.shut_out is not None:
-                await link.site.shut_out.hear(link.record.peer_id, error)
+            if link.context.shut_out is not None:
+                await link.context.shut_out.hear(link.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
             link.lose(UnavailableError("this node let go of the link"), is_ours=is_ours)
             raise
-        await link.rest(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.site.jitter()))
+        await link.rest(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter()))
 
 
 async def _connect(link: Link, versionless: VersionlessPeers) -> None:
@@ -130,7 +130,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
     Raises:
         AeorError: The reason why it ended.
     """
-    remote = link.site.dial(link.record.address)
+    remote = link.context.dial(link.record.address)
     remote.throttle = link.throttle
     link.remote = remote
     session: Session = NodeSession(link, remote)
@@ -155,10 +155,10 @@ class NodeSession:
 
     def __init__(self, link: Link, remote: Remote) -> None:
         """Begin; ``remote`` leads to the address of ``link``, and the caller closes it."""
-        self._site = site = link.site
+        self._context = context = link.context
         self._link = link
         self._remote = remote
-        self._clock = PeerClock(site.wall)
+        self._clock = PeerClock(context.wall)
         self._state = PullState()
         self._database = 0
         self._asks_at = 0.0
@@ -176,15 +176,15 @@ class NodeSession:
             NotFoundError: The node knows no clock probe; it may tell no versions.
             AeorError: The peer does not answer, or another node answers.
         """
-        link, absence = self._link, self._site.absence
+        link, absence = self._link, self._context.absence
         try:
             reason = await self._compare_clocks()
-            if self._site.shut_out is not None:
-                self._site.shut_out.accept(link.record.peer_id)
+            if self._context.shut_out is not None:
+                self._context.shut_out.accept(link.record.peer_id)
             if absence is not None:
                 # Before any data flows, even if a person has forced the link to be active.
                 await absence.look(
-                    link.record.peer_id, lambda: self._site.dial(link.record.address)
+                    link.record.peer_id, lambda: self._context.dial(link.record.address)
                 )
         except UnauthorizedError as error:
             meaning = "it belongs to another cluster, or the clocks are minutes apart"
@@ -198,7 +198,7 @@ class NodeSession:
             ClockOffError: The clocks no longer agree.
             AeorError: Anything else that ends the connection.
         """
-        link, site = self._link, self._site
+        link, context = self._link, self._context
         self._asks_at = asyncio.get_running_loop().time()
         self._wants_echo = True
         try:
@@ -209,31 +209,31 @@ class NodeSession:
                 self._calibrate(),
                 self._greet(),
                 link.pusher.run(self._giving),
-                link.mender.run(self._context),
+                link.repairs.run(self._taking),
                 self._notes.run(self._remote),
-                rewrite_once(site.repository, site.wall, is_forced=link.is_forced),
+                rewrite_once(context.repository, context.wall, is_forced=link.is_forced),
             )
         finally:
             link.presence.lose()
 
-    def _context(self) -> PeerContext:
+    def _taking(self) -> PeerContext:
         """Return the context for a cycle that begins now."""
-        site = self._site
+        context = self._context
         return PeerContext(
-            site.repository,
+            context.repository,
             self._remote,
-            site.rights.taking(self._link.record),
-            site.node_id,
+            context.rights.taking(self._link.record),
+            context.node_id,
             self._database,
-            site.wall.now_ms(),
+            context.wall.now_ms(),
             state=self._state,
             tell=self._notes.add,
         )
 
     def _giving(self) -> PeerContext:
         """Return the context for a push that begins now."""
-        link = self._site.rights.giving(self._link.record)
-        return msgspec.structs.replace(self._context(), link=link)
+        link = self._context.rights.giving(self._link.record)
+        return msgspec.structs.replace(self._taking(), link=link)
 
     # Node id and clock
 
@@ -259,7 +259,7 @@ class NodeSession:
 
     def _note_clock(self) -> str | None:
         """Put the clock estimate into the link's status; return why data may not flow, or None."""
-        self._link.standing.clock = self._clock.estimate
+        self._link.status.clock = self._clock.estimate
         return unsettled(self._clock.estimate)
 
     async def _calibrate(self) -> None:
@@ -273,14 +273,14 @@ class NodeSession:
                 # Whether the peer is gone is decided by the event stream, when it falls silent.
                 self._link.step(LinkEvent.PROBE_FAILED)
                 missed += 1
-                if missed < PATIENCE:
+                if missed < MAX_MISSED:
                     continue
                 reason: str | None = f"{missed} clock probes in a row failed: {error.message}"
             else:
                 missed = 0
                 reason = self._note_clock()
             if not self._link.judge(reason):
-                self._clock = PeerClock(self._site.wall)
+                self._clock = PeerClock(self._context.wall)
                 raise ClockOffError(reason or "")
 
     # Files
@@ -292,10 +292,10 @@ class NodeSession:
                     await self._hear_events()
 
     async def _hear_events(self) -> None:
-        site, link = self._site, self._link
-        heartbeat_s = site.defaults.detector.heartbeat_s
+        context, link = self._context, self._link
+        heartbeat_s = context.defaults.detector.heartbeat_s
         async with aclosing(
-            self._remote.events(site.node_id, heartbeat_s, link.presence.hear)
+            self._remote.events(context.node_id, heartbeat_s, link.presence.hear)
         ) as events:
             async for event in events:
                 if isinstance(event, Heartbeat):
@@ -306,7 +306,7 @@ class NodeSession:
                 if isinstance(event, RootMoved):
                     if event.awaited:
                         self._notes.hurry()
-                    elif event.via and site.heard().issuperset(event.via):
+                    elif event.via and context.heard().issuperset(event.via):
                         self._relayed = event
                         self._has_relayed.set()
                         continue
@@ -316,7 +316,7 @@ class NodeSession:
 
     def _note_news(self) -> None:
         self._link.news.set()
-        self._link.standing.note_news()
+        self._link.status.note_news()
 
     async def _relay(self) -> None:
         """Pull what the peer has from nodes that this node hears itself, if they do not bring it.
@@ -330,16 +330,16 @@ class NodeSession:
             await self._has_relayed.wait()
             until = clock() + RELAY_S
             while not (has_all := self._has_all(self._relayed)) and clock() < until:
-                if not self._site.heard().issuperset(self._relayed.via):
+                if not self._context.heard().issuperset(self._relayed.via):
                     break
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(RELAY_LOOK_S)
             self._has_relayed.clear()
             if not has_all:
                 self._note_news()
 
     def _has_all(self, told: RootMoved) -> bool:
         """Return whether this node's trees are those that the peer has told of."""
-        head = self._site.repository.head
+        head = self._context.repository.head
         return (head.root.hex(), head.graves.hex()) == (told.root_hash, told.graves_hash)
 
     async def _greet(self) -> None:
@@ -349,57 +349,53 @@ class NodeSession:
         """
         await self._link.worked.wait()
         with suppress(AeorError):
-            reply = await self._remote.wake(self._site.node_id)
+            reply = await self._remote.wake(self._context.node_id)
             if reply.linked:
                 self._link.pusher.note_pull()
 
     async def _pull(self, ahead: str | None) -> Report:
         """Run one pull cycle, from ``ahead`` or else from the recorded cursor; see `Link.pull`."""
-        site, record = self._site, self._link.record
-        if site.roster is not None:
-            await site.roster.admit(record.peer_id)
+        context, record = self._context, self._link.record
+        if context.roster is not None:
+            await context.roster.admit(record.peer_id)
         now = asyncio.get_running_loop().time()
         asks_knowledge = ahead is None and now >= self._asks_at
         self._remote.encoding = self._link.compression
-        context = msgspec.structs.replace(
-            self._context(),
+        peer = msgspec.structs.replace(
+            self._taking(),
             # This database may have been restored from a backup, and lack changes that this node
             # once wrote itself. So until one cycle has taken everything, those are requested, too.
-            asker=None if self._wants_echo else site.node_id,
+            asker=None if self._wants_echo else context.node_id,
             asks_knowledge=asks_knowledge,
         )
-        is_first = ahead is None and await recorded_cursor(context) is None
-        cycle = (
-            partial(run_first_cycle, context) if is_first else partial(run_cycle, context, ahead)
-        )
+        is_first = ahead is None and await recorded_cursor(peer) is None
+        cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._notes.begin()
-        report = await site.tally.watch(
-            context.link, "pull", cycle, context.progress, tell=context.tell
-        )
+        report = await context.stats.watch(peer.link, "pull", cycle, peer.progress, tell=peer.tell)
         if ahead is None and not report.is_partial:
             self._wants_echo = False
             if asks_knowledge:
-                self._asks_at = asyncio.get_running_loop().time() + site.knowledge_s
-        if ahead is None and site.take is not None and site.defaults.auto_sync:
-            taken = await site.take(context.link, report)
-            taken = msgspec.structs.replace(taken, hears=sorted(site.heard()))
+                self._asks_at = asyncio.get_running_loop().time() + context.knowledge_s
+        if ahead is None and context.take is not None and context.defaults.auto_sync:
+            taken = await context.take(peer.link, report)
+            taken = msgspec.structs.replace(taken, hears=sorted(context.heard()))
             self._notes.take(taken, is_awaited=is_awaited)
-        return msgspec.structs.replace(report, is_comparable=not context.link.is_filtered)
+        return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
     async def _pull_records(self) -> None:
         """Take over keys, users and other records of the cluster, but no files.
 
         So what was revoked on another node ends here, too, while files wait for a request.
         """
-        site, context = self._site, self._context()
-        if site.roster is not None:
-            await site.roster.admit(context.link.peer_id)
-        cursor = self._records_at or await recorded_cursor(context)
-        link = msgspec.structs.replace(context.link, sync_paths=None, excludes=("/**",))
-        context = msgspec.structs.replace(context, link=link)
-        cycle = partial(run_cycle, context, cursor, lists_all=cursor is None)
-        report = await site.tally.watch(
-            link, "pull", cycle, context.progress, is_enquiry=True, tell=context.tell
+        context, peer = self._context, self._taking()
+        if context.roster is not None:
+            await context.roster.admit(peer.link.peer_id)
+        cursor = self._records_at or await recorded_cursor(peer)
+        link = msgspec.structs.replace(peer.link, sync_paths=None, excludes=("/**",))
+        peer = msgspec.structs.replace(peer, link=link)
+        cycle = partial(run_cycle, peer, cursor, lists_all=cursor is None)
+        report = await context.stats.watch(
+            link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.tell
         )
         self._records_at = report.reached
 
@@ -467,7 +463,7 @@ class CycleNotes:
     The history of both has the cycles that changed something. How far this node is, counts as its
     acknowledgement of all that was written there before (`cluster.acknowledgements`).
 
-    Both are told up to `PAUSE_S` after the end of a cycle, so that those of a burst share one
+    Both are told up to `NOTES_PAUSE_S` after the end of a cycle, so that a burst shares one
     request; but at once if a client of the peer waits for it. A peer of an older version does not
     want to know.
     """
@@ -508,7 +504,7 @@ class CycleNotes:
         while True:
             await self._has_some.wait()
             with suppress(TimeoutError):
-                async with asyncio.timeout(PAUSE_S):
+                async with asyncio.timeout(NOTES_PAUSE_S):
                     await self._is_urgent.wait()
             taken, body = self._taken, CyclesTold(list(self._waiting), self._taken)
             self._waiting.clear()

@@ -45,7 +45,7 @@ class LinkStatus:
     Attributes:
         state: Its state.
         clock: Estimated offset, round trip and jitter of the peer's clock.
-        status: Counts and times of its cycles.
+        cycles: Counts and times of its cycles.
         synced_at: When this node last had everything of the peer's; None if never.
         behind_since: Since when this node may lack changes of the peer's; None while it has all.
         is_forced: Whether the link is active only because a person forced it.
@@ -59,7 +59,7 @@ class LinkStatus:
         """Begin as paused or disconnected, without results."""
         self.state = LinkState.PAUSED if is_paused else LinkState.DISCONNECTED
         self.clock = ClockEstimate()
-        self.status = SyncStatus()
+        self.cycles = SyncStatus()
         self.synced_at: int | None = None
         self.is_forced = False
         self.offered_at: int | None = None
@@ -140,10 +140,10 @@ class LinkStatus:
     def note_attempt(self) -> None:
         """Record that a cycle or a connection begins; it may miss news reported from now on."""
         self._news_at = None
-        self.status = msgspec.structs.replace(
-            self.status,
+        self.cycles = msgspec.structs.replace(
+            self.cycles,
             last_attempt_at=self._wall.now_ms(),
-            total_syncs=self.status.total_syncs + (not self._is_trying),
+            total_syncs=self.cycles.total_syncs + (not self._is_trying),
         )
         self._is_trying = True
 
@@ -152,19 +152,19 @@ class LinkStatus:
         self._is_trying = False
         self.synced_at = self._wall.now_ms()
         self.behind_since = self._news_at
-        self.status = msgspec.structs.replace(
-            self.status, last_success_at=self.synced_at, last_error=None, consecutive_failures=0
+        self.cycles = msgspec.structs.replace(
+            self.cycles, last_success_at=self.synced_at, last_error=None, consecutive_failures=0
         )
 
     def note_failure(self, text: str) -> None:
         """Record that a cycle left something out, or that the connection broke."""
         self._is_trying = False
         self.behind_since = self.behind_since or self._wall.now_ms()
-        self.status = msgspec.structs.replace(
-            self.status,
+        self.cycles = msgspec.structs.replace(
+            self.cycles,
             last_error=text,
-            consecutive_failures=self.status.consecutive_failures + 1,
-            total_failures=self.status.total_failures + 1,
+            consecutive_failures=self.cycles.consecutive_failures + 1,
+            total_failures=self.cycles.total_failures + 1,
         )
 
     def tell(self, record: LinkRecord) -> PeerState:
@@ -178,7 +178,7 @@ class LinkStatus:
             label=record.label,
             state=shown.value,
             last_sync_at=self.synced_at,
-            sync_status=self.status,
+            sync_status=self.cycles,
             sync_paths=record.sync_paths,
             reason=self._reason,
             since=self._since,

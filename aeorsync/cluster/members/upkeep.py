@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.purging import Purging
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 
-INTERVAL_S: Final = 600.0
+THINNING_S: Final = 600.0
 _IDLE_PART: Final = 50
 """How many times as long as a look at all replaced versions took until the next one begins."""
 
@@ -31,7 +31,7 @@ _log = get_logger(__name__)
 async def thin_regularly(repository: Repository) -> None:
     """Thin out the versions of all paths again and again. Runs until cancelled."""
     loop = asyncio.get_running_loop()
-    pause_s = INTERVAL_S
+    pause_s = THINNING_S
     while True:
         await asyncio.sleep(pause_s)
         began = loop.time()
@@ -42,7 +42,7 @@ async def thin_regularly(repository: Repository) -> None:
         else:
             if removed:
                 _log.info("versions thinned out", removed=removed)
-        pause_s = max(INTERVAL_S, _IDLE_PART * (loop.time() - began))
+        pause_s = max(THINNING_S, _IDLE_PART * (loop.time() - began))
 
 
 async def purge_regularly(repository: Repository, purging: Purging) -> None:

@@ -20,6 +20,7 @@ from aeorsync.core.globs import Filter, Globs, read_globs
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.start_times import parse_start, to_glob
+from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import TEXT, Notes, packed
@@ -35,8 +36,6 @@ _FORM: Final = {"form": 2}
 """Marks records in which only what somebody has said of the link has a value."""
 _PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
 """The values in older records of which nobody had said anything."""
-Filters = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
-"""Globs of the paths that pass, None for all; and globs of exceptions, None for no exception."""
 
 E = TypeVar("E", bound=Enum)
 RESTARTING: Final = frozenset({"address", "enabled"})
@@ -97,7 +96,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     others: tuple[str, ...] = ()
     keeps_back: bool = False
     start_time: int | None = None
-    said_filters: "Filters | None" = None
+    said_filters: Filters | None = None
     meshed: bool = False
 
     @property

@@ -34,17 +34,16 @@ from typing import Final
 import msgspec
 from blake3 import blake3
 
-from aeorsync.cluster.peers.records import Filters, LinkRecord
+from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Filter
 from aeorsync.core.policies import PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, both, writable
+from aeorsync.core.write_rights import EVERYTHING, NOTHING, Filters, both, writable
 from aeorsync.storage.records.roles import PLAIN, Role
 from aeorsync.wire.limits import MAX_FILTERS
 
 _MARK_DIGITS = 16
-_NO_PATH: Filters = (None, ("/**",))
 
 _writable = lru_cache(256)(writable)
 
@@ -112,7 +111,7 @@ def scope_of_all(links: Sequence[LinkRecord]) -> PeerScope:
     excluded = dict.fromkeys(chain.from_iterable(link.exceptions or () for link in links))
     if len(included) > 1 or len(excluded) > MAX_FILTERS:
         # The paths that match two lists of globs cannot be written as one list, so none pass.
-        return _scope(_NO_PATH)
+        return _scope(NOTHING)
     return _scope((next(iter(included), None), tuple(excluded) or None))
 
 

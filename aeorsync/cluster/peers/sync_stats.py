@@ -1,6 +1,6 @@
 """Watches each cycle: tells how far it is, stops it, records it in the history, and counts it.
 
-    report = await tally.watch(link, "pull", partial(run_cycle, context), context.progress)
+    report = await stats.watch(link, "pull", partial(run_cycle, context), context.progress)
 
 A cycle that changed something, or failed, also becomes an event: it is added to `SyncStats.told`,
 which keeps the last `MAX_TOLD`, and the listeners are called.
@@ -213,14 +213,14 @@ class SyncStats:
     """Counts the cycles of one node. Belongs to the event loop.
 
     Attributes:
-        ledger: The sync history, with a row for each cycle.
+        history: The sync history, with a row for each cycle.
         sums: Sums by node id of the peer and direction.
         told: The last events, oldest first.
     """
 
-    def __init__(self, ledger: SyncHistory | None = None, wall: WallClock | None = None) -> None:
-        """Begin with empty sums; without a ledger the history is kept in memory."""
-        self.ledger = ledger or SyncHistory(None)
+    def __init__(self, history: SyncHistory | None = None, wall: WallClock | None = None) -> None:
+        """Begin with empty sums; without a history, one is kept in memory."""
+        self.history = history or SyncHistory(None)
         self.sums: dict[tuple[int, Direction], Sums] = {}
         self.told: deque[SyncEvent] = deque(maxlen=MAX_TOLD)
         self._wall = wall or SystemClock()
@@ -276,7 +276,7 @@ class SyncStats:
         peer, began_ms = link.peer_id, self._wall.now_ms()
 
         def begin() -> None:
-            rows.append(self.ledger.begin(peer, link.address, direction, began_ms))
+            rows.append(self.history.begin(peer, link.address, direction, began_ms))
 
         async def end(report: Counts) -> None:
             await bridge.await_result(begun or bridge.begin(begin))
@@ -307,7 +307,7 @@ class SyncStats:
     def hear(self, peer: int, address: str, cycles: Sequence[CycleTold]) -> None:
         """Record cycles that a peer ran with this node, as this node sees them. Blocking."""
         now_ms = self._wall.now_ms()
-        self.ledger.add(
+        self.history.add(
             CycleRow(
                 id=0,
                 peer=peer,
@@ -362,7 +362,7 @@ class SyncStats:
         self, row: int, status: Status, report: Counts | None = None, *, error: str | None
     ) -> None:
         await bridge.run(
-            self.ledger.end,
+            self.history.end,
             row,
             now_ms=self._wall.now_ms(),
             status=status,

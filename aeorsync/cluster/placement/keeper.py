@@ -42,9 +42,9 @@ _GROUP_BYTES: Final = 16 * MIB
 _PATHS: Final = 10
 _NOBODY: Final = "no node that can be reached has them"
 
-PAUSE_S: Final = 300.0
+PAST_PAUSE_S: Final = 300.0
 """Seconds between two looks, if nothing has changed which nodes keep what."""
-_MOST: Final = 100_000
+_MAX_PAST: Final = 100_000
 """Files that one look finds; the next one finds the others."""
 
 _log = get_logger(__name__)
@@ -306,7 +306,7 @@ class PastKeeper:
             _log.info(
                 "old versions fetched that belong here", files=len(lacking) - left, left=left
             )
-        if len(lacking) > _MOST and left < len(lacking):
+        if len(lacking) > _MAX_PAST and left < len(lacking):
             return  # the next look goes on at once, and until then nothing counts as lost
         if is_broken and digest != self._tried:
             self._tried = digest  # the same, once: a peer may have gone for a moment
@@ -314,7 +314,7 @@ class PastKeeper:
         if digest != self._digest:
             await bridge.run(PAST_FOR.write, self._repository, digest)
         self._digest, self._graves = digest, None if left else graves
-        self._again_at = now() + PAUSE_S
+        self._again_at = now() + PAST_PAUSE_S
 
     def _lacking(self) -> list[Content]:
         found: dict[Content, bytes] = {}
@@ -323,7 +323,7 @@ class PastKeeper:
         with closing(lacking_past(self._repository)) as steps:
             for some in steps:
                 found.update(some)
-                if len(found) > _MOST:
+                if len(found) > _MAX_PAST:
                     break
         return [*found]
 

@@ -93,7 +93,7 @@ class Leaving:
 
     def __init__(
         self,
-        site: LinkContext,
+        context: LinkContext,
         placement: Placement,
         holdings: Holdings,
         guarantees: Guarantees,
@@ -102,20 +102,20 @@ class Leaving:
         """Prepare; `run` finds out how far the others are.
 
         Args:
-            site: Dependencies shared with the links.
+            context: Dependencies shared with the links.
             placement: Which node keeps what.
             holdings: Asks other nodes what they keep.
             guarantees: Knows how far the others are.
             links: Returns the links to other nodes.
         """
-        self._repository, self._node_id = site.repository, site.node_id
-        self._rights, self._dial = site.rights, site.dial
+        self._repository, self._node_id = context.repository, context.node_id
+        self._rights, self._dial = context.rights, context.dial
         self._placement = placement
         self._holdings = holdings
         self._guarantees = guarantees
         self._links = links
-        self._files = Handover(site.repository, placement, holdings, links)
-        self._proof = Proof(site.repository, holdings)
+        self._files = Handover(context.repository, placement, holdings, links)
+        self._proof = Proof(context.repository, holdings)
         self._now = LeavingState(leaving=placement.roles.own.leaving)
         self._moved = asyncio.Event()
         self._moved.set()

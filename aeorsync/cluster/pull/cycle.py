@@ -18,8 +18,8 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed import NOTHING, InlineFiles, store_inline
-from aeorsync.cluster.peers.records import CursorRecord, Filters, LinkBook, LinkRecord
+from aeorsync.cluster.feed import NO_INLINE, InlineFiles, store_inline
+from aeorsync.cluster.peers.records import CursorRecord, LinkBook, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
@@ -36,6 +36,7 @@ from aeorsync.cluster.pull.plan import (
     without_spoiled,
 )
 from aeorsync.core.globs import Filter
+from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.peer import DiffPage, Remote
 from aeorsync.runtime import bridge
@@ -295,7 +296,7 @@ def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[
     return plan, store_inline(repository, needed_of(plan), page.chunks, held_of(plan))
 
 
-async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NOTHING) -> Complete:
+async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> Complete:
     """Fetch the files that a plan needs; entries whose files cannot be had become problems."""
     contents = needed_of(plan)
     if manifests := manifests_of(plan):

@@ -112,7 +112,7 @@ async def fetch_contents(  # what is fetched, and what is known of it
     """
     chunks = size = 0
     spoiled: Spoiled = {}
-    fitting, progress = SpaceCheck(repository, ours), progress or Progress()
+    space, progress = SpaceCheck(repository, ours), progress or Progress()
     after = sum(content.size for content in contents)
     for group in groups(contents):
         after -= sum(content.size for content in group)
@@ -122,7 +122,7 @@ async def fetch_contents(  # what is fetched, and what is known of it
             remote,
             group,
             pasts,
-            fitting,
+            space,
             progress,
             after,
             proven=proven,
@@ -131,7 +131,7 @@ async def fetch_contents(  # what is fetched, and what is known of it
         spoiled.update(await haul.bring())
         chunks += haul.chunks
         size += haul.size
-    return Fetched(chunks, size, spoiled, fitting.awaited)
+    return Fetched(chunks, size, spoiled, space.awaited)
 
 
 async def fetch_manifests(
@@ -141,9 +141,9 @@ async def fetch_manifests(
 
     Those that the peer does not have are fetched when somebody reads the file.
     """
-    fitting, progress = SpaceCheck(repository, contents), Progress()
+    space, progress = SpaceCheck(repository, contents), Progress()
     for group in groups(contents):
-        haul = _Haul(repository, remote, group, {}, fitting, progress, 0, needs_data=False)
+        haul = _Haul(repository, remote, group, {}, space, progress, 0, needs_data=False)
         haul.proven.update(group)
         await haul.bring()
 
@@ -227,7 +227,7 @@ class _Haul:
         remote: The peer.
         contents: The files that are not spoiled so far.
         pasts: For some of them, the file that this node has at the same path now.
-        fitting: Decides which files have room on the disk.
+        space: Decides which files have room on the disk.
         progress: Is told what arrives.
         after: Bytes of the files that come after these.
         lost: Chunks that cannot be had, and why.
@@ -242,7 +242,7 @@ class _Haul:
     remote: Remote
     contents: list[Content]
     pasts: Mapping[Content, Content]
-    fitting: SpaceCheck
+    space: SpaceCheck
     progress: Progress
     after: int
     lost: dict[bytes, str] = field(default_factory=dict)
@@ -267,7 +267,7 @@ class _Haul:
                 await self._fetch(found.wanted, bases, proofs)
             except FullError:
                 # Other writes filled the disk meanwhile.
-                if not await bridge.run(self.fitting.give_up, self.contents, found.wanted):
+                if not await bridge.run(self.space.give_up, self.contents, found.wanted):
                     raise
                 continue
             if proofs is not None:
@@ -281,7 +281,7 @@ class _Haul:
 
     def _look(self) -> "tuple[MissingChunks, Bases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
-        found = find_missing_that_fit(self.repository, self.contents, self.lost, self.fitting)
+        found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (self.needs_data or found.are_pieces)):
             return msgspec.structs.replace(found, wanted={}), {}, None
         bases = find_bases(self.repository, found.kept, self.pasts, found.wanted)
@@ -306,7 +306,7 @@ class _Haul:
 
         async def take(chunks: list[Chunk | Delta]) -> None:
             received = await bridge.run(
-                partial(receive, are_plain=are_plain, is_ours=self.fitting.are_ours),
+                partial(receive, are_plain=are_plain, is_ours=self.space.are_ours),
                 self.repository,
                 chunks,
                 singles,
@@ -461,11 +461,11 @@ def find_missing(
 
 
 def find_missing_that_fit(
-    repository: Repository, contents: list[Content], lost: dict[bytes, str], fitting: SpaceCheck
+    repository: Repository, contents: list[Content], lost: dict[bytes, str], space: SpaceCheck
 ) -> MissingChunks:
     """Find the missing chunks of the files that fit on the disk; spoil the others. Blocking."""
     found = find_missing(repository, contents, lost)
-    misfits = fitting.misfits(found.kept, found.wanted)
+    misfits = space.misfits(found.kept, found.wanted)
     if not misfits:
         return found
     rest = find_missing(repository, [c for c in found.kept if c not in misfits], lost)

@@ -31,7 +31,7 @@ def test_an_aeordb_node_is_there_until_it_misses_three_intervals() -> None:
     async def main() -> None:
         presence = PeerPresence(DetectorSettings(), lambda: told.append(presence.state))
         site = SimpleNamespace(wall=None, sync_interval_s=INTERVAL_S)
-        link = SimpleNamespace(site=site, standing=SimpleNamespace(), presence=presence)
+        link = SimpleNamespace(context=site, status=SimpleNamespace(), presence=presence)
         session = AeordbSession(link, _Healthy(), AeordbPeerBook())  # type: ignore[arg-type]
 
         async def pass_by(seconds: int) -> None:

@@ -287,7 +287,7 @@ def test_health_has_four_fields_and_names_who_is_missing(call: Browser, links: L
 
 
 def fill(call: Browser) -> list[int]:
-    ledger = call.here.node.tally.ledger
+    ledger = call.here.node.tally.history
     ids = []
     for number in range(9):
         at = NOW + number
@@ -359,7 +359,7 @@ def test_a_filter_that_cannot_be_meant_is_refused_with_what_can(
 
 def test_the_greatest_node_id_can_be_asked_for(call: Browser) -> None:
     greatest = (1 << 63) - 1
-    row = call.here.node.tally.ledger.begin(greatest, "http://b:1", "pull", NOW)
+    row = call.here.node.tally.history.begin(greatest, "http://b:1", "pull", NOW)
     assert history(call, f"?peer={greatest}") == ([row], False)
 
 

@@ -82,7 +82,7 @@ def test_a_clock_that_goes_off_stops_the_data_and_one_that_comes_back_lets_it_fl
             while link.is_active:
                 peer.tell("heartbeat", BEAT)
                 await asyncio.sleep(0.001)
-            assert link.standing.state is LinkState.HONEYMOON
+            assert link.status.state is LinkState.HONEYMOON
             put(peer.repository, "/a", b"one")
             await until(lambda: not peer.listeners)
             assert files(ours) == {}
@@ -322,7 +322,7 @@ def test_force_overrules_the_clock_until_the_link_breaks(ours: Repository, peer:
 
     async def main() -> None:
         async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.standing.state is LinkState.HONEYMOON)
+            await until(lambda: link.status.state is LinkState.HONEYMOON)
             link.force()
             await until(lambda: files(ours) and peer.listeners)
             for _ in range(2):
@@ -331,7 +331,7 @@ def test_force_overrules_the_clock_until_the_link_breaks(ours: Repository, peer:
                 await until(partial(has_probed_since, peer, probes))
             assert link.is_active
             await peer.hang_up()
-            await until(lambda: link.standing.state is LinkState.HONEYMOON)
+            await until(lambda: link.status.state is LinkState.HONEYMOON)
 
     run(main())
 

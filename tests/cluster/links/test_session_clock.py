@@ -84,7 +84,7 @@ def test_a_probe_that_fails_in_the_honeymoon_prolongs_it_and_is_told(
     async def main() -> None:
         async with running(make_link(ours, peer)) as link:
             await until(lambda: "probe failed" in (link.peer_state().reason or ""))
-            assert link.standing.state is LinkState.HONEYMOON
+            assert link.status.state is LinkState.HONEYMOON
             assert "busy" in (link.peer_state().reason or "")
             assert peer.asked("/sync/diff") == []
             peer.status.clear()
@@ -102,7 +102,7 @@ def test_an_uneven_way_keeps_a_link_in_its_honeymoon(
     async def main() -> None:
         async with running(make_link(ours, peer)) as link:
             await until(lambda: "round trips differ" in (link.peer_state().reason or ""))
-            assert link.standing.state is LinkState.HONEYMOON
+            assert link.status.state is LinkState.HONEYMOON
             assert peer.asked("/sync/diff") == []
             monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", 1000)
             await until(lambda: link.is_active)

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.usefixtures("short_pauses")
 def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_make_none(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "PAUSE_S", 0.3)
+    monkeypatch.setattr(session, "NOTES_PAUSE_S", 0.3)
     peer.status["/sync/cycles"] = (200, b'{"noted":1}')
 
     async def main() -> None:
@@ -42,7 +42,7 @@ def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_make_no
 def test_a_peer_that_does_not_want_to_know_is_told_once(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "PAUSE_S", 0.01)
+    monkeypatch.setattr(session, "NOTES_PAUSE_S", 0.01)
 
     async def main() -> None:
         async with running(make_link(ours, peer)) as link:

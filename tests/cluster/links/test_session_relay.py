@@ -29,7 +29,7 @@ def other() -> Iterator[FakePeer]:
 
 @pytest.fixture(autouse=True)
 def short_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "LOOK_S", 0.01)
+    monkeypatch.setattr(session, "RELAY_LOOK_S", 0.01)
 
 
 @asynccontextmanager

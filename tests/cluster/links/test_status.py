@@ -10,36 +10,36 @@ RECORD = LinkRecord(id=1, address="http://127.0.0.1:1")
 
 def test_a_peer_that_pushes_keeps_us_in_step_until_it_falls_silent() -> None:
     wall = FakeClock()
-    standing = LinkStatus(wall, is_paused=False)
-    assert standing.tell(RECORD).behind_since is not None
-    standing.note_offer()
+    status = LinkStatus(wall, is_paused=False)
+    assert status.tell(RECORD).behind_since is not None
+    status.note_offer()
     taken_at = wall.now
-    standing.note_failure("cannot reach it")
+    status.note_failure("cannot reach it")
     wall.now += OFFER_MS - 100
-    assert standing.tell(RECORD).behind_since is None
-    assert standing.tell(RECORD).last_offer_at == taken_at
+    assert status.tell(RECORD).behind_since is None
+    assert status.tell(RECORD).last_offer_at == taken_at
     wall.now += 200
-    assert standing.tell(RECORD).behind_since == taken_at
+    assert status.tell(RECORD).behind_since == taken_at
 
 
 def test_pushes_excuse_no_lag_of_a_link_that_is_active() -> None:
-    standing = LinkStatus(FakeClock(), is_paused=False)
-    standing.note_offer()
-    standing.step(RECORD, LinkEvent.CONNECTED)
-    standing.step(RECORD, LinkEvent.CLOCK_SETTLED)
-    standing.note_news()
-    assert standing.tell(RECORD).behind_since is not None
+    status = LinkStatus(FakeClock(), is_paused=False)
+    status.note_offer()
+    status.step(RECORD, LinkEvent.CONNECTED)
+    status.step(RECORD, LinkEvent.CLOCK_SETTLED)
+    status.note_news()
+    assert status.tell(RECORD).behind_since is not None
 
 
 def test_what_was_pushed_before_a_link_broke_does_not_hide_that_it_is_broken() -> None:
     wall = FakeClock()
-    standing = LinkStatus(wall, is_paused=False)
-    standing.note_offer()
-    standing.step(RECORD, LinkEvent.CONNECTED)
-    standing.step(RECORD, LinkEvent.CLOCK_SETTLED)
-    standing.note_success()
-    assert standing.tell(RECORD).behind_since is None
-    standing.step(RECORD, LinkEvent.LOST)
-    assert standing.tell(RECORD).behind_since is not None
-    standing.note_offer()
-    assert standing.tell(RECORD).behind_since is None
+    status = LinkStatus(wall, is_paused=False)
+    status.note_offer()
+    status.step(RECORD, LinkEvent.CONNECTED)
+    status.step(RECORD, LinkEvent.CLOCK_SETTLED)
+    status.note_success()
+    assert status.tell(RECORD).behind_since is None
+    status.step(RECORD, LinkEvent.LOST)
+    assert status.tell(RECORD).behind_since is not None
+    status.note_offer()
+    assert status.tell(RECORD).behind_since is None

@@ -2,9 +2,10 @@
 
 import pytest
 
-from aeorsync.cluster.peers.records import Filters, LinkRecord
+from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope, scope_of_links
 from aeorsync.core.auth.access import Op
+from aeorsync.core.write_rights import Filters
 from aeorsync.wire.limits import MAX_FILTERS
 
 PUBLIC = ("/public/**",)

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.status import LinkStatus
-from aeorsync.cluster.peers import sync_stats as tally_module
+from aeorsync.cluster.peers import sync_stats
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.sync_stats import SyncCompleted, SyncFailed, SyncStats
 from aeorsync.cluster.pull.cycle import Report
@@ -32,63 +32,63 @@ async def cycle(outcome: Report | BaseException) -> Report:
     return outcome
 
 
-def watch(tally: SyncStats, outcome: Report | BaseException) -> CycleRow:
+def watch(stats: SyncStats, outcome: Report | BaseException) -> CycleRow:
     async def main() -> None:
-        await tally.watch(LINK, "pull", partial(cycle, outcome))
+        await stats.watch(LINK, "pull", partial(cycle, outcome))
 
     if isinstance(outcome, BaseException):
         with pytest.raises(type(outcome)):
             run(main())
     else:
         run(main())
-    return tally.ledger.rows()[0]
+    return stats.history.rows()[0]
 
 
 def test_each_way_a_cycle_can_end_is_written_down_and_counted() -> None:
-    tally = SyncStats(wall=FakeClock())
-    good = watch(tally, Report(told=9, skipped=2, changed=7, files=5, bytes=400))
+    stats = SyncStats(wall=FakeClock())
+    good = watch(stats, Report(told=9, skipped=2, changed=7, files=5, bytes=400))
     assert (good.status, good.files, good.skipped, good.bytes) == ("success", 5, 2, 400)
     assert (good.peer, good.address, good.direction, good.error) == (2, ADDRESS, "pull", None)
     problem = (Problem("/a", "it is bad"),)
-    partly = watch(tally, Report(problems=problem, problem_count=1, files=1, bytes=9))
+    partly = watch(stats, Report(problems=problem, problem_count=1, files=1, bytes=9))
     assert (partly.status, partly.files) == ("partial", 1)
     assert partly.error == "1 not taken, first /a: it is bad"
-    bad = watch(tally, UnavailableError("nobody there"))
+    bad = watch(stats, UnavailableError("nobody there"))
     assert (bad.status, bad.error) == ("failed", "nobody there")
-    bug = watch(tally, ValueError("secret"))
+    bug = watch(stats, ValueError("secret"))
     assert bug.status == "failed"
     assert "secret" not in (bug.error or "")
-    sums = tally.sums[2, "pull"]
+    sums = stats.sums[2, "pull"]
     assert sums.cycles == {"success": 1, "partial": 1, "failed": 2}
     assert (sums.bytes, sums.files, sums.failures) == (409, 6, 2)
 
 
 def test_what_changed_something_or_failed_is_told_and_nothing_else() -> None:
-    tally = SyncStats(wall=FakeClock())
+    stats = SyncStats(wall=FakeClock())
     heard: list[int] = []
-    tally.listen(lambda: heard.append(tally.number))
-    watch(tally, Report(told=3, skipped=3))
-    watch(tally, Report(changed=4, conflicts=1))
-    watch(tally, UnavailableError("one"))
-    watch(tally, UnavailableError("two"))
-    watch(tally, Report())
-    watch(tally, UnavailableError("three"))
-    assert [told.payload for told in tally.told] == [
+    stats.listen(lambda: heard.append(stats.number))
+    watch(stats, Report(told=3, skipped=3))
+    watch(stats, Report(changed=4, conflicts=1))
+    watch(stats, UnavailableError("one"))
+    watch(stats, UnavailableError("two"))
+    watch(stats, Report())
+    watch(stats, UnavailableError("three"))
+    assert [told.payload for told in stats.told] == [
         SyncCompleted(2, "pull", 4, 1),
         SyncFailed(2, "pull", "one", 1),
         SyncFailed(2, "pull", "two", 2),
         SyncFailed(2, "pull", "three", 1),
     ]
-    assert heard == [told.number for told in tally.told] == [1, 2, 3, 4]
+    assert heard == [told.number for told in stats.told] == [1, 2, 3, 4]
 
 
 def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -> None:
-    tally = SyncStats(wall=FakeClock())
+    stats = SyncStats(wall=FakeClock())
 
     async def main() -> None:
         for turns in range(12):
             task = asyncio.create_task(
-                tally.watch(LINK, "push", lambda: asyncio.sleep(60, Report()))
+                stats.watch(LINK, "push", lambda: asyncio.sleep(60, Report()))
             )
             for _ in range(turns):
                 await asyncio.sleep(0.0005)
@@ -97,24 +97,24 @@ def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -> None
                 await task
 
     run(main())
-    rows = tally.ledger.rows()
+    rows = stats.history.rows()
     assert rows
     assert {row.status for row in rows} == {"failed"}
     assert "broken off" in (rows[0].error or "")
-    assert not tally.told
+    assert not stats.told
 
 
 def test_sums_of_ever_new_node_ids_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tally_module, "MAX_PEERS", 3)
-    tally = SyncStats(wall=FakeClock())
+    monkeypatch.setattr(sync_stats, "MAX_PEERS", 3)
+    stats = SyncStats(wall=FakeClock())
 
     async def main() -> None:
         for number in range(1, 9):
             link = LinkRecord(id=1, address=ADDRESS, node_id=number)
-            await tally.watch(link, "pull", partial(cycle, Report()))
+            await stats.watch(link, "pull", partial(cycle, Report()))
 
     run(main())
-    assert list(tally.sums) == [(6, "pull"), (7, "pull"), (8, "pull")]
+    assert list(stats.sums) == [(6, "pull"), (7, "pull"), (8, "pull")]
 
 
 @pytest.mark.usefixtures("short_pauses")
@@ -131,7 +131,7 @@ def test_a_link_writes_down_its_cycles(ours: Repository, peer: FakePeer) -> None
         return link
 
     link = run(main())
-    newest, *_, oldest = link.site.tally.ledger.rows()
+    newest, *_, oldest = link.context.stats.history.rows()
     assert (oldest.status, oldest.files, oldest.peer) == ("success", 1, 2)
     assert newest.status == "failed"
     assert "sorry" in (newest.error or "")
@@ -178,19 +178,19 @@ def test_a_link_knows_since_when_it_is_behind(ours: Repository, peer: FakePeer) 
 
 
 def test_news_that_comes_during_a_cycle_is_not_forgotten_when_it_ends() -> None:
-    standing = LinkStatus(FakeClock(), is_paused=False)
+    status = LinkStatus(FakeClock(), is_paused=False)
     record = LinkRecord(id=1, address=ADDRESS)
-    standing.step(record, LinkEvent.CONNECTED)
-    standing.step(record, LinkEvent.CLOCK_SETTLED)
-    standing.note_attempt()
-    standing.note_news()
-    came = standing.behind_since
-    standing.note_news()
-    standing.note_success()
-    assert standing.behind_since is not None
-    assert standing.behind_since >= (came or 0)
-    standing.note_attempt()
-    standing.note_success()
-    assert standing.behind_since is None
-    standing.step(record, LinkEvent.CLOCK_OFF)
-    assert standing.behind_since is not None
+    status.step(record, LinkEvent.CONNECTED)
+    status.step(record, LinkEvent.CLOCK_SETTLED)
+    status.note_attempt()
+    status.note_news()
+    came = status.behind_since
+    status.note_news()
+    status.note_success()
+    assert status.behind_since is not None
+    assert status.behind_since >= (came or 0)
+    status.note_attempt()
+    status.note_success()
+    assert status.behind_since is None
+    status.step(record, LinkEvent.CLOCK_OFF)
+    assert status.behind_since is not None

@@ -51,7 +51,7 @@ def test_what_one_look_does_not_find_the_next_one_does(monkeypatch: pytest.Monke
             yield from ({content: key} for content, key in some.items())
 
     monkeypatch.setattr(fetching, "lacking_past", one_by_one)
-    monkeypatch.setattr(fetching, "_MOST", 0)
+    monkeypatch.setattr(fetching, "_MAX_PAST", 0)
 
     async def story(it: Story) -> None:
         old = []

@@ -82,7 +82,7 @@ class Live:
             commits=bus,
             dial=self._dial,
             jitter=randomness.fraction,
-            tally=tally,
+            stats=tally,
             defaults=LinkDefaults(detector=DETECTOR),
         )
         accounts = Accounts(node.repository)
