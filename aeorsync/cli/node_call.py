@@ -23,8 +23,11 @@ from aeorsync.errors import (
     AeorError,
     DeniedError,
     FailedError,
+    ForgedError,
     FullError,
     NotFoundError,
+    OtherFolderError,
+    PassphraseError,
     QuorumError,
     StartupError,
     UnauthorizedError,
@@ -83,6 +86,12 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.
 DEADLINE_S: Final = 30.0
 _ANSWERS: Final = FailedError | FullError | QuorumError
 """Errors of a server that can be reached."""
+_CODES: Final = {
+    NotFoundError: Exit.NOT_FOUND,
+    ForgedError: Exit.PROBLEMS,
+    OtherFolderError: Exit.FOLDER_GONE,
+    PassphraseError: Exit.LOCKED,
+}
 
 
 class CommandError(AeorError):
@@ -113,9 +122,12 @@ def refused(node: Target, error: AeorError) -> CommandError:
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnauthorizedError | DeniedError):
         return CommandError(hints.refusal(node, error, words(error)), Exit.NODE_REFUSED)
-    return CommandError(
-        words(error), Exit.NOT_FOUND if isinstance(error, NotFoundError) else Exit.FAILED
-    )
+    return CommandError(words(error), exit_code_of(error))
+
+
+def exit_code_of(error: Exception) -> int:
+    """Return the exit code for an error that has none of its own."""
+    return next((code for kind, code in _CODES.items() if isinstance(error, kind)), Exit.FAILED)
 
 
 def words(error: AeorError | OSError) -> str:

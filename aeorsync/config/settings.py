@@ -60,6 +60,8 @@ __all__ = [
     "DEFAULT_PROFILE",
     "DEFAULT_URL",
     "KEY_VARIABLE",
+    "NEW_PASSPHRASE_VARIABLE",
+    "PASSPHRASE_VARIABLE",
     "PROFILE_VARIABLE",
     "SETTINGS",
     "URL_VARIABLE",
@@ -77,10 +79,13 @@ __all__ = [
     "is_service",
     "load",
     "misspelt",
+    "secret",
     "target",
 ]
 
 DEBUG_VARIABLE: Final = "AEORSYNC_DEBUG"
+PASSPHRASE_VARIABLE: Final = "AEORSYNC_PASSPHRASE"  # noqa: S105  # its name
+NEW_PASSPHRASE_VARIABLE: Final = "AEORSYNC_NEW_PASSPHRASE"  # noqa: S105  # its name
 _PREFIX: Final = "AEORSYNC_"
 _COLOURS: Final = ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
 
@@ -238,6 +243,15 @@ def debugging(environment: Mapping[str, str] = os.environ) -> bool:
     return environment.get(DEBUG_VARIABLE, "").lower() in {"1", "true", "yes", "on"}
 
 
+def secret(name: str, environment: Mapping[str, str] = os.environ) -> str:
+    """Return the secret in a variable, or in the file that ``NAME_FILE`` names; empty for none.
+
+    Raises:
+        StartupError: That file cannot be read.
+    """
+    return variable(environment, name)
+
+
 def is_service(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether systemd started this very process, not one of which it is a child."""
     return environment.get("SYSTEMD_EXEC_PID") == str(os.getpid())
@@ -273,7 +287,7 @@ def environment_kept() -> Iterator[None]:
 def misspelt(environment: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield a warning for each unknown variable that looks like a misspelt setting."""
     others = [DEBUG_VARIABLE, URL_VARIABLE, CA_VARIABLE, KEY_VARIABLE, PROFILE_VARIABLE]
-    others += [f"{name}_FILE" for name in SECRETS]
+    others += [*SECRETS, *(f"{name}_FILE" for name in SECRETS)]
     known = {name.removeprefix(_PREFIX) for name in (*others, *(one.env for one in SETTINGS))}
     for name in sorted(environment):
         word = name.removeprefix(_PREFIX)

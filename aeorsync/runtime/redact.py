@@ -20,6 +20,7 @@ SECRET_NAMES: Final = frozenset(
         "cluster_token",
         "cookie",
         "join_token",
+        "passphrase",
         "password",
         "refresh_token",
         "root_key",

@@ -1,0 +1,60 @@
+"""Gets the passphrase of a private folder: from a variable or the terminal, never from a flag."""
+
+import sys
+from typing import Final
+
+import typer
+
+from aeorsync.config.settings import PASSPHRASE_VARIABLE, Exit, secret
+from aeorsync.errors import StartupError
+from aeorsync.runtime.redact import printable
+
+_TERMINAL: Final = "/dev/tty"
+
+
+def ask_passphrase(root: str, *, is_new: bool = False) -> str:
+    """Return the passphrase of the variable, or else ask for it; twice if it is new. Blocking.
+
+    Raises:
+        StartupError: There is neither a variable nor a terminal, or the user gave none.
+    """
+    return secret(PASSPHRASE_VARIABLE) or type_passphrase(root, PASSPHRASE_VARIABLE, is_new=is_new)
+
+
+def type_passphrase(root: str, variable: str, *, is_new: bool) -> str:
+    """Ask at the terminal, without echo; ``variable`` is where programs give it. Blocking.
+
+    Raises:
+        StartupError: There is no terminal, or the user gave none.
+    """
+    what = "new passphrase" if is_new else "passphrase"
+    if not _has_terminal():
+        raise StartupError(
+            f"{root} {'needs a' if is_new else 'is private and needs its'} {what}, and there is no"
+            f" terminal to ask at. Nothing was changed. Set {variable}, or {variable}_FILE",
+            Exit.USAGE,
+        )
+    typed = _typed(f"{what.capitalize()} of {printable(root)} (not shown)")
+    if not typed:
+        raise StartupError("a passphrase cannot be empty; nothing was changed", Exit.USAGE)
+    if is_new and typed != _typed("The same again"):
+        raise StartupError("the two passphrases differ; nothing was changed", Exit.USAGE)
+    return typed
+
+
+def _has_terminal() -> bool:
+    """Whether a person can be asked, also while a file comes through standard input."""
+    if sys.stdin.isatty():
+        return True
+    try:
+        with open(_TERMINAL, "rb"):  # noqa: PTH123  # pathlib takes a while to load
+            return sys.stderr.isatty()
+    except OSError:
+        return False
+
+
+def _typed(prompt: str) -> str:
+    try:
+        return str(typer.prompt(prompt, hide_input=True, default="", show_default=False, err=True))
+    except typer.Abort as error:
+        raise StartupError("interrupted", Exit.INTERRUPTED) from error
