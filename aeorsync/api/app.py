@@ -135,14 +135,7 @@ class App:
         cors: Cors = NO_CORS,
         pages: Pages | None = None,
     ) -> None:
-        """Begin.
-
-        Args:
-            gate: Has the node once it is ready.
-            endpoints: The route table.
-            cors: Which pages of other origins may call.
-            pages: The web console, and what public links need of it; None without.
-        """
+        """Serve ``endpoints``; ``pages`` has the console and what public links need of it."""
         self._gate = gate
         self._pages = pages
         self._cors = cors

@@ -34,15 +34,7 @@ _ANY: Final = {"0.0.0.0", "::"}  # noqa: S104
 
 @dataclass(frozen=True, slots=True)
 class Background:
-    """The work of a node that no request asks for.
-
-    Attributes:
-        node: The node.
-        data: Its data.
-        settings: Its settings.
-        srv: Links to the nodes that SRV records name.
-        supervisor: Runs the loops, and stops them.
-    """
+    """The work of a node that no request asks for."""
 
     node: Node
     data: Data
@@ -53,12 +45,7 @@ class Background:
     async def begin(self, port: int, restart: Callable[[], None]) -> None:
         """Begin the work; where several processes are the node, one of them does it.
 
-        Args:
-            port: The port at which this process listens.
-            restart: Makes the node restart within its process.
-
-        Raises:
-            StartupError: Nobody said where other processes reach this one.
+        ``restart`` makes the node restart within its process.
         """
         self.supervisor.start("keys", watching_keys(self.node))
         if self.settings.shared is None:
@@ -108,13 +95,7 @@ def open_search(
 def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
     """Return where other processes of the same node reach this one.
 
-    Args:
-        settings: The settings; they may say it.
-        port: The port at which this process listens.
-        seen_at: The address from which it calls the database; None if that is on this machine.
-
-    Raises:
-        StartupError: The settings do not say it, and it listens to its own machine only.
+    ``seen_at`` is the address from which it calls the database; None if that is on this machine.
     """
     place, host = settings.shared, settings.host
     if place is not None and place.own_url is not None:

@@ -35,15 +35,7 @@ class Caretaking:
         work: Callable[[], Awaitable[None]],
         restart: Callable[[], None],
     ) -> None:
-        """Prepare; `look` begins.
-
-        Args:
-            node: The node.
-            store: Its store.
-            url: Where the other processes reach this one.
-            work: Begins the work.
-            restart: Makes the node restart within its process.
-        """
+        """Prepare; `look` begins. Other processes reach this one at ``url``."""
         self._node = node
         self._store = store
         self._url = url

@@ -41,13 +41,8 @@ class OwnCertificate:
     ) -> None:
         """Prepare; `renew` makes the certificate.
 
-        Args:
-            file: Where it is stored.
-            authority: The authority of the cluster.
-            node_id: This node.
-            names: Returns the names and addresses at which others reach this node. Blocking.
-            wall: The clock.
-            show: Called with the serial of each new certificate once it is in the file.
+        ``names`` returns the names and addresses at which others reach this node, and blocks.
+        ``show`` gets the serial of each new certificate once it is in the file.
         """
         self._file = file
         self._authority = authority
@@ -60,8 +55,7 @@ class OwnCertificate:
     async def renew(self, revoked_until: int = 0) -> None:
         """Make a certificate, if there is none that will do.
 
-        Args:
-            revoked_until: For a new key; see `Authority.issue`.
+        ``revoked_until`` is for a new key; see `Authority.issue`.
 
         Raises:
             StartupError: It cannot be stored.

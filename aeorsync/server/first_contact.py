@@ -13,12 +13,7 @@ from aeorsync.remote.trust import trust_cluster
 
 
 class UnknownAuthorityError(StartupError):
-    """Nobody has said yet whether the authority of the cluster to join is the right one.
-
-    Attributes:
-        fingerprint: That of the authority.
-        question: What somebody at a terminal has to decide.
-    """
+    """Nobody has said yet whether the authority of the cluster to join is the right one."""
 
     def __init__(self, address: str, fingerprint: str) -> None:
         text = (
@@ -28,16 +23,15 @@ class UnknownAuthorityError(StartupError):
         )
         super().__init__(text, Exit.TLS)
         self.fingerprint = fingerprint
+        # What somebody at a terminal has to decide.
         self.question = ask_to_trust(address, fingerprint)
 
 
 async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
     """Return what connects to the node that is to be joined, and trusts nobody else there.
 
-    Args:
-        address: Base URL of that node.
-        given: The fingerprint of its authority; None if nobody gave it.
-        dial: Connects to nodes whose certificates are trusted already.
+    ``given`` is the fingerprint of its authority, if somebody gave it. ``dial`` connects to nodes
+    whose certificates are trusted already.
 
     Raises:
         UnknownAuthorityError: The authority is unknown, and no fingerprint was given.

@@ -26,24 +26,14 @@ from aeorsync.storage.signing_key import go_on_with, has_run
 
 @dataclass(frozen=True, slots=True)
 class IdentityKeys:
-    """What an identity file has.
-
-    Attributes:
-        file: The file.
-        identity: Its keys.
-        new_root_key: The root key, if this start made the file; it cannot be shown again.
-    """
+    """What an identity file has."""
 
     file: Path
     identity: Identity
-    new_root_key: str | None
+    new_root_key: str | None  # the root key, if this start made the file; it cannot be shown again
 
     def begin(self, repository: Repository) -> SigningKey:
-        """Return the signing key, with which the node goes on.
-
-        Raises:
-            StartupError: The data belongs to another one.
-        """
+        """Return the signing key with which the node goes on; refuse data of another key."""
         key = SigningKey.from_text(self.identity.signing_key)
         try:
             go_on_with(repository, key, self.file)
@@ -59,12 +49,7 @@ class IdentityKeys:
 def identity_keys(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
     """Return the keys in the identity file that the settings name; None if they name none.
 
-    Args:
-        settings: The settings of the node.
-        repository: Its data; None if there is none yet.
-
-    Raises:
-        StartupError: The file cannot be read or written, or it is missing beside old data.
+    ``repository`` is None if the node has no data yet.
     """
     file = settings.identity_file
     if file is None:

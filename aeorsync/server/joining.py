@@ -85,18 +85,7 @@ class _MembersShown(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Joiner:
-    """Joins clusters for one running node. Belongs to its event loop.
-
-    Attributes:
-        settings: The settings of the node.
-        folder: Its data folder.
-        data: Its files and keys.
-        member: The node as a member of its cluster.
-        gate: The gate of its API.
-        port: The port at which it listens.
-        dial: Connects to other nodes.
-        restart: Makes the node restart within its process.
-    """
+    """Joins clusters for one running node. Belongs to its event loop."""
 
     settings: Settings
     folder: DataFolder
@@ -105,7 +94,7 @@ class Joiner:
     gate: StartupGate
     port: int
     dial: Dial
-    restart: Callable[[], None]
+    restart: Callable[[], None]  # makes the node restart within its process
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     _has_joined: bool = False
 
@@ -114,16 +103,10 @@ class Joiner:
 
         If this raises, nothing has changed on this node.
 
-        Args:
-            request: The other node.
-            is_host: Whether the other node joins this one's cluster if both are alone, and a node
-                that is alone brings its files along without further consent.
+        With ``is_host``, the other node joins this one's cluster if both are alone, and a node
+        that is alone brings its files along without further consent.
 
         Raises:
-            BadRequestError: A setting is malformed, or the cluster refused.
-            BusyError: This node is joining already.
-            ConflictError: This node cannot take over another key.
-            UnavailableError: The cluster does not answer, or its certificate is not trusted.
             WouldMergeError: A person has to agree first.
         """
         if self._lock.locked() or self._has_joined:
@@ -213,7 +196,6 @@ class Joiner:
         """Tell the other node, which is alone, to join this cluster.
 
         Raises:
-            AeorError: It refused, or did not answer.
             NotFoundError: It cannot do that while it runs.
             WouldMergeError: It has files of its own, and no person agreed that they come along.
         """

@@ -19,11 +19,7 @@ def listen(settings: Settings) -> list[socket.socket]:
 
 @contextmanager
 def listening_for_others(settings: Settings) -> Iterator[list[socket.socket]]:
-    """Listen at ``--cluster-port`` until the end of the block; yields no socket if there is none.
-
-    Raises:
-        StartupError: The port is taken.
-    """
+    """Listen at ``--cluster-port`` until the end of the block; yields no socket without one."""
     with ExitStack() as stack:
         port = settings.cluster_port
         sockets = listen_at(settings.host, port, "--cluster-port") if port else []
@@ -33,13 +29,8 @@ def listening_for_others(settings: Settings) -> Iterator[list[socket.socket]]:
 def listen_at(host: str, port: int, flag: str) -> list[socket.socket]:
     """Listen at all addresses of a host, at one port; the caller closes the sockets.
 
-    Args:
-        host: An address or a name.
-        port: 0 for any free one.
-        flag: What chooses the port, for the error.
-
-    Raises:
-        StartupError: The port is taken at one of them, or this machine has none of them.
+    Port 0 takes any free one; ``flag`` is what chooses the port, for the error. It fails if the
+    port is taken at one of the addresses, or if this machine has none of them.
     """
     try:
         return _listen(host, port)

@@ -26,11 +26,7 @@ HELD_SECONDS: Final = 0.5
 
 
 class BodyProtocol(asyncio.BufferedProtocol):
-    """Is the protocol of a connection while the rest of one body arrives.
-
-    Attributes:
-        heard_at: When the last byte came, by the clock of the event loop.
-    """
+    """Is the protocol of a connection while the rest of one body arrives."""
 
     def __init__(self, connection: HttpToolsProtocol, left: int) -> None:
         """Take the place of the connection's protocol until ``left`` more bytes have come."""
@@ -39,6 +35,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._lender: Lender | None = None
         self._owes = False
         self._timer: asyncio.TimerHandle | None = None
+        # When the last byte came, by the clock of the event loop.
         self.heard_at = connection.loop.time()
         self._read_with(self)
 

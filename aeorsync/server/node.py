@@ -71,48 +71,31 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """A node that has just become ready.
-
-    Attributes:
-        version: Version of this package.
-        url: The URL at which it answers.
-        host: The address it listens on.
-        data: Its data folder.
-        node_id: Its id.
-        root_key: The root key, if no start has shown it yet; it cannot be shown again.
-        joined: URL of the node that admitted it to a cluster during this start.
-        shares_keys: Whether the API keys of that node are valid here.
-        is_open: Whether auth is disabled.
-        console: Address of the web console; where ``root_key`` is set, a link that signs in once.
-            None if the console is off.
-        fingerprint: That of the cluster's authority, if it signed the certificate of this node.
-    """
+    """A node that has just become ready."""
 
     version: str
     url: str
     host: str
     data: Path
     node_id: int
-    root_key: str | None
-    joined: str | None
-    shares_keys: bool
-    is_open: bool
+    root_key: str | None  # the root key, if no start has shown it yet; it cannot be shown again
+    joined: str | None  # URL of the node that admitted it to a cluster during this start
+    shares_keys: bool  # whether the API keys of that node are valid here
+    is_open: bool  # whether auth is disabled
+    # Address of the web console; where ``root_key`` is set, a link that signs in once. None if the
+    # console is off.
     console: str | None = None
+    # That of the cluster's authority, if it signed the certificate of this node.
     fingerprint: str | None = None
 
 
 def run(
     settings: Settings, announce: Callable[[Ready], None], reread: Reread | None = None
 ) -> int:
-    """Run a node until it is told to stop.
+    """Run a node until it is told to stop, and return the exit code.
 
-    Args:
-        settings: The settings of the node.
-        announce: Called when the node is ready; after a restart only with a new root key.
-        reread: Reads the settings again; None where they cannot change.
-
-    Returns:
-        The exit code.
+    ``announce`` is called when the node is ready; after a restart only with a new root key.
+    ``reread`` reads the settings again, where they can change.
 
     Raises:
         StartupError: The node could not start; it leaves nothing unfinished behind.
@@ -221,11 +204,7 @@ async def _serve(
 async def _until_stopped(
     stop: asyncio.Event, rereading: Reloader, serving: "asyncio.Task[None]"
 ) -> Settings | None:
-    """Wait until the node is told to stop; returns the new settings if it is to restart.
-
-    Raises:
-        StartupError: The web server ended by itself.
-    """
+    """Wait until the node is told to stop; returns the new settings if it is to restart."""
     wish = asyncio.create_task(stop.wait())
     change = asyncio.create_task(rereading.following())
     await asyncio.wait({wish, change, serving}, return_when=asyncio.FIRST_COMPLETED)
@@ -250,14 +229,8 @@ async def _running(  # a node is put together here, by name
 ) -> AsyncIterator[Ready]:
     """Open the data folder and start the node; at the end, stop the node and close the folder.
 
-    Args:
-        settings: The settings of the node.
-        gate: Lets requests through while the node is ready.
-        port: The port at which the node listens.
-        shown: The TLS context of the web server; None without TLS.
-        drain: Waits until every running request has been answered.
-        restart: Makes the node restart within its process.
-        others: Sockets at which nodes of dnsplane call.
+    ``shown`` is the TLS context of the web server. ``drain`` waits until every running request has
+    been answered. At the sockets ``others``, nodes of dnsplane call.
     """
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)

@@ -51,33 +51,18 @@ PEER_TOKEN_SECONDS: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """The opened data folder.
-
-    Attributes:
-        repository: Its store.
-        accounts: Its users and API keys.
-        key: The signing key of the cluster.
-        new_root_key: The root key, if it was created now.
-        joined: URL of the node that admitted this one to a cluster now.
-        shares_keys: Whether the API keys of that node are valid here.
-    """
+    """The opened data folder."""
 
     repository: Repository
     accounts: Accounts
     key: SigningKey
-    new_root_key: str | None
-    joined: str | None
-    shares_keys: bool
+    new_root_key: str | None  # the root key, if it was created now
+    joined: str | None  # URL of the node that admitted this one to a cluster now
+    shares_keys: bool  # whether the API keys of that node are valid here
 
 
 async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> Data:
     """Open the data that the settings name, and find the keys that belong to it.
-
-    Args:
-        settings: The settings of the node.
-        folder: The data folder; it is created if it is new.
-        gate: Shows clients the progress.
-        port: The port at which this node listens.
 
     Raises:
         StartupError: The data cannot be opened, its keys are missing or others, or the cluster
@@ -148,11 +133,7 @@ async def _open_folder(
 
 
 async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
-    """Find out whom to trust at the node to join, and trade a short code for a token there.
-
-    Raises:
-        StartupError: The code is wrong, the authority is not known, or the node does not answer.
-    """
+    """Find out whom to trust at the node to join, and trade a short code for a token there."""
     name, secret = settings.name or gethostname(), settings.join_token or ""
     token, known = await with_code(address, secret, settings.fingerprint, name)
     settings = msgspec.structs.replace(settings, join_token=token, fingerprint=known)
@@ -160,11 +141,7 @@ async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Setti
 
 
 def _dial(settings: Settings) -> Dial:
-    """Return what connects to nodes before this one knows its cluster's authority.
-
-    Raises:
-        StartupError: The file of authorities cannot be used.
-    """
+    """Return what connects to nodes before this one knows its cluster's authority."""
     if settings.cluster_ca is None:
         return dial
     trust = load_trust(settings.cluster_ca)
@@ -182,14 +159,6 @@ async def join_existing(
     """Join the cluster in the settings with an existing node, unless it is a member already.
 
     Nothing is stored yet: the caller saves the grant, and the next start carries it out.
-
-    Args:
-        settings: They name the cluster, and say whether a person agreed to a merge.
-        folder: The node's data folder.
-        repository: The node's files.
-        identity: The keys in the identity file, if one is set.
-        dial: Connects to the node whose cluster is joined.
-        ask: Asks that node for admission.
 
     Raises:
         StartupError: The cluster refused or does not answer, or a person has to agree first.
@@ -280,11 +249,7 @@ def _comes_with_files(folder: DataFolder, repository: Repository, cluster: Signi
 async def ask_to_join(
     settings: Settings, gate: StartupGate, node_id: int, port: int, dial: Dial
 ) -> GrantedJoin | None:
-    """Ask the node in the settings for admission to its cluster; None if they name none.
-
-    Raises:
-        StartupError: The cluster refused, or did not answer.
-    """
+    """Ask the node in the settings for admission to its cluster; None if they name none."""
     if settings.join is None or settings.join_token is None:
         return None
     gate.report("joining", f"Asking {settings.join} for admission.", 0.1)

@@ -19,9 +19,6 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
     """Open the repository in the database and the bucket; make it where there is none. Blocking.
 
     The data folder only has files that this process needs for itself.
-
-    Raises:
-        StartupError: It cannot be opened.
     """
     if not folder.is_new:
         text = (
@@ -42,12 +39,7 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
 def open_place(place: SharedPlace, folder: Path | None = None) -> "SharedStore":
     """Open the store in the database and the bucket; make it where there is none. Blocking.
 
-    Args:
-        place: The database and the bucket.
-        folder: The folder of this process; None if it needs none.
-
-    Raises:
-        StartupError: It cannot be opened.
+    ``folder`` is that of this process; None if it needs none.
     """
     try:
         from aeorsync.storage.shared.opening import open_store  # noqa: PLC0415

@@ -34,13 +34,7 @@ class Reloader:
     """Compares the settings that the node runs with to those in its files."""
 
     def __init__(self, settings: Settings, reread: Reread, shown: ssl.SSLContext | None) -> None:
-        """Remember the present settings.
-
-        Args:
-            settings: The settings that the node runs with.
-            reread: Reads the settings again.
-            shown: The TLS context with the node's certificate; None without TLS.
-        """
+        """Remember the present settings; ``shown`` is the TLS context, None without TLS."""
         self.asked = asyncio.Event()
         self._settings = replace(settings, merge=False)
         self._reread = reread

@@ -40,12 +40,7 @@ _OLD_CODED: Final = _bad("HTTP/1.0 has no transfer codings; send Content-Length,
 
 
 def fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:
-    """Return why a head is refused; None when it is valid.
-
-    Args:
-        version: The version of HTTP, like ``1.1``.
-        fields: Names in lower case, and values.
-    """
+    """Return why a head, with its names in lower case, is refused; None when it is valid."""
     hosts = []
     for name, value in fields:
         if name == b"host":

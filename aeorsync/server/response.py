@@ -63,10 +63,7 @@ def _date(seconds: int) -> tuple[bytes, bytes]:
 class Sender:
     """Sends the messages of the application for one request.
 
-    Args:
-        cycle: uvicorn's state of the request.
-        receive: Returns the next part of the request's body.
-        leave: Closes the connection as soon as the whole body has arrived.
+    ``leave`` closes the connection as soon as the whole body has arrived.
     """
 
     _is_lent: ClassVar = False

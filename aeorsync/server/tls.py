@@ -25,38 +25,20 @@ log = get_logger(__name__)
 
 
 class NodeTls:
-    """The TLS of one running node. Belongs to its event loop.
-
-    Attributes:
-        called: Names by which callers reached the node; the next certificate is for them, too.
-    """
+    """The TLS of one running node. Belongs to its event loop."""
 
     def __init__(self, settings: Settings, key: SigningKey, shown: ssl.SSLContext | None) -> None:
-        """Prepare; `begin` makes the certificate.
-
-        Args:
-            settings: The settings of the node.
-            key: The signing key of the cluster.
-            shown: The context of the web server; None without TLS.
-        """
+        """Prepare; `begin` makes the certificate. ``shown`` is the web server's context."""
         self._settings = settings
         self._key = key
         self._shown = shown
         self._own: OwnCertificate | None = None
+        # Names by which callers reached the node; the next certificate is for them, too.
         self.called: set[str] = set()
         self._roster: Roster | None = None
 
     async def begin(self, roster: Roster, port: int, wall: WallClock) -> None:
-        """Make and show the certificate of this node, if it has one of its own.
-
-        Args:
-            roster: The members of the cluster; knows whose certificates were revoked.
-            port: The port at which the node listens.
-            wall: The clock.
-
-        Raises:
-            StartupError: It cannot be stored.
-        """
+        """Make and show the certificate of this node, if it has one of its own."""
         self._roster = roster
         if self._shown is None or not self._settings.tls:
             return

@@ -54,11 +54,7 @@ class WebServer(uvicorn.Server):
 
 
 def make_server(settings: Settings, gate: StartupGate) -> WebServer:
-    """Return the web server of a node, which may still be starting.
-
-    Raises:
-        StartupError: The TLS certificate cannot be used.
-    """
+    """Return the web server of a node, which may still be starting."""
     cors = Cors(frozenset(settings.cors_origins))
     pages = Pages(has_console=settings.console)
     app = App(gate, endpoints(has_console=settings.console), cors, pages)

@@ -33,25 +33,12 @@ Heard = Callable[[Sequence[StoredChunk], Taken], None]
 
 
 class ChunkReceiver:
-    """Stores the chunks of one request; use it in an ``async with`` block.
-
-    Attributes:
-        created: Chunks that were not here before.
-        exists: Chunks that were here before, or came twice.
-    """
+    """Stores the chunks of one request; use it in an ``async with`` block."""
 
     def __init__(
         self, call: Call, share: Share, heard: Heard | None = None, *, flushes: bool = True
     ) -> None:
-        """Begin with no chunks.
-
-        Args:
-            call: The request that sends the chunks.
-            share: Memory of the request.
-            heard: Called with all chunks that were stored.
-            flushes: Whether the chunks are durable at the end of the block; else the next commit
-                makes them durable.
-        """
+        """Chunks are durable at the end of the block; without ``flushes``, by the next commit."""
         self._call = call
         self._repository = call.node.repository
         self._share = share
@@ -62,16 +49,11 @@ class ChunkReceiver:
         self._size = 0
         self._storing: asyncio.Task[None] | None = None
         self._storing_size = 0
-        self.created = 0
-        self.exists = 0
+        self.created = 0  # chunks that were not here before
+        self.exists = 0  # chunks that were here before, or came twice
 
     async def take(self, frames: Sequence[Frame]) -> None:
-        """Take frames, which may be CHUNK or END, and store the chunks once they are enough.
-
-        Raises:
-            BadRequestError: There is a frame of another kind, or a chunk does not match its id.
-            OverloadedError: There is no memory for them.
-        """
+        """Take frames, which may be CHUNK or END, and store the chunks once they are enough."""
         size = FRAME_COST * len(frames)
         for frame in frames:
             size += len(frame.payload)
@@ -180,12 +162,7 @@ def mismatch(chunk: StoredChunk, error: CorruptError) -> BadRequestError:
 
 
 async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator[list[Frame]]:
-    """Yield the frames of a request body as they arrive.
-
-    Raises:
-        BadRequestError: The frames break a rule of `wire.framing`, or were cut off.
-        OverloadedError: There is no memory for an unfinished frame.
-    """
+    """Yield the frames of a request body as they arrive."""
     decoder = Decoder(max_frame)
     unfinished = 0
     try:
@@ -205,11 +182,5 @@ async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator
 
 
 async def read_bytes(call: Call, share: Share, limit: int) -> bytes:
-    """Return the whole body of a request.
-
-    Raises:
-        BadRequestError: The body was cut off.
-        OverloadedError: There is no memory for it.
-        TooLargeError: It is over the limit.
-    """
+    """Return the whole body of a request."""
     return await call.bytes(limit, share.take)

@@ -34,15 +34,10 @@ Read = Callable[[int], Iterator[bytes | memoryview]]
 
 
 class Source(Protocol):
-    """Writes a body bit by bit.
-
-    Attributes:
-        is_ended: Whether the end was reached.
-        is_light: Whether it does next to nothing but write; see `Outlets`.
-    """
+    """Writes a body bit by bit."""
 
     is_ended: bool
-    is_light: bool
+    is_light: bool  # whether it does next to nothing but write; see `Outlets`
 
     def pour(self, basin: ByteSink) -> None:
         """Write the next bytes to ``basin``, until it is full or the body ends. Blocking.
@@ -58,22 +53,12 @@ class Source(Protocol):
 
 
 class Pieces:
-    """Reads a file in order, from an offset on; can go on after a lost chunk is back.
-
-    Attributes:
-        is_ended: Whether the end was reached.
-    """
+    """Reads a file in order, from an offset on; can go on after a lost chunk is back."""
 
     is_light = False
 
     def __init__(self, read: Read, start: int, batch: int = BATCH) -> None:
-        """Begin at an offset.
-
-        Args:
-            read: Yields the bytes from any offset on, up to the end of the file or the range.
-            start: The offset, in bytes.
-            batch: Bytes of a batch, at least.
-        """
+        """Begin at the offset ``start``; a batch has at least ``batch`` bytes."""
         self._read = read
         self._batch = batch
         self._at = start
@@ -133,12 +118,8 @@ class Batch:
 class FileResponse(Response):
     """An answer that sends a long body of known length.
 
-    Args:
-        status: Status of the answer.
-        headers: Headers, Content-Length included.
-        first: The first batch.
-        pieces: Writes the rest; None if the first batch is all.
-        node: Fetches lost chunks from its peers; not needed without ``pieces``.
+    ``headers`` include Content-Length. ``pieces`` writes what follows the ``first`` batch, if
+    anything does; ``node`` fetches its lost chunks from peers.
     """
 
     def __init__(

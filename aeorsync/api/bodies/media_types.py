@@ -73,13 +73,7 @@ _HEADER_SAFE = re.compile(r"[ -~]{1,255}\Z")
 def content_type(stated: bytes | None, name: str, head: bytes) -> str:
     """Return the media type to store with a file.
 
-    Args:
-        stated: The Content-Type header, if there is one.
-        name: Last component of the path.
-        head: The first bytes of the file, at least `HEAD_SIZE` unless it is shorter.
-
-    Raises:
-        BadRequestError: The stated type is too long, or could not be sent back.
+    ``head`` has its first bytes: at least `HEAD_SIZE`, or all.
     """
     return stated_type(stated, name) or type_of_bytes(head)
 
@@ -90,11 +84,7 @@ def type_of_bytes(data: bytes | memoryview) -> str:
 
 
 def stated_type(stated: bytes | None, name: str) -> str | None:
-    """Return the media type that the client states or the name tells; None if neither does.
-
-    Raises:
-        BadRequestError: The stated type is too long, or could not be sent back.
-    """
+    """Return the media type that the client states or the name tells; None if neither does."""
     text = "" if stated is None else stated.decode("latin-1").strip()
     stem, _, ending = name.rpartition(".")
     named = _TYPES.get(ending.lower()) if stem else None
@@ -118,9 +108,7 @@ def for_page(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes
     Without a charset, browsers take it for an older encoding. Markdown is called plain text,
     since some would only save it. Programs get the type as stored.
 
-    Args:
-        fields: The headers.
-        data: The first bytes of the file, at least `HEAD_SIZE` or all.
+    ``data`` has its first bytes: at least `HEAD_SIZE`, or all.
     """
     kind = dict(fields)[b"content-type"].decode()
     if kind.startswith(_MARKDOWN):

@@ -35,11 +35,7 @@ async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwarg
 
 
 async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
-    """Do as `with_recovery`, for work that finds its thread by itself.
-
-    Raises:
-        LostChunkError: No peer sent the chunk in time.
-    """
+    """Do as `with_recovery`, for work that finds its thread by itself."""
     tried = Counter[bytes]()
     while True:
         try:

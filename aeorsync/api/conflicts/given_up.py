@@ -21,9 +21,7 @@ def noting(
 ) -> tuple[T, list[Kept]]:
     """Run an operation on a path in the writer thread, and find the versions that it gives up.
 
-    Returns:
-        The result of the operation, and the versions that it gave up; none if the caller may not
-        read the path.
+    It names none to a caller that may not read the path.
     """
     key = to_key(path)
     before = draft.entry(key)

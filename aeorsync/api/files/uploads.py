@@ -96,13 +96,7 @@ class Statement:
 
     @classmethod
     def read(cls, call: Call, headers: etag_headers.Headers) -> "Statement":
-        """Read and check them.
-
-        Raises:
-            BadRequestError: A header or the path is not valid.
-            MediaTypeError: The body is not the file itself, but a form or compressed.
-            NotFoundError: The path is in the system namespace, or the caller may not write there.
-        """
+        """Read and check them."""
         raw = call.raw_path
         path = paths.parse(raw)
         if raw.endswith("/") or not raw:
@@ -126,12 +120,7 @@ class Statement:
 
 
 def check_body(headers: etag_headers.Headers) -> None:
-    """Refuse a part of a file, and a body that wraps it: the wrapping would be stored with it.
-
-    Raises:
-        BadRequestError: The body is a part.
-        MediaTypeError: The body is a form, or has a Content-Encoding.
-    """
+    """Refuse a part of a file, and a body that wraps it: the wrapping would be stored with it."""
     if b"content-range" in headers:
         raise BadRequestError("a part of a file cannot be stored; send the whole of it")
     if headers.get(b"content-type", b"").lstrip().lower().startswith(b"multipart/form-data"):
@@ -153,24 +142,14 @@ def _plainly(draft: Draft, write: Callable[[Draft], Written]) -> Written:
 
 
 class Body:
-    """Receives the body of a request, and checks its length against Content-Length.
-
-    Attributes:
-        size: Content-Length in bytes; 0 if there is none.
-        is_ended: Whether the whole body has arrived.
-    """
+    """Receives the body of a request, and checks its length against Content-Length."""
 
     def __init__(self, call: Call, headers: etag_headers.Headers) -> None:
-        """Read Content-Length.
-
-        Raises:
-            TooLargeError: It is over the limit.
-            BadRequestError: A checksum is malformed.
-        """
         self._receive = call.request.receive
         self._share = call.share
         length = headers.get(b"content-length")
         self._announced = int(length) if length is not None and length.isdigit() else None
+        # Content-Length in bytes; 0 if there is none.
         self.size = self._size = self._announced or 0
         self._check()
         self._size = 0
@@ -180,10 +159,7 @@ class Body:
     async def next(self) -> bytes:
         """Return the next bytes, which may be none; call it until ``is_ended``.
 
-        Raises:
-            BadRequestError: The client disconnected, or the length is not Content-Length, or a
-                checksum does not fit.
-            TooLargeError: The body is over the limit.
+        It refuses a body that is cut off, is too long, or does not fit its length or checksums.
         """
         message = await self._receive()
         if message["type"] == "http.disconnect":
@@ -203,9 +179,6 @@ class Body:
         """Return the whole body if it has at most ``size`` bytes; else more than that many.
 
         They count as memory of the request.
-
-        Raises:
-            OverloadedError: There is no memory for them.
         """
         pieces, total = list[bytes](), 0
         while not self.is_ended and total <= size:
@@ -253,13 +226,9 @@ async def store(
 ) -> Reply:
     """Receive a file, and commit it as a new version of its path.
 
-    Args:
-        call: The call.
-        headers: What describes the body.
-        statement: What the request says of the file.
-        make_reply: Makes the answer from the new version, its entry, and the versions given up.
-        around: Writes the version, and whatever else belongs into the same commit. It also runs
-            before a long body is sent, to refuse it in time.
+    ``make_reply`` gets the new version, its entry, and the versions given up. ``around`` writes
+    the version, and whatever else belongs into the same commit; it also runs before a long body is
+    sent, to refuse it in time.
     """
     repository = call.node.repository
     body = Body(call, headers)

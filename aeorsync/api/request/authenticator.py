@@ -67,19 +67,12 @@ _ROOT = Caller(ROOT)
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """The result of looking up one API key.
+    """The result of looking up one API key."""
 
-    Attributes:
-        age: The `Authenticator`'s count of changes to the system namespace at that time.
-        record: The record of the key; None if there is none.
-        access: What the key allows; None if its rules cannot be read.
-        family: See `Caller`.
-    """
-
-    age: int
-    record: KeyRecord | None
-    access: rules.Access | None
-    family: UUID | None = None
+    age: int  # the `Authenticator`'s count of changes to the system namespace at that time
+    record: KeyRecord | None  # the record of the key; None if there is none
+    access: rules.Access | None  # what the key allows; None if its rules cannot be read
+    family: UUID | None = None  # see `Caller`
 
 
 @dataclass(slots=True)
@@ -108,10 +101,6 @@ class Authenticator:
 
     async def caller(self, scope: Scope, access: Access) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.
-
-        Args:
-            scope: Scope of the request; ``raw_path`` begins with one slash.
-            access: The access that the endpoint requires.
 
         Raises:
             UnauthorizedError: The bearer is missing or not valid.
@@ -216,11 +205,7 @@ class Authenticator:
         return replace(caller, is_peer=True) if is_peer else caller
 
     async def _key_holder(self, scope: Scope, text: str) -> Caller:
-        """Return the caller who sent an API key. Wrong keys count as failed logins.
-
-        Raises:
-            RateLimitedError: Too many wrong keys came from this address.
-        """
+        """Return the caller who sent an API key. Wrong keys count as failed logins."""
         name = api_keys.digest(text)
         try:
             _, caller = await self._known_key(name, lambda: self.node.accounts.find(text))
@@ -232,12 +217,7 @@ class Authenticator:
     async def _known_key(
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None]
     ) -> tuple[KeyRecord, Caller]:
-        """Return the record of a key that is valid now, and its holder.
-
-        Raises:
-            UnauthorizedError: The key is unknown, revoked or expired.
-            DeniedError: The rules of the key cannot be read.
-        """
+        """Return the record of a key that is valid now, and its holder."""
         known = self._memory.keys.get(name)
         if known is None or known.age != self._age:
             known = await bridge.run(self._look_up, self._age, find)
@@ -299,8 +279,7 @@ def query_token(query: bytes) -> str | None:
 def _bearer(scope: Scope, *, in_query: bool) -> str | None:
     """Return the bearer of a request; None if there is none.
 
-    Raises:
-        UnauthorizedError: The header holds no bearer.
+    A header that holds none is refused.
     """
     header: bytes | None = None
     for name, value in scope["headers"]:
@@ -326,11 +305,7 @@ def _no_bearer() -> UnauthorizedError:
 
 
 def _check_local(scope: Scope) -> None:
-    """Refuse a request that a web page of another machine may have sent.
-
-    Raises:
-        DeniedError: ``Host`` or ``Origin`` does not name this machine.
-    """
+    """Refuse a request that a web page of another machine may have sent."""
     fields = scope["headers"]
     hosts = [f"//{value.decode('latin-1')}" for name, value in fields if name == b"host"]
     origins = [value.decode("latin-1") for name, value in fields if name == b"origin"]

@@ -18,11 +18,7 @@ _MAX_ID = len(str(1 << 63))
 
 
 def caller_id(scope: Scope) -> int | None:
-    """Return the node id of the caller; None for a client that states none.
-
-    Raises:
-        BadRequestError: The header holds no node id.
-    """
+    """Return the node id of the caller; None for a client that states none."""
     for name, value in scope["headers"]:
         if name == _FROM:
             return parse_id(value.decode("latin-1"))
@@ -30,11 +26,7 @@ def caller_id(scope: Scope) -> int | None:
 
 
 def caller_run(scope: Scope) -> int | None:
-    """Return the run of the calling node; None for a client that states none.
-
-    Raises:
-        BadRequestError: The header holds no run.
-    """
+    """Return the run of the calling node; None for a client that states none."""
     for name, value in scope["headers"]:
         if name == _RUN:
             text = value.decode("latin-1")
@@ -45,11 +37,7 @@ def caller_run(scope: Scope) -> int | None:
 
 
 def caller_certificate(scope: Scope) -> int | None:
-    """Return the serial of the caller's certificate; None for a caller that states none.
-
-    Raises:
-        BadRequestError: The header holds no serial.
-    """
+    """Return the serial of the caller's certificate; None for a caller that states none."""
     for name, value in scope["headers"]:
         if name == _CERTIFICATE:
             return parse_serial(value.decode("latin-1"))
@@ -65,11 +53,7 @@ def note_host(scope: Scope, called: set[str]) -> None:
 
 
 def parse_id(text: str) -> int:
-    """Return the node id that ``text`` spells.
-
-    Raises:
-        BadRequestError: It spells none.
-    """
+    """Return the node id that ``text`` spells, or refuse it."""
     if (
         not (text.isascii() and text.isdigit())
         or len(text) > _MAX_ID

@@ -43,11 +43,7 @@ class Checksums:
     """The checksums of one body; mostly there are none."""
 
     def __init__(self, headers: Mapping[bytes, bytes]) -> None:
-        """Read what the body has to have.
-
-        Raises:
-            BadRequestError: A checksum is malformed.
-        """
+        """Read what the body has to have."""
         self._wanted: list[tuple[str, _Sum, bytes]] = []
         if text := headers.get(b"content-md5"):
             self._add("Content-MD5", hashlib.md5(usedforsecurity=False), _from_base64, text)
@@ -73,11 +69,7 @@ class Checksums:
             made.update(data)
 
     def check(self) -> None:
-        """Compare them, after the whole body.
-
-        Raises:
-            BadRequestError: The body is not the one that was meant.
-        """
+        """Refuse a body that is not the one that was meant; call it after the whole body."""
         for field, made, wanted in self._wanted:
             if made.digest() != wanted:
                 raise BadRequestError(

@@ -26,24 +26,19 @@ from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 
 class Confirmation:
-    """What the client of one change waits for; nothing at the level `eventual`.
-
-    Attributes:
-        writer: Sees what the request commits; None if nobody waits for other nodes.
-    """
+    """What the client of one change waits for; nothing at the level `eventual`."""
 
     def __init__(
         self, call: Call, writer: WaitingWriter | None = None, timeout_s: float = 0
     ) -> None:
         self._call = call
-        self.writer = writer
+        self.writer = writer  # sees what the request commits; None if nobody waits for other nodes
         self._timeout_s = timeout_s
 
     async def repeated(self, before: AnsweredError) -> Response:
         """Return the first answer of a change that was carried out before.
 
-        Raises:
-            AeorError: Another node did that, and this one could not get the change from it.
+        If another node did that, this one first gets the change from it.
         """
         if self.writer is not None:
             if before.address is not None:
@@ -72,8 +67,6 @@ async def confirming(
     """Yield what the client of a change waits for.
 
     Raises:
-        BadRequestError: A header or parameter makes no sense.
-        OverloadedError: Too many wait already.
         QuorumError: Too few nodes can be reached; nothing was changed.
     """
     if endpoint.is_local:
@@ -102,10 +95,6 @@ async def reading(call: Call) -> AsyncIterator[None]:
 
     The client gets it once a majority has it, too. That must come last: what was written here in
     the meantime may have been read, and other nodes may not have it.
-
-    Raises:
-        BadRequestError: The header makes no sense.
-        QuorumError: Too few nodes answered.
     """
     wish = call.request.headers.get(READ, "local").strip().lower()
     if wish == "local":

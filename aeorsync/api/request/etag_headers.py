@@ -38,11 +38,7 @@ def etag(node: Node, path: TreePath, entry: Entry) -> str:
 
 
 def conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
-    """Return the conditions in the headers of a write.
-
-    Raises:
-        BadRequestError: A condition cannot be read, or the base is no ETag of the path.
-    """
+    """Return the conditions in the headers of a write."""
     if not any(name in headers for name in _NAMES):
         return NO_CONDITIONS
     return Conditions(
@@ -78,8 +74,7 @@ def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
 
     An empty ETag or text means that the client had seen nothing.
 
-    Raises:
-        BadRequestError: It is no ETag of the path; ``name`` names the field in the message.
+    ``name`` names the field in the refusal.
     """
     if not text:
         return ()

@@ -28,9 +28,6 @@ def read_password(credentials: bytes) -> str:
     """Return the password in an ``Authorization`` field, without the word ``Basic``.
 
     The user name may have any characters but a colon, in any encoding.
-
-    Raises:
-        UnauthorizedError: There is none.
     """
     try:
         text = binascii.a2b_base64(credentials.strip(), strict_mode=True)

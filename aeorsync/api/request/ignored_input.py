@@ -23,10 +23,6 @@ async def check(call: Call, endpoint: Endpoint) -> None:
     """Refuse a request that the endpoint would partly ignore.
 
     Requests of other nodes pass, because a newer node may send more.
-
-    Raises:
-        BadRequestError: A parameter is unknown.
-        InvalidFieldError: There is a body, but the endpoint reads none.
     """
     raw: bytes = call.request.scope["query_string"]
     if raw and not endpoint.is_watched and not call.is_from_node:

@@ -46,28 +46,14 @@ def key_of(text: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Paging:
-    """The page that a client asks for.
+    """The page that a client asks for."""
 
-    Attributes:
-        after: The last name of the page before; empty for the first page.
-        limit: Rows that the page may have.
-    """
-
-    after: str
+    after: str  # the last name of the page before; empty for the first page
     limit: int
 
     @classmethod
     def read(cls, query: Query, rows: int = ROWS, most: int = MAX_PAGE) -> Self:
-        """Read the parameters.
-
-        Args:
-            query: The query.
-            rows: Rows of the page if the client sets no limit.
-            most: Rows that the page may have, whatever the client asks for.
-
-        Raises:
-            BadRequestError: The limit is no positive number.
-        """
+        """Read the parameters: ``rows`` if the client sets no limit, and never over ``most``."""
         limit = query.whole("limit", 1) or rows
         return cls(query.text("after") or "", min(limit, most))
 
@@ -85,10 +71,8 @@ class Paging:
 def listed(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
     """Answer with a whole list, or with a page of it sorted by name if the client asks for one.
 
-    Args:
-        call: The request.
-        reply: The whole list, in any order, or an answer that has the list as ``items``.
-        name: Returns the name of an item, which never changes.
+    ``reply`` is the list, in any order, or has it as ``items``. The ``name`` of an item never
+    changes.
     """
     query = Query(call.request.scope["query_string"])
     if query.text("after") is None and query.text("limit") is None:
@@ -152,11 +136,7 @@ class _DeferredPage(Response):
         self._share = share
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Wait for a turn, make the page, and send it; see `Response`.
-
-        Raises:
-            OverloadedError: Too many walks wait already, or there is no memory for the page.
-        """
+        """Wait for a turn, make the page, and send it."""
         reply = await self._node.limits.walks.run(self._answer, self._share.owner, receive)
         self._share.take(len(reply.body))
         await reply(scope, receive, send)

@@ -25,11 +25,6 @@ class Query:
     """The query of one request."""
 
     def __init__(self, raw: bytes) -> None:
-        """Read a query string.
-
-        Raises:
-            BadRequestError: It is not UTF-8, or has too many parameters.
-        """
         self._values: dict[str, list[str]] = {}
         if not raw:
             return
@@ -46,12 +41,7 @@ class Query:
             self._values.setdefault(name, []).append(value)
 
     def check(self, known: Collection[str]) -> None:
-        """Refuse unknown parameters, except those in `ADDED`.
-
-        Raises:
-            BadRequestError: One is unknown. If it is misspelled, the client would get something
-                else than it asked for.
-        """
+        """Refuse unknown parameters, except those in `ADDED`: one of them may be misspelled."""
         for name, values in self._values.items():
             if name not in known and not ADDED.fullmatch(name):
                 hint = "" if any(values) else "; where it belongs to a path, write its ? as %3F"
@@ -62,11 +52,7 @@ class Query:
         return self._values.get(name, [])
 
     def text(self, name: str) -> str | None:
-        """Return a parameter as text; None if it is missing.
-
-        Raises:
-            BadRequestError: It has two values.
-        """
+        """Return a parameter as text; None if it is missing. Two different values are refused."""
         values = self.texts(name)
         if any(value != values[0] for value in values):
             raise BadRequestError(f"the parameter {name!r:.80} has two values")

@@ -32,24 +32,13 @@ _ON_THE_WAY = "rl"
 def require(call: Call, path: TreePath, op: Op, text: str | None = None) -> None:
     """Refuse a caller that may not do an operation on a path.
 
-    Args:
-        call: The call.
-        path: The path.
-        op: The operation.
-        text: The handler's message for a missing path, if it is not that of `missing`.
-
-    Raises:
-        NotFoundError: The caller may not.
+    ``text`` is the handler's message for a missing path, if it is not that of `missing`.
     """
     require_any(call, path, (op,), text)
 
 
 def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None = None) -> None:
-    """Refuse a caller that may do none of some operations on a path; see `require`.
-
-    Raises:
-        NotFoundError: The caller may do none.
-    """
+    """Refuse a caller that may do none of some operations on a path; see `require`."""
     access = call.caller.access
     if access.is_everything or any(access.may(path, op) for op in ops):
         return
@@ -59,53 +48,32 @@ def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None 
 def require_person(call: Call, cannot: str) -> None:
     """Refuse a node that asks for what only a person decides; an open node knows no callers.
 
-    Args:
-        call: The call.
-        cannot: What a node cannot do, such as "cannot change roles".
-
-    Raises:
-        DeniedError: The caller is a node.
+    ``cannot`` goes into the message, such as "cannot change roles".
     """
     if call.caller.is_peer and not call.node.is_open:
         raise DeniedError(f"a token of scope sync {cannot}; use one of root")
 
 
 def require_enter(call: Call, folder: TreePath) -> None:
-    """Refuse a caller that may not list a folder.
-
-    Raises:
-        NotFoundError: The caller may not.
-    """
+    """Refuse a caller that may not list a folder."""
     if not call.caller.access.may_enter(folder):
         raise missing(folder)
 
 
 def require_login(call: Call) -> None:
-    """Refuse a caller that may do nothing at all; for endpoints that are about no path.
-
-    Raises:
-        DeniedError: The caller may do nothing.
-    """
+    """Refuse a caller that may do nothing at all; for endpoints that are about no path."""
     if call.caller.access.is_nobody:
         raise DeniedError("Permission denied")
 
 
 def require_writer(call: Call) -> None:
-    """Refuse a caller that may write nowhere: no file could use the chunks that it uploads.
-
-    Raises:
-        DeniedError: The caller may write nowhere.
-    """
+    """Refuse a caller that may write nowhere: no file could use the chunks that it uploads."""
     if not call.caller.access.may_write_somewhere():
         raise DeniedError("Permission denied")
 
 
 def require_insight(call: Call) -> None:
-    """Refuse a caller that may not see the state of the whole node: `Op.CONFIGURE` at the root.
-
-    Raises:
-        DeniedError: The caller may not.
-    """
+    """Refuse a caller that may not see the state of the whole node: `Op.CONFIGURE` at the root."""
     if not call.caller.access.may(ROOT, Op.CONFIGURE):
         raise DeniedError("Permission denied")
 

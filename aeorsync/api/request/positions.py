@@ -36,15 +36,10 @@ _MAX_TEXT = 32_768
 
 
 class FeedPosition(msgspec.Struct, frozen=True, array_like=True):
-    """The position of a client that reads changes.
-
-    Attributes:
-        cursor: Its cursor in the feed.
-        exact: Whether the client has exactly one revision of the tree, not the sum of pages.
-    """
+    """The position of a client that reads changes."""
 
     cursor: Cursor
-    exact: bool
+    exact: bool  # whether the client has exactly one revision of the tree, not the sum of pages
 
 
 class _Row(msgspec.Struct, frozen=True, array_like=True):
@@ -59,14 +54,9 @@ _encode = msgspec.msgpack.Encoder().encode
 
 @dataclass(frozen=True, slots=True)
 class FeedPositions:
-    """Encrypts positions for one caller, and decrypts those that the caller sends back.
+    """Encrypts positions for one caller, and decrypts those that the caller sends back."""
 
-    Attributes:
-        secret: 32 bytes, the same on every node of the cluster.
-        access: What the caller may do.
-    """
-
-    secret: bytes
+    secret: bytes  # 32 bytes, the same on every node of the cluster
     access: Access
 
     def root(self, root: str) -> str:
@@ -87,9 +77,7 @@ class FeedPositions:
     def at(self, head: Head, epoch: int) -> str:
         """Return the position, as the caller may see it, of a client that has all of a head.
 
-        Args:
-            head: The head.
-            epoch: Epoch of the database in which ``head.seq`` was numbered.
+        ``epoch`` is that of the database in which ``head.seq`` was numbered.
         """
         if self.access.is_everything:
             return head.root.hex()

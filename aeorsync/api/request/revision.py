@@ -41,14 +41,7 @@ _SEAL = "aeorsync 2026 seal of a fork v1"
 
 
 async def with_revision(call: Call, endpoint: Endpoint) -> Call:
-    """Return the call, on the revision of the tree that it asks for.
-
-    Raises:
-        BadRequestError: The endpoint does not serve this revision, or the parameters contradict.
-        NotFoundError: There is no such snapshot, fork or root.
-        ConflictError: Several snapshots or forks have that name.
-        UnavailableError: This node does not have the whole tree of the revision.
-    """
+    """Return the call, on the revision of the tree that it asks for."""
     raw: bytes = call.request.scope["query_string"]
     if endpoint.sees is Revisions.ANYTHING or not _WORDS.search(raw):
         return call
@@ -107,14 +100,7 @@ def find_root(node: Node, text: str, places: FeedPositions | None = None) -> tup
 
     The root of tombstones is `EMPTY` where only the entries were kept. Blocking.
 
-    Args:
-        node: The node.
-        text: The root as the caller got it, which may be encrypted.
-        places: Encrypts roots for the caller; None if the caller gets them plain.
-
-    Raises:
-        NotFoundError: There is no such version.
-        UnavailableError: This node does not have the whole tree.
+    ``text`` is the root as the caller got it: encrypted by ``places``, or plain without them.
     """
     root = bytes.fromhex(text) if len(text) == _HASH_DIGITS else b""
     if places is not None and not places.access.is_everything:

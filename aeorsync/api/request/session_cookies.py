@@ -52,14 +52,7 @@ def find_token(scope: Scope) -> str | None:
 def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
     """Refuse a request with a cookie that another page than the console may have caused.
 
-    Args:
-        scope: Scope of the request.
-        or_program: Whether it may also come from a program, which has no page.
-
-    Raises:
-        DeniedError: It changes something, and nothing proves that the console sent it.
-        UnauthorizedError: A page of another origin loads something, or a file would become a part
-            of a page.
+    With ``or_program`` it may also come from a program, which has no page.
     """
     if scope["method"] not in _SAFE:
         is_own = _is_own(scope)
@@ -73,21 +66,13 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
 
 
 def refuse_parts(scope: Scope) -> None:
-    """Refuse to make a file a part of a page, such as a script.
-
-    Raises:
-        UnauthorizedError: The browser says that it would become one.
-    """
+    """Refuse to make a file a part of a page, such as a script."""
     if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _PARTS:
         raise _not_for_this()
 
 
 def refuse_other_pages(scope: Scope) -> None:
-    """Refuse what signs a browser in or out for another site; programs may sign in as they like.
-
-    Raises:
-        DeniedError: A page of another origin sent the request.
-    """
+    """Refuse what signs a browser in or out for another site; programs sign in as they like."""
     if scope["method"] not in _SAFE and _is_own(scope) is False:
         raise _refusal()
 

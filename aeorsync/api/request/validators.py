@@ -38,17 +38,12 @@ TOLD = (
 
 @dataclass(frozen=True, slots=True)
 class Validators:
-    """The ETag and the date of what is at a path.
+    """The ETag and the date of what is at a path."""
 
-    Attributes:
-        tag: ETag, quotes included.
-        changed: See `core.versions.Entry.changed`; None if it has no date.
-        may_go_back: Whether ``changed`` is a date that people set. An older file may take the
-            place of a newer one, so only an equal date says that nothing has changed.
-    """
-
-    tag: str
-    changed: int | None
+    tag: str  # ETag, quotes included
+    changed: int | None  # see `core.versions.Entry.changed`; None if it has no date
+    # Whether ``changed`` is a date that people set. An older file may take the place of a newer
+    # one, so only an equal date says that nothing has changed.
     may_go_back: bool = False
 
     def fields(self, now_ms: int) -> list[tuple[bytes, bytes]]:
@@ -63,8 +58,7 @@ class Validators:
     def judge(self, headers: Headers) -> Response | None:
         """Return 304 if the client's copy is current; None if the file has to be sent.
 
-        Raises:
-            PreconditionError: ``If-Match`` or ``If-Unmodified-Since`` is not met.
+        It refuses if ``If-Match`` or ``If-Unmodified-Since`` is not met.
         """
         if self._holds(headers, b"if-match", b"if-unmodified-since") is False:
             raise PreconditionError("what is there is not what was asked for")

@@ -41,19 +41,12 @@ class LinksUsed(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Bulletin:
-    """One event.
+    """One event."""
 
-    Attributes:
-        number: Counts up from 1.
-        kind: Type of the event.
-        at_ms: When it happened, in milliseconds since the Unix epoch.
-        payload: Data of the event; its type depends on ``kind``.
-    """
-
-    number: int
+    number: int  # counts up from 1
     kind: str
-    at_ms: int
-    payload: object
+    at_ms: int  # when it happened, in milliseconds since the Unix epoch
+    payload: object  # data of the event; its type depends on ``kind``
 
 
 class Bulletins:

@@ -15,20 +15,12 @@ from aeorsync.runtime import bridge
 
 
 class Caretaker:
-    """The caretaker, as this process knows it. Belongs to one event loop.
-
-    Attributes:
-        address: Base URL of that process; None if it is this one.
-        is_doubted: Set when that process did not answer, since another may have taken over.
-    """
+    """The caretaker, as this process knows it. Belongs to one event loop."""
 
     def __init__(self, learn: Callable[[], None] | None = None) -> None:
-        """Begin as the caretaker.
-
-        Args:
-            learn: Learns what other processes did; None where there are no others. Blocking.
-        """
-        self.address: str | None = None
+        """Begin as the caretaker; ``learn`` learns what other processes did, if any. It blocks."""
+        self.address: str | None = None  # base URL of that process; None if it is this one
+        # Set when that process did not answer, since another may have taken over.
         self.is_doubted = asyncio.Event()
         self._learn = learn
         self._turn = asyncio.Lock()

@@ -27,11 +27,7 @@ class ChosenPaths:
         self._kept: dict[tuple[bytes, str], tuple[bytes, float]] = {}
 
     def keep(self, owner: bytes, paths: Sequence[str], now: float) -> str:
-        """Return the name of a new choice of tree paths; ``now`` is in monotonic seconds.
-
-        Raises:
-            OverloadedError: The choices of others leave no room.
-        """
+        """Return the name of a new choice of tree paths; ``now`` is in monotonic seconds."""
         joined = "\0".join(paths).encode()
         self._kept = {key: one for key, one in self._kept.items() if now < one[1]}
         sizes = {key: len(one[0]) + _COST for key, one in self._kept.items()}

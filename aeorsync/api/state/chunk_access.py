@@ -73,8 +73,7 @@ class ChunkAccess:
     async def note(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Remember which caller uploaded chunks that are stored by now; durable on return.
 
-        Returns:
-            The chunks that the same caller is known to have uploaded before.
+        Returns those that the same caller is known to have uploaded before.
         """
         noted = set(ids)
         if access.is_everything:

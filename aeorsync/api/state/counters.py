@@ -37,20 +37,16 @@ _REQUEST_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10
 
 
 class Histogram:
-    """Counts durations by length. Used under the lock of its `Counters`.
-
-    Attributes:
-        counts: Durations in each bucket; the last is for those over the last bound.
-        sum: Sum of all durations, in seconds.
-    """
+    """Counts durations by length. Used under the lock of its `Counters`."""
 
     __slots__ = ("_bounds", "counts", "sum")
 
     def __init__(self, bounds: Sequence[float]) -> None:
         """Begin with no durations; ``bounds`` has the longest of each bucket, ascending."""
         self._bounds = bounds
+        # Durations in each bucket; the last is for those over the last bound.
         self.counts = [0] * (len(bounds) + 1)
-        self.sum = 0.0
+        self.sum = 0.0  # sum of all durations, in seconds
 
     def note(self, seconds: float) -> None:
         """Count one duration."""
@@ -64,21 +60,15 @@ class Histogram:
 
 
 class Counters:
-    """Counts for one node; cheap, and safe from any thread.
-
-    Attributes:
-        commits: Durations of commits, until they were durable.
-        changes: Entries that commits changed.
-        requests: Requests answered, by method and class of status.
-        latency: Time until an answer began, by method.
-    """
+    """Counts for one node; cheap, and safe from any thread."""
 
     def __init__(self) -> None:
-        self.commits = Histogram(_COMMIT_S)
-        self.changes = 0
+        self.commits = Histogram(_COMMIT_S)  # durations of commits, until they were durable
+        self.changes = 0  # entries that commits changed
         # Series begin at 0, because Prometheus does not see the first increase of a new series.
+        # Requests answered, by method and class of status.
         self.requests = {(method, status): 0 for method in _METHODS for status in _CLASSES}
-        self.latency: dict[str, Histogram] = {}
+        self.latency: dict[str, Histogram] = {}  # time until an answer began, by method
         self.lock = threading.Lock()
         self._sizes: StoreSizes | None = None
         self._sizes_until = 0.0
@@ -118,32 +108,19 @@ class Counters:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The figures that are read for each scrape, in the event loop.
-
-    Attributes:
-        node_id: Id of this node.
-        now_ms: Time of the scrape, in milliseconds since the Unix epoch.
-        peers: State of each link.
-        names: What nodes call themselves, by node id.
-        progress: How far behind this node the peers are that say so, by node id.
-        waiting_clients: Requests whose clients wait until other nodes hold what they wrote.
-        sums: Totals of sync cycles, by peer and direction.
-        verdict: Whether the node is in sync with its peers.
-        waiting: Operations that wait for the writer.
-        streams: Event streams that are open.
-        moves: What this node still has to fetch for folders that limit their copies.
-        search: How the index for searches stands; None if there is none.
-    """
+    """The figures that are read for each scrape, in the event loop."""
 
     node_id: int
-    now_ms: int
+    now_ms: int  # time of the scrape, in milliseconds since the Unix epoch
     peers: list[PeerState]
-    names: Mapping[int, str]
+    names: Mapping[int, str]  # what nodes call themselves, by node id
+    # How far behind this node the peers are that say so, by node id.
     progress: Mapping[int, PeerProgress]
-    waiting_clients: int
-    sums: Mapping[tuple[int, Direction], CycleSums]
-    verdict: SyncHealth
-    waiting: int
-    streams: int
+    waiting_clients: int  # requests whose clients wait until other nodes hold what they wrote
+    sums: Mapping[tuple[int, Direction], CycleSums]  # totals of sync cycles, by peer and direction
+    verdict: SyncHealth  # whether the node is in sync with its peers
+    waiting: int  # operations that wait for the writer
+    streams: int  # event streams that are open
+    # What this node still has to fetch for folders that limit their copies.
     moves: Moves = NO_MOVES
-    search: SearchState | None = None
+    search: SearchState | None = None  # how the index for searches stands; None if there is none

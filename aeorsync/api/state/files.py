@@ -19,33 +19,24 @@ _monotonic: Final = SystemClock().monotonic
 
 
 class Files:
-    """Made once for a node, and the same for all revisions of its tree.
-
-    Attributes:
-        authors: Tells who wrote a version.
-        collector: Collects the garbage of the repository.
-        compared: Views of the trees that peers compare with theirs.
-        exposed: Finds keys of the cluster among the files.
-        grants: Decides which chunks callers may read or commit.
-        last_read: Remembers what WebDAV clients read.
-        locking: Held while a WebDAV client gets or loses a lock.
-        orders: Folders that were sorted lately.
-        shelf: Views of trees that clients are reading page by page.
-        told: Views of the trees that clients of live queries have.
-    """
+    """Made once for a node, and the same for all revisions of its tree."""
 
     def __init__(
         self, repository: Repository, accounts: Accounts, key: SigningKey, wall: WallClock
     ) -> None:
         self.authors = Authors(repository, accounts)
         self.collector = Collector(repository, wall, self._give_up)
+        # Views of the trees that peers compare with theirs.
         self.compared = PinnedViews(_monotonic)
+        # Finds keys of the cluster among the files.
         self.exposed = ExposedKeys(repository, accounts, key)
         self.grants = ChunkAccess(repository, wall)
         self.last_read = LastRead()
-        self.locking = threading.Lock()
+        self.locking = threading.Lock()  # held while a WebDAV client gets or loses a lock
         self.orders = SortedFolders()
+        # Views of trees that clients are reading page by page.
         self.shelf = PinnedViews(_monotonic)
+        # Views of the trees that clients of live queries have.
         self.told = PinnedViews(_monotonic, TOLD_PLACES, TOLD_HOLD_S, TOLD_BEHIND)
 
     def _give_up(self, seq: int) -> None:

@@ -33,35 +33,21 @@ _MAX_EXCHANGES: Final = 16
 
 
 class Terms(msgspec.Struct, frozen=True):
-    """What a code stands for.
+    """What a code stands for."""
 
-    Attributes:
-        path: The folder that the key opens.
-        may_write: Whether it may change anything there.
-        user_id: Whom the key speaks for.
-        is_for_node: Whether it lets a node join instead.
-        maker: The key it was made with; None for root without one.
-    """
-
-    path: TreePath
+    path: TreePath  # the folder that the key opens
     may_write: bool
-    user_id: UUID
-    is_for_node: bool
-    maker: UUID | None
+    user_id: UUID  # whom the key speaks for
+    is_for_node: bool  # whether it lets a node join instead
+    maker: UUID | None  # the key it was made with; None for root without one
 
 
 class Admission(msgspec.Struct, frozen=True):
-    """Who used a code, and what they got for it.
+    """Who used a code, and what they got for it."""
 
-    Attributes:
-        label: What the machine or its key is called.
-        key: The text of the key, or a token.
-        record: The record of the key; None for a node.
-    """
-
-    label: str
-    key: str
-    record: KeyRecord | None
+    label: str  # what the machine or its key is called
+    key: str  # the text of the key, or a token
+    record: KeyRecord | None  # the record of the key; None for a node
 
     def __repr__(self) -> str:
         return f"Admission({self.label!r})"
@@ -71,22 +57,14 @@ Admit = Callable[[], Coroutine[Any, Any, Admission]]
 
 
 class Invitation:
-    """A code, and what becomes of it. Belongs to one event loop.
-
-    Attributes:
-        code: The code.
-        terms: What it stands for.
-        until: When it ends, in monotonic seconds.
-        tries: Wrong codes that it still bears.
-        guest: Who used it; None if nobody did.
-    """
+    """A code, and what becomes of it. Belongs to one event loop."""
 
     def __init__(self, code: Code, terms: Terms, until: float) -> None:
         self.code = code
         self.terms = terms
-        self.until = until
-        self.tries = TRIES
-        self.guest: Admission | None = None
+        self.until = until  # when it ends, in monotonic seconds
+        self.tries = TRIES  # wrong codes that it still bears
+        self.guest: Admission | None = None  # who used it; None if nobody did
         self._secrets: dict[str, Secret] = {}  # of exchanges that nobody has used; oldest first
         self._wrong: dict[str, int] = {}  # exchanges with another code, and the tries left then
         self._using: tuple[str, asyncio.Task[Admission]] | None = None
@@ -97,12 +75,7 @@ class Invitation:
         return self.tries > 0 and self._using is None and now < self.until
 
     async def greet(self, message: bytes, now: float) -> tuple[str, bytes]:
-        """Begin an exchange; returns its name and the message for the other side.
-
-        Raises:
-            BadRequestError: The message is none.
-            UnauthorizedError: The code has ended.
-        """
+        """Begin an exchange; returns its name and the message for the other side."""
         if not self.is_open(now):
             raise _ended()
 
@@ -137,11 +110,7 @@ class Invitation:
         return secret, plain
 
     def check(self, code: Code, now: float) -> None:
-        """Refuse, and count, a code with other words.
-
-        Raises:
-            UnauthorizedError: It is another code.
-        """
+        """Refuse, and count, a code with other words."""
         if not compare_digest(code.words.encode(), self.code.words.encode()):
             raise _refusal(self.count_wrong(now))
 
@@ -157,13 +126,7 @@ class Invitation:
 
         If making the key fails, the code is as good as before.
 
-        Args:
-            by: Names who uses it; they get the same again for `REPEAT_S`.
-            admit: Makes the key.
-            now: Monotonic seconds.
-
-        Raises:
-            UnauthorizedError: The code has ended.
+        ``admit`` makes the key. Whom ``by`` names gets the same again for `REPEAT_S`.
         """
         if self.is_open(now):
             # A client that hangs up does not stop it: it will ask again for the answer.
@@ -203,11 +166,7 @@ class Invitations:
         return made
 
     def get(self, number: int) -> Invitation:
-        """Return the invitation with this number; it may have ended.
-
-        Raises:
-            NotFoundError: There is none.
-        """
+        """Return the invitation with this number, which may have ended; refuse an unknown one."""
         found = self._known.get(number)
         if found is None:
             text = f"this node has no code {number}: it has ended, or another node made it"

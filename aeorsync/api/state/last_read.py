@@ -24,7 +24,6 @@ class LastRead:
     """What clients have read; those that did so long ago are forgotten. Safe from any thread."""
 
     def __init__(self) -> None:
-        """Begin with no clients."""
         self._seen: OrderedDict[tuple[bytes, TreePath], Vector] = OrderedDict()
         self._lock = threading.Lock()
 

@@ -21,7 +21,6 @@ class LinkPasswords:
     """What this process knows of the passwords of public links. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        """Begin with nothing."""
         self._by_address = RateLimit(10, _WINDOW_S)
         self._by_link = RateLimit(30, _WINDOW_S)
         self._turn = asyncio.Lock()
@@ -31,14 +30,7 @@ class LinkPasswords:
     async def check(
         self, key_id: UUID, stored: str, password: str, address: str, now: float
     ) -> bool:
-        """Whether a password is right.
-
-        Args:
-            key_id: The link.
-            stored: The hash of its password.
-            password: What somebody gave.
-            address: Where they are.
-            now: Monotonic seconds.
+        """Whether a password fits the ``stored`` hash of a link; ``now`` is in monotonic seconds.
 
         Raises:
             RateLimitedError: There were too many tries.

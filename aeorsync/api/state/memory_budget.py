@@ -36,7 +36,6 @@ class Budget:
     """Bytes that may be held at once. Safe from any thread."""
 
     def __init__(self, limit: int = BYTES) -> None:
-        """Begin with nothing held."""
         self.left = limit
         self._most = limit // 2
         self._held: dict[bytes, int] = {}
@@ -75,11 +74,7 @@ class Budget:
 
 
 class Share:
-    """The bytes that one request holds; given back at the end of its ``with`` block.
-
-    Attributes:
-        owner: Names the caller.
-    """
+    """The bytes that one request holds; given back at the end of its ``with`` block."""
 
     def __init__(self, budget: Budget, owner: bytes) -> None:
         self._budget = budget
@@ -92,23 +87,14 @@ class Share:
         return self._budget.is_half_used(self.owner)
 
     def take(self, size: int) -> None:
-        """Take bytes from the budget.
-
-        Raises:
-            OverloadedError: Not enough are left.
-        """
+        """Take bytes from the budget; raises `OverloadedError` if not enough are left."""
         if not self.try_take(size):
             raise OverloadedError(
                 "this node has too much to hold at once; nothing was changed; send it again"
             )
 
     def take_parsed(self, text: bytes) -> None:
-        """Take what JSON needs once it is parsed, beside its text.
-
-        Raises:
-            OverloadedError: Not enough is left now.
-            TooLargeError: There would never be enough.
-        """
+        """Take what JSON needs once it is parsed, beside its text."""
         weight = weigh(text)
         if weight > MAX_PARSED:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")

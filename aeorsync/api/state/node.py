@@ -47,22 +47,16 @@ from aeorsync.wire.peers import JoiningReply, JoiningRequest
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """The caller of a request.
+    """The caller of a request."""
 
-    Attributes:
-        user: Id of the user; nil for root.
-        is_peer: Whether the caller is another node of the cluster: a root token of scope ``sync``.
-        key_id: Id of the API key that was sent, or that the token was made with.
-        access: What the caller may do to which paths.
-        session: The token in the cookie of a browser; None for a caller with a bearer.
-        family: Id of the key that root has given out, and that the caller's key was made from.
-    """
-
-    user: UUID
+    user: UUID  # id of the user; nil for root
+    # Whether the caller is another node of the cluster: a root token of scope ``sync``.
     is_peer: bool = False
-    key_id: UUID | None = None
+    key_id: UUID | None = None  # id of the API key that was sent, or that the token was made with
     access: Access = EVERYTHING
+    # The token in the cookie of a browser; None for a caller with a bearer.
     session: RefreshToken | None = None
+    # Id of the key that root has given out, and that the caller's key was made from.
     family: UUID | None = None
 
     @property
@@ -95,39 +89,27 @@ class Joins(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Sharing:
-    """What the owner of a node says of public links.
-
-    Attributes:
-        is_on: Whether it makes and shows them.
-        url: Base URL at which people reach them; None for that by which the node was asked.
-    """
+    """What the owner of a node says of public links."""
 
     is_on: bool = True
+    # Base URL at which people reach them; None for that by which the node was asked.
     url: str | None = None
 
 
 class Limits:
-    """What callers may use of a node.
-
-    Attributes:
-        address_logins: Failed logins by address, with any API key.
-        budget: Memory that requests hold.
-        hellos: Exchanges that were begun with short codes, by address.
-        joins: Requests to join by address, in a minute and in an hour.
-        link_passwords: Passwords of public links.
-        link_tally: Uses of public links that are still to be written.
-        logins: Logins by API key.
-        walks: Long walks of the tree that run at a time.
-    """
+    """What callers may use of a node."""
 
     def __init__(self) -> None:
+        # Failed logins by address, with any API key.
         self.address_logins = RateLimit(limits.MAX_ADDRESS_LOGINS, limits.LOGIN_WINDOW_S)
         self.budget = Budget()
+        # Exchanges that were begun with short codes, by address.
         self.hellos = RateLimit(limits.MAX_HELLOS, limits.LOGIN_WINDOW_S)
+        # Requests to join by address, in a minute and in an hour.
         self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
         self.link_passwords = LinkPasswords()
         self.link_tally = LinkTally()
-        self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)
+        self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
         self.walks = WalkLimit()
 
 
@@ -138,79 +120,52 @@ async def own_name() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One running node; `server` puts it together.
-
-    Attributes:
-        repository: The files.
-        tree: The state of the tree that a request is about: `repository`, a past one, or a fork.
-        member: The node as a member of the cluster: its links and sync cycles.
-        accounts: Users and API keys.
-        files: What the node keeps about its files besides them.
-        signing_key: Signs tokens; shared by the cluster.
-        formerly: Fingerprints of signing keys that the cluster had before; see `cluster`.
-        seal_secret: 32 bytes that authenticate ETags; derived from the signing key.
-        bus: Sends each commit to event streams, in order.
-        wall: The clock.
-        is_open: Whether auth is disabled, so that every caller is root.
-        jwt_expiry: Life of a user token in seconds.
-        started_ms: When the node was ready, in milliseconds since the Unix epoch.
-        folder: Data folder, for the free disk space in the health report; None if there is none.
-        limits: What callers may use.
-        sign_in_links: Links that sign a browser in to the console.
-        chosen: What browsers are about to download.
-        invitations: Short codes that stand for a key.
-        tally: Statistics of the sync cycles.
-        meter: Counts commits and requests.
-        offers: Receives changes from peers that this node cannot connect to.
-        tasks: Background tasks, on demand and by timetable.
-        bulletins: Events for event streams that are in no feed.
-        gc_interval: Hours after which garbage is collected at the latest; 0 for never by itself.
-        address: Base URL at which others reach the node; None when it does not know.
-        nearby: Returns a name or address of this machine that others in its network reach.
-        underway: Requests with an id that are running.
-        called: Names by which callers with all rights reached the node over HTTPS.
-        joiner: Joins another cluster; None where no server runs that could restart.
-        srv_peers: Links to the nodes that SRV records name; None if none were named.
-        search: Finds files; None if that is switched off.
-        sharing: Whether there are public links, and where.
-        caretaker: The process that runs links and tasks, where several are one node.
-        forwarder: Sends requests on to it.
-    """
+    """One running node; `server` puts it together."""
 
     repository: Repository
+    # The state of the tree that a request is about: `repository`, a past one, or a fork.
     tree: Revision
     member: Member
     accounts: Accounts
     files: Files
-    signing_key: SigningKey
-    seal_secret: bytes
-    bus: Bus[Committed]
+    signing_key: SigningKey  # signs tokens; shared by the cluster
+    seal_secret: bytes  # 32 bytes that authenticate ETags; derived from the signing key
+    bus: Bus[Committed]  # sends each commit to event streams, in order
     wall: WallClock
-    is_open: bool
-    jwt_expiry: int
-    started_ms: int
+    is_open: bool  # whether auth is disabled, so that every caller is root
+    jwt_expiry: int  # life of a user token in seconds
+    started_ms: int  # when the node was ready, in milliseconds since the Unix epoch
+    # Data folder, for the free disk space in the health report; None if there is none.
     folder: Path | None = None
     limits: Limits = field(default_factory=Limits)
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    chosen: ChosenPaths = field(default_factory=ChosenPaths)
+    chosen: ChosenPaths = field(default_factory=ChosenPaths)  # what browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
     tally: SyncStats = field(default_factory=SyncStats)
     meter: Counters = field(default_factory=Counters)
+    # Receives changes from peers that this node cannot connect to.
     offers: PushReceiver = field(default_factory=PushReceiver)
     tasks: TaskBoard = field(default_factory=TaskBoard)
     bulletins: Bulletins = field(default_factory=Bulletins)
+    # Hours after which garbage is collected at the latest; 0 for never by itself.
     gc_interval: int = 24
     underway: PendingRequests = field(default_factory=PendingRequests)
+    # Fingerprints of signing keys that the cluster had before; see `cluster`.
     formerly: tuple[str, ...] = ()
+    # Base URL at which others reach the node; None when it does not know.
     address: str | None = None
+    # Returns a name or address of this machine that others in its network reach.
     nearby: Callable[[], Awaitable[str]] = own_name
+    # Joins another cluster; None where no server runs that could restart.
     joiner: Joins | None = None
+    # Links to the nodes that SRV records name; None if none were named.
     srv_peers: SrvPeers | None = None
-    search: Search | None = None
+    search: Search | None = None  # finds files; None if that is switched off
     sharing: Sharing = field(default_factory=Sharing)
+    # Names by which callers with all rights reached the node over HTTPS.
     called: set[str] = field(default_factory=set)
     caretaker: Caretaker = field(default_factory=Caretaker)
-    forwarder: Forwarder = field(default_factory=Forwarder)
+    forwarder: Forwarder = field(default_factory=Forwarder)  # reaches the caretaker
 
     @property
     def is_present(self) -> bool:
@@ -231,9 +186,6 @@ class Node:
 
         Valid ones are never refused for their address, because many clients may share the address
         of a proxy or a router.
-
-        Raises:
-            RateLimitedError: There were too many from this address.
         """
         host, _ = scope.get("client") or ("unknown", 0)
         self.limits.address_logins.take(host, self.wall.monotonic())

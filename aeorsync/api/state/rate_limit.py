@@ -10,10 +10,8 @@ MAX_NAMES = 10_000
 class RateLimit:
     """Counts attempts in this process; for one event loop, lost at a restart.
 
-    Args:
-        limit: Attempts one name may make in any window.
-        window_s: Length of the window in seconds.
-        max_names: Names that are remembered; beyond it, the one that tried least lately goes.
+    A name may make ``limit`` attempts in any window. Beyond ``max_names``, the name that tried
+    least lately is forgotten.
     """
 
     def __init__(self, limit: int, window_s: float, max_names: int = MAX_NAMES) -> None:
@@ -24,11 +22,7 @@ class RateLimit:
         self._times: dict[str, deque[float]] = {}
 
     def take(self, name: str, now: float) -> None:
-        """Count one attempt; a refused one is not counted.
-
-        Args:
-            name: An API key or an address, for example.
-            now: Monotonic seconds.
+        """Count one attempt; a refused one is not counted. ``now`` is in monotonic seconds.
 
         Raises:
             RateLimitedError: The window is full.

@@ -28,12 +28,7 @@ class SignInLinks:
         self._links: dict[bytes, tuple[UUID, float]] = {}
 
     def make(self, key_id: UUID, now: float) -> str:
-        """Return the code of a new link.
-
-        Args:
-            key_id: The API key that the link signs in with.
-            now: Monotonic seconds.
-        """
+        """Return the code of a new link that signs in with a key; ``now`` is monotonic seconds."""
         code = randomness.token_hex(_SIZE)
         self._links = {name: link for name, link in self._links.items() if now < link[1]}
         own = [name for name, (owner, _) in self._links.items() if owner == key_id]

@@ -20,7 +20,6 @@ class SortedFolders:
     """
 
     def __init__(self) -> None:
-        """Begin with no folders."""
         self._held: dict[bytes, tuple[list[bytes], int]] = {}
         self._used: set[bytes] = set()
         self._lock = threading.Lock()

@@ -34,21 +34,13 @@ class TaskCancelledError(AeorError):
 
 @dataclass(slots=True)
 class Control:
-    """Reports the progress of a running task, and asks it to stop. Safe from any thread.
+    """Reports the progress of a running task, and asks it to stop. Safe from any thread."""
 
-    Attributes:
-        began: When the present step began, on the monotonic clock.
-        now: The monotonic clock.
-        step: Name of the present step.
-        done: Units of the step that are done.
-        total: Units of the whole step; 0 if that is not known.
-    """
-
-    now: Callable[[], float]
-    began: float = 0.0
+    now: Callable[[], float]  # the monotonic clock
+    began: float = 0.0  # when the present step began, on the monotonic clock
     step: str | None = None
     done: int = 0
-    total: int = 0
+    total: int = 0  # units of the whole step; 0 if that is not known
     _cancelled: threading.Event = field(default_factory=threading.Event)
 
     def tell(self, step: str, done: int, total: int) -> None:
@@ -67,11 +59,7 @@ class Control:
         return self._cancelled.is_set()
 
     def check(self) -> None:
-        """End the task here if it was cancelled.
-
-        Raises:
-            TaskCancelledError: The task was cancelled.
-        """
+        """End the task here, by `TaskCancelledError`, if it was cancelled."""
         if self.is_cancelled:
             raise TaskCancelledError
 
@@ -105,14 +93,7 @@ class TaskBoard:
         self._running: tuple[str, Control] | None = None
 
     def open(self, book: TaskBook, cron: CronBook, wall: WallClock, tell: Tell) -> None:
-        """Accept tasks from now on.
-
-        Args:
-            book: Stores the tasks.
-            cron: Stores the timetable.
-            wall: The clock.
-            tell: Called with a task whenever its status changes.
-        """
+        """Accept tasks from now on. ``tell`` gets a task whenever its status changes."""
         self._book, self._cron, self._wall, self._tell = book, cron, wall, tell
 
     @property
@@ -123,11 +104,7 @@ class TaskBoard:
 
     @property
     def timetable(self) -> CronBook:
-        """The timetable of tasks that run by themselves; change it only by `changing`.
-
-        Raises:
-            UnavailableError: The node has none yet.
-        """
+        """The timetable of tasks that run by themselves; change it only by `changing`."""
         if self._cron is None:
             raise UnavailableError("this node has no timetable now; try again later")
         return self._cron
@@ -143,11 +120,7 @@ class TaskBoard:
         return self._open[0].all()
 
     def get(self, task_id: str) -> Task:
-        """Return one task.
-
-        Raises:
-            NotFoundError: No task has this id.
-        """
+        """Return one task."""
         return self._open[0].get(task_id)
 
     def control(self, task_id: str) -> Control | None:
@@ -169,12 +142,7 @@ class TaskBoard:
         return task
 
     async def cancel(self, task_id: str) -> Task:
-        """End a task that waits or runs.
-
-        Raises:
-            NotFoundError: No task has this id.
-            ConflictError: The task has ended already.
-        """
+        """End a task that waits or runs."""
         task = self.get(task_id)
         if not task.is_open:
             raise ConflictError(f"the task has ended already: it is {task.status}")

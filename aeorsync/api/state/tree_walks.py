@@ -37,7 +37,6 @@ class WalkLimit:
     """Lets some walks run, and others wait. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        """Begin with no walks."""
         self._running = Counter[bytes]()
         self._short = Counter[bytes]()
         self._short_lock = threading.Lock()
@@ -62,10 +61,8 @@ class WalkLimit:
     ) -> T:
         """Wait for a turn, then run a walk in a thread.
 
-        Args:
-            walk: Does it. It calls `bridge.wait_for_end` now and then.
-            owner: Names the caller.
-            receive: Tells when the client leaves; its request has been read.
+        The walk calls `bridge.wait_for_end` now and then. ``receive`` tells when the client
+        leaves; its request has been read.
 
         Raises:
             OverloadedError: Too many walks wait already.

@@ -104,12 +104,9 @@ Fields: TypeAlias = list[tuple[bytes, bytes]]
 
 @dataclass(frozen=True, slots=True)
 class Cors:
-    """The origins whose pages may call.
+    """The origins whose pages may call."""
 
-    Attributes:
-        origins: As browsers spell them, like ``https://app.example``; ``*`` for all.
-    """
-
+    # As browsers spell them, like ``https://app.example``; ``*`` for all.
     origins: frozenset[str] = frozenset()
 
     def preflight(self, scope: Scope) -> Response | None:

@@ -75,48 +75,31 @@ class Revisions(Enum):
 
 @dataclass(frozen=True, slots=True, eq=False)  # each request looks for some in a tuple
 class Parameter:
-    """One query parameter or request header, for the document.
-
-    Attributes:
-        name: As it is written.
-        schema: JSON schema of its value.
-        about: One sentence.
-        place: ``query`` or ``header``.
-    """
+    """One query parameter or request header, for the document."""
 
     name: str
     schema: dict[str, Any]
-    about: str
-    place: str = "query"
+    about: str  # one sentence
+    place: str = "query"  # ``query`` or ``header``
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One request on its way through a handler.
-
-    Attributes:
-        request: The request, of Starlette.
-        node: The node that answers.
-        caller: The caller.
-        share: The memory that the request holds until its answer is sent.
-        asked: The request as one that the client may repeat; None for an endpoint without `ID`.
-        intent: What goes with all that the request changes; `commit` adds the answer.
-    """
+    """One request on its way through a handler."""
 
     request: Request
     node: Node
     caller: Caller
-    share: Share
+    share: Share  # the memory that the request holds until its answer is sent
+    # The request as one that the client may repeat; None for an endpoint without `ID`.
     asked: IdempotentRequest | None = None
-    intent: Intent = OURS
+    intent: Intent = OURS  # what goes with all that the request changes; `commit` adds the answer
 
     @property
     def path(self) -> TreePath:
         """The tree path in the URL, which follows the prefix of the route; decoded once.
 
-        Raises:
-            BadRequestError: It is not a valid path.
-            NotFoundError: It lies in the system namespace.
+        One in the system namespace raises `NotFoundError`.
         """
         return paths.parse(self.raw_path)
 
@@ -145,14 +128,7 @@ class Call:
             await self.asked.enter()
 
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
-        """Read the JSON body as ``shape``.
-
-        Raises:
-            BadRequestError: It is not JSON.
-            InvalidFieldError: A field is unknown, missing, has two values, or has a wrong type.
-            OverloadedError: There is no memory for it.
-            TooLargeError: It is longer than ``limit`` bytes.
-        """
+        """Read the JSON body as ``shape``; it may have ``limit`` bytes."""
         data = await self.bytes(limit)
         self.share.take_parsed(data)
         if len(data) > _LONG:
@@ -160,11 +136,7 @@ class Call:
         return self.parse(data, shape)
 
     async def in_turn(self, work: Callable[[], T]) -> T:
-        """Run long work in a thread, in its turn, until the client leaves; after the whole body.
-
-        Raises:
-            OverloadedError: Too much waits already.
-        """
+        """Run long work in a thread, in its turn, until the client leaves; after the body."""
         return await self.node.limits.walks.run(work, self.share.owner, self.request.receive)
 
     def parse(self, data: bytes, shape: type[T]) -> T:
@@ -172,16 +144,10 @@ class Call:
         return parse_body(data, shape, is_lenient=self.is_from_node)
 
     async def bytes(self, limit: int, take: Callable[[int], object] | None = None) -> bytes:
-        """Read the whole body.
+        """Read the whole body, of at most ``limit`` bytes.
 
-        Args:
-            limit: Bytes it may have.
-            take: Called with the length of each piece before the piece is kept; raises to refuse
-                it. By default the piece is taken from `share`.
-
-        Raises:
-            BadRequestError: The client disconnected before the end.
-            TooLargeError: It is longer than ``limit`` bytes.
+        ``take`` gets the length of each piece before it is kept, and raises to refuse it. By
+        default the piece is taken from `share`.
         """
         stated = self.request.headers.get("content-length", "")
         if stated.isdecimal() and int(stated) > limit:
@@ -252,60 +218,42 @@ Answers = TypeVar("Answers", bound=Handler)
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """One row of the route table.
-
-    Attributes:
-        method: HTTP method.
-        path: Route; ``{path:path}`` at its end takes a whole tree path, ``{folder:path}/`` one
-            that ends in a slash, ``{name}`` one segment.
-        handler: Answers the call.
-        summary: One sentence for the document.
-        access: Which callers may use it.
-        request: Type that checks the JSON body; None when there is none, or it is raw.
-        reply: Type of the JSON answer, or several; None when it is raw.
-        parts: Further types that the document has to describe.
-        status: Status of success.
-        errors: Errors that it may raise, beside those of every endpoint.
-        parameters: Query parameters and headers that it reads; it never gets others.
-        needs_ready: Whether it answers 503 while the node is still starting.
-        takes_bytes: Whether the body of the request is a file.
-        may_be_empty: Whether the JSON body may be left out.
-        media: Media types of the answer that are not ``reply``; ``*/*`` for those of files.
-        also: Other statuses of success.
-        sees: Which revisions of the tree it serves.
-        is_watched: Whether unknown query parameters are ignored: monitors add their own, and the
-            answer is the same for every caller.
-        is_for_pages: Whether web pages listen to it; their `EventSource` gives up when refused.
-        tells: Headers of a success, beside those of every answer.
-        needs: A query parameter without which the row does not fit; empty if it always does.
-        is_local: Whether what it changes concerns only this node, and goes to no other.
-        is_described: Whether the OpenAPI document has it: that knows no methods of WebDAV.
-        heard: Names of the headers that its handler gets, in lower case.
-    """
+    """One row of the route table."""
 
     method: str
+    # Route; ``{path:path}`` at its end takes a whole tree path, ``{folder:path}/`` one that ends
+    # in a slash, ``{name}`` one segment.
     path: str
     handler: Handler
-    summary: str
+    summary: str  # one sentence for the document
     access: Access = Access.ROOT
-    request: Any = None
-    reply: Any = None
-    status: int = 200
+    request: Any = None  # type that checks the JSON body; None when there is none, or it is raw
+    reply: Any = None  # type of the JSON answer, or several; None when it is raw
+    status: int = 200  # status of success
+    # Errors that it may raise, beside those of every endpoint.
     errors: tuple[type[AeorError], ...] = ()
+    # Query parameters and headers that it reads; it never gets others.
     parameters: tuple[Parameter, ...] = field(default=())
-    needs_ready: bool = True
-    takes_bytes: bool = False
-    parts: tuple[Any, ...] = ()
-    may_be_empty: bool = False
+    needs_ready: bool = True  # whether it answers 503 while the node is still starting
+    takes_bytes: bool = False  # whether the body of the request is a file
+    parts: tuple[Any, ...] = ()  # further types that the document has to describe
+    may_be_empty: bool = False  # whether the JSON body may be left out
+    # Media types of the answer that are not ``reply``; ``*/*`` for those of files.
     media: tuple[str, ...] = ()
-    also: tuple[int, ...] = ()
-    sees: Revisions = Revisions.ANYTHING
+    also: tuple[int, ...] = ()  # other statuses of success
+    sees: Revisions = Revisions.ANYTHING  # which revisions of the tree it serves
+    # Whether unknown query parameters are ignored: monitors add their own, and the answer is the
+    # same for every caller.
     is_watched: bool = False
+    # Whether web pages listen to it; their `EventSource` gives up when refused.
     is_for_pages: bool = False
-    tells: tuple[Parameter, ...] = ()
+    tells: tuple[Parameter, ...] = ()  # headers of a success, beside those of every answer
+    # A query parameter without which the row does not fit; empty if it always does.
     needs: str = ""
-    is_local: bool = False
+    is_local: bool = False  # whether what it changes concerns only this node, and goes to no other
+    # Whether the OpenAPI document has it: that knows no methods of WebDAV.
     is_described: bool = True
+    # Names of the headers that its handler gets, in lower case.
     heard: frozenset[bytes] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -355,12 +303,8 @@ class Routes(list[Endpoint]):
     ) -> Callable[[Answers], Answers]:
         """Have the function below answer an endpoint.
 
-        Args:
-            method: HTTP method.
-            path: Route.
-            summary: One sentence for the document; that of the function if it is empty.
-            reply: Type of the JSON answer, if the function does not return `Json`.
-            options: The rest of the row; see `Endpoint`.
+        ``summary`` is by default the first line of its docstring; ``reply`` is the type of its
+        JSON answer, if it does not return `Json`.
         """
 
         def declared(handler: Answers) -> Answers:
@@ -426,9 +370,6 @@ async def walked(call: Call, walk: Callable[[], T]) -> Json[T]:
     """Run a long walk of the tree, and return its result as JSON.
 
     Only a few walks run at a time. The answer counts as memory of the request.
-
-    Raises:
-        OverloadedError: Too many walks wait already, or there is no memory for the answer.
     """
     found = await call.in_turn(walk)
     reply = answer(found)

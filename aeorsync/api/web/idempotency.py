@@ -38,17 +38,12 @@ _ASIDE: Final = (b"token=", b"consistency=")
 
 
 class AnsweredError(Exception):
-    """The request was carried out before, so its handler stops.
-
-    Attributes:
-        response: The answer that it got.
-        address: Where the node answers that carried it out; None for this node.
-    """
+    """The request was carried out before, so its handler stops."""
 
     def __init__(self, response: Response, address: str | None = None) -> None:
         super().__init__("it was carried out before")
         self.response = response
-        self.address = address
+        self.address = address  # where the node answers that carried it out; None for this node
 
 
 class IdempotentRequest:
@@ -57,14 +52,7 @@ class IdempotentRequest:
     def __init__(self, node: Node, owner: bytes, scope: Scope, heard: Iterable[str]) -> None:
         """Read the id from the headers.
 
-        Args:
-            node: The node that answers.
-            owner: The caller; see `node.Caller.owner`.
-            scope: The request.
-            heard: Names of the headers that the endpoint reads.
-
-        Raises:
-            BadRequestError: The id is empty, too long or not printable.
+        ``owner`` is `Caller.owner`; ``heard`` names the headers that the endpoint reads.
         """
         fields = dict(scope["headers"])
         self._node = node
@@ -134,8 +122,7 @@ class IdempotentRequest:
     def keeping(self, reply: Callable[[T], Response]) -> KeptAnswer | None:
         """Return the answer to commit with an operation; None if nobody may ask for it again.
 
-        Args:
-            reply: Makes the answer from the result of the operation, in the writer thread.
+        ``reply`` makes it from the result of the operation, in the writer thread.
         """
         if not self._digest:
             return None

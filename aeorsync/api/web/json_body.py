@@ -27,32 +27,18 @@ which build them from tables that have each name once."""
 
 
 class _Unknown(NamedTuple):
-    """A field that the type of its object does not have.
+    """A field that the type of its object does not have."""
 
-    Attributes:
-        fields: The object.
-        name: Name of the field.
-        place: Names of the fields around the object, each followed by a dot.
-        known: Names of the fields that the object may have.
-    """
-
-    fields: dict[str, Any]
+    fields: dict[str, Any]  # the object
     name: str
-    place: str
-    known: list[str]
+    place: str  # names of the fields around the object, each followed by a dot
+    known: list[str]  # names of the fields that the object may have
 
 
 def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
-    """Read JSON as ``shape``.
+    """Read JSON, in any encoding that `decode_text` knows, as ``shape``.
 
-    Args:
-        data: The body, in any encoding that `decode_text` knows.
-        shape: A type of msgspec.
-        is_lenient: Ignore unknown fields, because the sender is another node.
-
-    Raises:
-        BadRequestError: It is not JSON.
-        InvalidFieldError: A field is unknown, missing, has two values, or has a wrong type.
+    ``is_lenient`` ignores unknown fields, because the sender is another node.
     """
     if data[:1] == b"\0" or data[:1] > b"\x7f":
         # JSON never begins so: an editor added a byte order mark, or used another encoding.
@@ -69,11 +55,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
 
 
 def fit(value: object, shape: type[T], place: str = "", *, is_lenient: bool = False) -> T:
-    """Convert JSON that was parsed already to ``shape``; ``place`` names the fields around it.
-
-    Raises:
-        InvalidFieldError: A field is unknown, missing, or has a wrong type.
-    """
+    """Convert JSON that was parsed already to ``shape``; ``place`` names the fields around it."""
     try:
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:

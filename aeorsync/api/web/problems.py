@@ -31,11 +31,7 @@ _INTERNAL = Problem("Something went wrong on this node; its log says what.", Aeo
 
 
 class MethodError(BadRequestError):
-    """The path is known, the method is not.
-
-    Attributes:
-        allowed: What would be, in the order of the Allow field.
-    """
+    """The path is known, the method is not."""
 
     code = "METHOD_NOT_ALLOWED"
     status = 405

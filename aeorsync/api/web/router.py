@@ -33,16 +33,11 @@ _SHORT = {"application/json", "text/plain"}
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """The row that answers a request.
-
-    Attributes:
-        endpoint: The row.
-        prefix: What comes before the tree path in the URL; the whole path if there is none.
-        segments: The decoded segment for each name of a shape.
-    """
+    """The row that answers a request."""
 
     endpoint: Endpoint
-    prefix: bytes
+    prefix: bytes  # what comes before the tree path in the URL; the whole path if there is none
+    # The decoded segment for each name of a shape.
     segments: dict[str, str] = field(default_factory=dict)
 
 
@@ -59,12 +54,7 @@ class Router:
             self._add(endpoint)
 
     def find(self, method: str, raw: bytes, query: bytes = b"") -> Match:
-        """The row for a request.
-
-        Args:
-            method: HTTP method.
-            raw: Path as it came, without the query, with one slash in front.
-            query: The query as it came.
+        """Return the row for a request; ``raw`` is its path as it came, with one slash in front.
 
         Raises:
             RouteError: No row has this path.

@@ -21,12 +21,7 @@ _ATTRIBUTE: Final = re.compile(r"^ {8}(\w+): (.*(?:\n {12}.*)*)", re.MULTILINE)
 
 
 def describe(requests: Collection[Any], answers: Collection[Any]) -> tuple[dict[Any, Json], Json]:
-    """Return the schema of each type, and the components that the schemas refer to by name.
-
-    Args:
-        requests: Types of requests.
-        answers: Types of answers.
-    """
+    """Return the schema of each type, and the components that the schemas refer to by name."""
     kinds = sorted({*requests, *answers}, key=str)
     found, components = msgspec.json.schema_components(kinds, ref_template=_REF)
     sent = {one.cls for kind in requests for one in _structs(inspect.type_info(kind))}

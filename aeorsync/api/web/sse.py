@@ -61,13 +61,7 @@ class EventStream(EventSourceResponse):
 
 
 def print_event(kind: str, data: bytes, mark: str) -> bytes:
-    """Return one event.
-
-    Args:
-        kind: Its type.
-        data: JSON on one line.
-        mark: The client's position in the feed once it has this event.
-    """
+    """Return one event: JSON on one line, and the client's position in the feed once it has it."""
     return ServerSentEvent(data.decode(), event=kind, id=mark, sep="\n").encode()
 
 
@@ -78,25 +72,15 @@ def print_mark(mark: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """What a stream has to send after it woke up.
+    """What a stream has to send after it woke up."""
 
-    Attributes:
-        batch: Commits from the bus; empty when only a timer ended.
-        beat: The heartbeat that is due, if one is.
-        pulse: The empty comment that is due, if one is.
-    """
-
-    batch: Batch[Committed]
+    batch: Batch[Committed]  # commits from the bus; empty when only a timer ended
     beat: Heartbeat | None
     pulse: bytes | None
 
 
 def require_room(call: Call) -> None:
-    """Refuse a stream that this node has no room for.
-
-    Raises:
-        OverloadedError: Too many streams are open, or there is no memory for another.
-    """
+    """Refuse a stream that this node has no room for."""
     if not call.caller.is_peer and call.node.bus.listeners >= limits.MAX_STREAMS:
         raise OverloadedError("too many event streams are open on this node; try again later")
     call.share.take(STREAM_COST)
@@ -110,19 +94,13 @@ def pulse_of(call: Call) -> float:
 class Watch:
     """Waits for one stream: for commits, and for its timers.
 
-    Args:
-        call: The call that opened the stream.
-        listener: Hears of commits.
-        follows: Whether the stream goes on when the rules of the caller change.
-
-    Attributes:
-        access: What the caller may do, as of the last check.
+    With ``follows``, the stream goes on when the rules of the caller change.
     """
 
     def __init__(
         self, call: Call, listener: Listener[Committed], *, follows: bool = False
     ) -> None:
-        self.access = call.caller.access
+        self.access = call.caller.access  # what the caller may do, as of the last check
         self._follows = follows
         self._call = call
         self._listener = listener
@@ -141,8 +119,7 @@ class Watch:
     async def turn(self, *, waits: bool = True) -> Turn | None:
         """Wait until there is something to send; None when the stream must end.
 
-        Args:
-            waits: False to return at once, because there is something to send already.
+        Without ``waits`` it returns at once, because there is something to send already.
         """
         until = min(self._next_check, self._next_beat, self._next_pulse) if waits else 0.0
         self._call.node.bus.wake_at(until, self._listener)

@@ -63,13 +63,7 @@ class StartupGate:
         return self._stand.message if self._node is None else None
 
     def report(self, phase: str, message: str, progress: float) -> None:
-        """Set the progress that answers report.
-
-        Args:
-            phase: One word for programs.
-            message: One sentence for a person.
-            progress: 0 to 1.
-        """
+        """Set what answers report: a word for programs, a sentence for a person, and 0 to 1."""
         now = self._wall.now_ms()
         self._stand = _Stand("starting", phase, message, min(max(progress, 0.0), 1.0), now)
 

@@ -20,17 +20,14 @@ T = TypeVar("T")
 
 
 class Steps(Generic[T]):
-    """The steps of one request, which have labels, and results of one type.
-
-    Attributes:
-        done: The results of the steps that were committed when the request came before.
-    """
+    """The steps of one request, which have labels, and results of one type."""
 
     def __init__(self, call: Call, kind: type[T]) -> None:
         """Begin, once the body of the request was read."""
         self._call = call
         self._kind = kind
         self._keys: dict[str, AnswerKey] = {}
+        # The results of the steps that were committed when the request came before.
         self.done: dict[str, T] = {}
 
     async def recall(self, labels: Iterable[str]) -> None:
