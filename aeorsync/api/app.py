@@ -75,9 +75,9 @@ from aeorsync.api.forwarding import forwarded, is_forwarded, repaired
 from aeorsync.api.operations import gc_endpoint, health, metrics, stats, tasks
 from aeorsync.api.public_links import addresses, handing_in
 from aeorsync.api.queries import queries
-from aeorsync.api.request import consistency, ignored_input, revision, session_cookies
+from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
-from aeorsync.api.request.http_basic import DAV, challenges
+from aeorsync.api.request.credentials import DAV, challenges
 from aeorsync.api.snapshots import forks, histories, import_export, retention, since, snapshots
 from aeorsync.api.state.node import Node
 from aeorsync.api.web import problems
@@ -269,7 +269,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 
 
 async def _handle(call: Call, endpoint: Endpoint) -> Response:
-    await ignored_input.check(call, endpoint)
+    await parameters.refuse_ignored(call, endpoint)
     return await endpoint.handler(await revision.with_revision(call, endpoint))
 
 
@@ -289,7 +289,7 @@ class _Sender:
         self._is_url_secret = query_token(scope["query_string"]) is not None
         if self._is_url_secret:
             self._fields.append((b"referrer-policy", b"no-referrer"))
-        elif session_cookies.find_token(scope) is not None:
+        elif credentials.find_token(scope) is not None:
             self._fields.append(_BY_COOKIE)
 
     async def __call__(self, message: Message) -> None:

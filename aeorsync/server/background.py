@@ -1,35 +1,83 @@
-"""Begins what a node does by itself: links, tasks, timetable."""
+"""Begins what a node does by itself: its first links, regular tasks, and the look for lost keys.
 
-from collections.abc import Callable
+Regular tasks are only submitted here; `api.state.task_queue` runs them, one after the other:
+
+    timetable    each item when it is due; an item that fell due several times meanwhile runs once
+    overdue      garbage collection, if there was none for `--gc-interval` hours: a machine that
+                 sleeps at night misses its 03:00 each day
+    pressed      garbage collection, after a write was refused because the disk was full; with a
+                 longer pause each time
+    spare        the same, while there are files here that belong on other nodes only
+
+Every two minutes the node also frees caches and memory that are no longer in use. A key of the
+cluster that lies among its files is told in the log.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 from aeorsync.api.operations.jobs import announce_placement, open_board, runner
 from aeorsync.api.state.node import Node
+from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.upkeep import purge_regularly
 from aeorsync.cluster.srv_peers import SrvPeers
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import is_loopback
-from aeorsync.errors import StartupError
-from aeorsync.runtime import bridge
-from aeorsync.runtime.clock import WallClock
+from aeorsync.core.paths import TreePath
+from aeorsync.core.schedule import next_ms
+from aeorsync.errors import AeorError, StartupError
+from aeorsync.runtime import bridge, resources
+from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
+from aeorsync.runtime.log import get_logger
 from aeorsync.search import database
 from aeorsync.search.search import Search
-from aeorsync.server.first_links import carry_out_join
-from aeorsync.server.housekeeping import keeping_time
-from aeorsync.server.key_watch import watching_keys
 from aeorsync.server.open_data import Data
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.maintenance.purging import Purging
+from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.tasks import CronItem
+from aeorsync.storage.signing_key import JOINED, fingerprint
 
 if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
 _ANY: Final = {"0.0.0.0", "::"}  # noqa: S104
+
+
+_FIRST_KEYS_S: Final = 10
+
+
+OVERDUE: Final = "overdue"
+"""In place of a timetable item, in a task that was started because garbage collection was overdue.
+"""
+PRESSED: Final = "pressed"
+"""In place of a timetable item, in a task that was started because the disk was full."""
+SPARE: Final = "spare"
+"""In place of a timetable item, in a task that was started because files belong elsewhere."""
+_HOUR_MS: Final = 3_600_000
+_PRESSED_S: Final = 600.0
+_MAX_PRESSED_S: Final = 86_400.0
+"""Pause between two collections because of a full disk: the first, and the longest."""
+_MAX_SPARE_S: Final = 3600.0
+"""Longest pause between two collections because files belong elsewhere."""
+_SETTLE_S: Final = 600
+"""Seconds after the start in which no overdue collection begins, to leave the node its resources.
+"""
+_LOOK_S: Final = 10.0
+_REST_S: Final = 120.0
+
+
+_KEYS_PAUSE_S: Final = 1.0
+"""Seconds between two looks at what was written, which may be much."""
+
+log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,3 +156,152 @@ def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
     host = seen_at if host in _ANY else host
     scheme = "https" if settings.has_tls else "http"
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+
+
+async def carry_out_join(
+    folder: DataFolder, member: Member, data: Data, bus: Bus[Committed]
+) -> None:
+    """Link to the node that has admitted this one to its cluster, if that is still to be done."""
+    granted = await bridge.run(folder.granted)
+    if granted is None:
+        return
+    # An AeorDB node is not a member: it acknowledges nothing. The link learns its id later.
+    known = None if granted.is_foreign else granted.node_id
+    with bus.listen() as commits:
+        if known is not None:
+            await member.guarantees.vote.begin_joining()
+            await bridge.run(Members(data.repository).rejoin)
+        await member.admit(granted.address, granted.terms, known)
+        note = fingerprint(data.key)
+        for address in filter(None, (granted.address, granted.settled)):
+            await bridge.run(JOINED.at(address).write, data.repository, note)
+        await bridge.run(folder.forget_grant)
+        # The cluster's API keys arrive with the first entries; before that, no login works here.
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_FIRST_KEYS_S):
+                while not await bridge.run(data.accounts.has_keys):
+                    await anext(commits)
+
+
+def srv_peers(settings: Settings, member: Member) -> SrvPeers:
+    """Return what links to the nodes that SRV records name."""
+    scheme = "https" if settings.has_tls else "http"
+    interval = settings.peers_srv_interval
+    return SrvPeers(member, settings.peers_srv, SystemClock(), interval, scheme)
+
+
+def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[None]]:
+    """Return a background loop that submits tasks when they are due."""
+
+    async def loop() -> None:
+        looked_ms = node.wall.now_ms()
+        began = rested = node.wall.monotonic()
+        pressed = _Pressed(node, PRESSED, lambda: node.repository.store.room.is_pressed)
+        spare = _Pressed(node, SPARE, lambda: node.member.holdings.has_spare, _MAX_SPARE_S)
+        while True:
+            await bridge.run(node.repository.store.room.keep)
+            await pressed.look()
+            await spare.look()
+            await asyncio.sleep(look_s)
+            now_ms = node.wall.now_ms()
+            if node.wall.monotonic() - rested > _REST_S:
+                rested = node.wall.monotonic()
+                node.repository.rest()
+                node.files.orders.rest()
+                node.files.told.tidy()
+                resources.give_back()
+            for item in due(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
+                await _ask(node, item.task_type, item.args, item.id)
+            if node.wall.monotonic() - began > _SETTLE_S and await _is_overdue(node, now_ms):
+                await _ask(node, "gc", {}, OVERDUE)
+            # A clock that was set back must not make everything due once more.
+            looked_ms = now_ms
+
+    return loop
+
+
+class _Pressed:
+    """Submits garbage collections while there is a reason, such as a full disk."""
+
+    def __init__(
+        self,
+        node: Node,
+        cron: str,
+        is_pressed: Callable[[], bool],
+        most_s: float = _MAX_PRESSED_S,
+    ) -> None:
+        self._node = node
+        self._most_s = most_s
+        self._cron = cron
+        self._is_pressed = is_pressed
+        self._pause_s = _PRESSED_S
+        self._next_at = node.wall.monotonic()
+
+    async def look(self) -> None:
+        """Submit a collection, if there is a reason and the pause is over."""
+        now = self._node.wall.monotonic()
+        if not (self._node.gc_interval and self._is_pressed()):
+            if now > self._next_at + _MAX_PRESSED_S:
+                self._pause_s = _PRESSED_S
+        elif now >= self._next_at:
+            self._next_at = now + self._pause_s
+            self._pause_s = min(2 * self._pause_s, self._most_s)
+            await _ask(self._node, "gc", {}, self._cron)
+
+
+def due(items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int) -> list[CronItem]:
+    """Return the enabled items that fell due after ``after_ms`` and until now."""
+    return [
+        item
+        for item in items
+        if item.enabled
+        and (item.task_type != "gc" or gc_interval)
+        and next_ms(item.schedule, after_ms) <= now_ms
+    ]
+
+
+async def _is_overdue(node: Node, now_ms: int) -> bool:
+    if not node.gc_interval:
+        return False
+    tasks = [task for task in node.tasks.all() if task.task_type == "gc"]
+    tried = [task.created_at for task in tasks if task.cron == OVERDUE]
+    if any(task.is_open for task in tasks) or (tried and 0 <= now_ms - tried[0] < _HOUR_MS):
+        return False  # a collection is waiting or running, or one was tried within the last hour
+    last_ms = await bridge.run(node.files.collector.last_ms)
+    # If the clock was far ahead at the last collection, do not wait until it is that late again.
+    return abs(now_ms - last_ms) >= node.gc_interval * _HOUR_MS
+
+
+async def _ask(node: Node, task_type: str, args: dict[str, object], cron: str) -> None:
+    """Submit a task, unless the last one of the same item has not ended yet."""
+    if any(task.cron == cron and task.is_open for task in node.tasks.all()):
+        return
+    try:
+        await node.tasks.submit(task_type, args, cron)
+    except AeorError as error:
+        log.warning("task not begun", task=task_type, cron=cron, reason=error.message)
+
+
+def watching_keys(node: Node) -> Callable[[], Awaitable[None]]:
+    """Return a background loop that keeps `ExposedKeys.found` up to date."""
+
+    async def loop() -> None:
+        told: set[TreePath] = set()
+        with node.bus.listen(1) as news:
+            while True:
+                began = node.wall.monotonic()
+                while await bridge.run(node.files.exposed.step):
+                    # Half of the time at most: clients go first.
+                    await asyncio.sleep(node.wall.monotonic() - began)
+                    began = node.wall.monotonic()
+                paths = {one.path for one in node.files.exposed.found if one.is_valid}
+                for path in sorted(paths - told):
+                    log.error("a key of this cluster lies among its files", path=path)
+                told = paths
+                await asyncio.sleep(_KEYS_PAUSE_S)
+                async for _ in news:
+                    break
+                else:
+                    return
+
+    return loop

@@ -12,13 +12,20 @@ A client that exceeds a limit gets an error in JSON, and the connection is close
 being sent at that time, the client gets the whole answer instead of the error. If a body breaks
 off, the handler of the request is told that the client has disconnected, and its own answer is
 sent.
+
+A head that a proxy and this server could read in different ways is refused, too. If the proxy
+finds another host, or another end of the body, a client could smuggle a request past it
+(RFC 9112, 3.2 and 6.1). Answers are sent by `server.response`.
 """
 
+import asyncio
+import re
 import resource
 from asyncio import TimerHandle, Transport
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Any, cast
+from dataclasses import dataclass
+from typing import Any, Final, cast
 
 import httptools
 import msgspec
@@ -28,17 +35,15 @@ from uvicorn.protocols.http.httptools_impl import (
     RequestResponseCycle,
 )
 
-from aeorsync.api.request.http_basic import DAV
+from aeorsync.api.request.credentials import DAV
 from aeorsync.api.web.problems import SILENT, SilenceError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer
-from aeorsync.server import request_head
-from aeorsync.server.long_body import LEAST, BodyProtocol
-from aeorsync.server.request_body import RequestBody
-from aeorsync.server.request_head import Refusal
-from aeorsync.server.response import Sender
+from aeorsync.runtime.long_body import GATHERED, Lender, LongBody
+from aeorsync.server.response import OLD, Sender
 from aeorsync.wire import limits
+from aeorsync.wire.limits import KIB
 
 HEAD_SECONDS = 30.0
 BODY_SECONDS = 60.0
@@ -56,6 +61,28 @@ _TOLD = 16
 """Connections over the limit that get an error answer; further ones are closed without one."""
 
 _DISCONNECT = {"type": "http.disconnect"}
+
+_HOST: Final = re.compile(
+    rb"(?:\[[0-9A-Za-z:.%_~-]+\]|[^\x00-\x20\x7f\[\]/?#@:,\\]*)(?::[0-9]*)?\Z"
+)
+
+
+LONG_BODY: Final = 256 * KIB
+"""Bytes of a body that are worth a `BodyProtocol`."""
+SMALL_BUFFER: Final = 64 * KIB
+BUFFER_COST: Final = 2 * GATHERED
+"""Memory of a large buffer, and of the bytes from it that wait for the application."""
+HELD_SECONDS: Final = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """The error answer that a connection gets before it is closed."""
+
+    status: int
+    code: str
+    text: str
+
 
 _MALFORMED = Refusal(400, BadRequestError.code, "this is no HTTP request we understand")
 _TOO_LARGE = Refusal(
@@ -175,7 +202,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._refuse(_TOO_LARGE)
             return
         self._watch()
-        if self._left >= LEAST and not self.transport.is_closing():
+        if self._left >= LONG_BODY and not self.transport.is_closing():
             self._long_body = BodyProtocol(self, self._left)
             self._long_body.borrow(self._lender)
 
@@ -221,19 +248,19 @@ class BoundedProtocol(HttpToolsProtocol):
             self._in_head, self._in_body = False, True
             return
         version = self.parser.get_http_version()
-        fault = request_head.fault(version, self.headers)
+        fault = head_fault(version, self.headers)
         if fault is not None:
             raise _RefusedError(fault)
         if b"#" in self.url and self.url.startswith(DAV):
             # The parser drops what follows it, and WebDAV deletes a folder without a question.
             raise _RefusedError(_FRAGMENT)
-        if version == request_head.OLD:
+        if version == OLD:
             self.expect_100_continue = False
         if len(self.pipeline) >= limits.MAX_WAITING:
             raise _RefusedError(_TOO_MANY)
         if self.parser.should_upgrade():
-            self._unread = request_head.framing(self.headers)
-        self._left = request_head.length(self.headers)
+            self._unread = _framing(self.headers)
+        self._left = _length(self.headers)
         super().on_headers_complete()
         self._in_head, self._in_body = False, True
         self._size = self._fields = self._pending = 0
@@ -430,3 +457,173 @@ class BoundedProtocol(HttpToolsProtocol):
             self._refuse(_SLOW)
         else:
             self._close()
+
+
+def _bad(text: str) -> Refusal:
+    return Refusal(400, BadRequestError.code, text)
+
+
+_NO_HOST: Final = _bad("the request has no Host field")
+_HOSTS: Final = _bad("the request has several Host fields")
+_BAD_HOST: Final = _bad("the Host field is no host with or without a port")
+_CODED: Final = _bad("no transfer coding is understood but chunked")
+_OLD_CODED: Final = _bad("HTTP/1.0 has no transfer codings; send Content-Length, or use HTTP/1.1")
+
+
+def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:
+    """Return why a head, with its names in lower case, is refused; None when it is valid."""
+    hosts = []
+    for name, value in fields:
+        if name == b"host":
+            hosts.append(value)
+        elif name == b"transfer-encoding":
+            if version == OLD:
+                return _OLD_CODED
+            if value.strip(b" \t").lower() != b"chunked":
+                return _CODED
+    if len(hosts) > 1:
+        return _HOSTS
+    if not hosts:
+        return None if version == OLD else _NO_HOST
+    return None if _HOST.match(hosts[0].strip(b" \t")) else _BAD_HOST
+
+
+def _framing(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """Return the header field that states the length of the body; empty without a body."""
+    for name, value in fields:
+        if name == b"transfer-encoding" or (name == b"content-length" and value.strip(b"0 \t")):
+            return b"%b: %b" % (name, value)
+    return b""
+
+
+def _length(fields: Iterable[tuple[bytes, bytes]]) -> int:
+    """Return the length of the body that a valid head states; 0 if it states none."""
+    return next((int(value) for name, value in fields if name == b"content-length"), 0)
+
+
+class BodyProtocol(asyncio.BufferedProtocol):
+    """Is the protocol of a connection while the rest of a long body arrives, past the parser.
+
+    The parser copies every byte twice, and wakes the application for each read. Here the system
+    writes into one buffer, which the application gets when it is full, when the body ends, or
+    after a moment, so that little is lost if a client disconnects.
+
+    The buffer is small at first. It becomes large for a client that fills it if the request has
+    memory for that, and small again for one that takes longer. So many slow clients need little.
+    """
+
+    def __init__(self, connection: HttpToolsProtocol, left: int) -> None:
+        """Take the place of the connection's protocol until ``left`` more bytes have come."""
+        self._connection = connection
+        self._rest = LongBody(left, SMALL_BUFFER)
+        self._lender: Lender | None = None
+        self._owes = False
+        self._timer: asyncio.TimerHandle | None = None
+        # When the last byte came, by the clock of the event loop.
+        self.heard_at = connection.loop.time()
+        self._read_with(self)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        """Return where to write the next bytes; never more than the body has."""
+        del sizehint
+        return self._rest.room
+
+    def buffer_updated(self, nbytes: int) -> None:
+        """Take bytes that were written to the buffer."""
+        self.heard_at = self._connection.loop.time()
+        self._rest.note(nbytes)
+        if self._rest.is_due:
+            self._hand_over()
+            if not self._rest.left:
+                self._end()
+            elif not self._owes:
+                self._grow()
+        elif self._timer is None:
+            self._timer = self._connection.loop.call_later(HELD_SECONDS, self._save)
+
+    def borrow(self, lender: Lender | None) -> None:
+        """Take the memory for a large buffer from ``lender`` from now on; None for no such."""
+        self._save()
+        self._lender = lender
+
+    def _grow(self) -> None:
+        """Go on with a large buffer, if there is memory for it."""
+        lender = self._lender
+        if lender is not None and not lender.should_save and lender.try_take(BUFFER_COST):
+            self._owes = True
+            self._rest.gather(GATHERED)
+
+    def _save(self) -> None:
+        """Hand over what has arrived, and go on with a small buffer."""
+        self._hand_over()
+        if self._owes and self._lender is not None:
+            self._rest.gather(SMALL_BUFFER)
+            self._lender.give(BUFFER_COST)
+            self._owes = False
+
+    def _hand_over(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if gathered := self._rest.take():
+            self._connection.on_body(gathered)
+
+    def _end(self) -> None:
+        """End the body; another parser, which knows nothing of it, reads the next request."""
+        self._save()
+        self._connection.on_message_complete()
+        self._connection.parser = httptools.HttpRequestParser(self._connection)
+        if not self._connection.transport.is_closing():
+            self._read_with(self._connection)
+
+    def _read_with(self, protocol: asyncio.BaseProtocol) -> None:
+        transport, flow = self._connection.transport, self._connection.flow
+        # uvloop takes the change when it begins to read.
+        transport.pause_reading()
+        transport.set_protocol(protocol)
+        if not flow.read_paused:
+            transport.resume_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Hand over what has arrived; asyncio calls this."""
+        self._save()
+        self._connection.connection_lost(exc)
+
+    def eof_received(self) -> None:
+        """See `asyncio.Protocol`."""
+        self._connection.eof_received()
+
+    def pause_writing(self) -> None:
+        """See `asyncio.Protocol`."""
+        self._connection.pause_writing()
+
+    def resume_writing(self) -> None:
+        """See `asyncio.Protocol`."""
+        self._connection.resume_writing()
+
+
+class RequestBody:
+    """Replaces the bytearray in which uvicorn collects a body.
+
+    Of a long body, one piece waits at a time. That piece is handed on as it came, while a
+    bytearray would copy it twice. Further pieces are joined, however small they are.
+    """
+
+    __slots__ = ("_first", "_more")
+
+    def __init__(self) -> None:
+        self._first = b""
+        self._more = bytearray()
+
+    def __iadd__(self, data: bytes) -> "RequestBody":  # noqa: PYI034 - typing.Self says no more here
+        if self._first:
+            self._more += data
+        else:
+            self._first = data
+        return self
+
+    def __len__(self) -> int:
+        return len(self._first) + len(self._more)
+
+    def __bytes__(self) -> bytes:
+        return self._first + self._more if self._more else self._first

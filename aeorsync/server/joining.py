@@ -8,7 +8,7 @@
     has companions    has, too         this node joins if a person agreed, without its companions
 
 To join, the node stores the grant in its data folder and restarts within its process. That start
-carries the grant out (`server.first_links`). So after a crash at any moment, the node has either
+carries the grant out (`server.background`). So after a crash at any moment, the node has either
 no trace of the join, or all that it takes to finish it.
 """
 

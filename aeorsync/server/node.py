@@ -52,14 +52,12 @@ from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.resources import keep_spare, raise_limit, search_seldom, share_arenas
 from aeorsync.server.addresses import answers_at, known_url, nearby, own_facts, own_url
-from aeorsync.server.background import Background, open_search
-from aeorsync.server.first_links import srv_peers
+from aeorsync.server.background import Background, open_search, srv_peers
 from aeorsync.server.joining import Joiner
-from aeorsync.server.listeners import listen, listening_for_others
 from aeorsync.server.open_data import Data, open_data, peer_token
 from aeorsync.server.reload import Reloader, Reread
 from aeorsync.server.tls import NodeTls
-from aeorsync.server.web_server import make_server
+from aeorsync.server.web_server import listen, listening_for_others, make_server
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import Said

@@ -1,10 +1,17 @@
-"""Opens the data folder with its store and keys, and joins a cluster before that if told to."""
+"""Opens the data folder with its store and keys, and joins a cluster before that if told to.
+
+The keys may come from an identity file, which several machines share. That file is made for new
+data only. A missing file beside old data means that a volume is not mounted, or that nobody copied
+the file to this machine: with new keys, the node would be in a cluster of its own, and behind a
+load balancer each second login would fail.
+"""
 
 import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
+from pathlib import Path
 from socket import gethostname
 from typing import Final
 
@@ -24,16 +31,23 @@ from aeorsync.cluster.members.join import (
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
-from aeorsync.errors import DeniedError, UnauthorizedError
+from aeorsync.errors import DeniedError, StartupError, UnauthorizedError
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import dial_first
-from aeorsync.server.identity_keys import IdentityKeys, identity_keys
 from aeorsync.server.open_shared import open_shared
-from aeorsync.storage.data_folder import DataFolder, GrantedJoin, Identity, open_repository
+from aeorsync.storage.data_folder import (
+    DataFolder,
+    GrantedJoin,
+    Identity,
+    missing_identity,
+    open_repository,
+    read_identity,
+    write_identity,
+)
 from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.repository import Repository
@@ -42,6 +56,8 @@ from aeorsync.storage.signing_key import (
     choose,
     fingerprint,
     former_names,
+    go_on_with,
+    has_run,
     kept_or_new,
 )
 from aeorsync.storage.snapshots.snapshots import auto_snapshot, commit
@@ -77,6 +93,28 @@ async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, p
     except BaseException:
         await bridge.run(repository.close)
         raise
+
+
+@dataclass(frozen=True, slots=True)
+class IdentityKeys:
+    """What an identity file has."""
+
+    file: Path
+    identity: Identity
+    new_root_key: str | None  # the root key, if this start made the file; it cannot be shown again
+
+    def begin(self, repository: Repository) -> SigningKey:
+        """Return the signing key with which the node goes on; refuse data of another key."""
+        key = SigningKey.from_text(self.identity.signing_key)
+        try:
+            go_on_with(repository, key, self.file)
+        except StartupError:
+            if self.new_root_key is not None:
+                # Another machine began with the same data a moment ago: its file is to be copied.
+                self.file.unlink()
+                raise missing_identity(self.file) from None
+            raise
+        return key
 
 
 def _open_shared(
@@ -279,3 +317,22 @@ def peer_token(key: SigningKey, wall: WallClock) -> str:
     return tokens.mint(
         key, subject=ROOT, issued=now, expires=now + PEER_TOKEN_SECONDS, scope="sync"
     )
+
+
+def identity_keys(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
+    """Return the keys in the identity file that the settings name; None if they name none.
+
+    ``repository`` is None if the node has no data yet.
+    """
+    file = settings.identity_file
+    if file is None:
+        return None
+    identity = read_identity(file)
+    if identity is not None:
+        return IdentityKeys(file, identity, None)
+    if repository is not None and has_run(repository):
+        raise missing_identity(file)
+    text, record = new_root_key(SystemClock().now_ms())
+    own = Identity(DataFolder.fresh_key().to_text(), record)
+    identity = write_identity(file, own)
+    return IdentityKeys(file, identity, text if identity == own else None)

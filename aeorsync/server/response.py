@@ -18,7 +18,7 @@ whole body has arrived       rest of the body or a new request. They are read an
 import asyncio
 import socket
 import struct
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from functools import lru_cache
 from http import HTTPStatus
@@ -28,9 +28,12 @@ from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.socket_writer import SocketWriter
-from aeorsync.server import request_head
 from aeorsync.wire import limits
 from aeorsync.wire.dates import print_date
+
+OLD: Final = "1.0"
+"""The version of HTTP that has neither chunks nor ``100 Continue``."""
+_OF_PROXIES: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
 
 SIGN_SECONDS = 0.5
 """How long an answer may take before a proxy gets ``100 Continue`` although the body is there. Our
@@ -142,7 +145,7 @@ class Sender:
         """Delay ``100 Continue`` to a proxy, so that it is not sent together with the answer."""
         cycle = self._cycle
         is_due = cycle.waiting_for_100_continue and not cycle.more_body
-        if is_due and request_head.is_forwarded(cycle.scope["headers"]):
+        if is_due and _is_forwarded(cycle.scope["headers"]):
             cycle.waiting_for_100_continue = False
             asyncio.get_running_loop().call_later(SIGN_SECONDS, self._sign)
 
@@ -185,7 +188,7 @@ class Sender:
         has_length = any(
             name.lower() == b"content-length" for name, _ in message.get("headers", ())
         )
-        if cycle.scope["http_version"] == request_head.OLD and not has_length:
+        if cycle.scope["http_version"] == OLD and not has_length:
             self._is_unframed, cycle.chunked_encoding = True, False
 
     def _is_long_piece(self, message: Any) -> bool:  # noqa: ANN401
@@ -208,3 +211,8 @@ class Sender:
         # Called before a write, not after it: the application makes the next part meanwhile.
         if self._cycle.flow.write_paused and not self._cycle.disconnected:
             await self._cycle.flow.drain()
+
+
+def _is_forwarded(fields: Iterable[tuple[bytes, bytes]]) -> bool:
+    """Whether a request says that it came through a proxy."""
+    return any(name in _OF_PROXIES for name, _ in fields)

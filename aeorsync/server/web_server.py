@@ -1,9 +1,15 @@
-"""Makes the web server of a node: Uvicorn with our own HTTP/1.1 protocol."""
+"""Makes the web server of a node, and the sockets at which it listens.
+
+The server is uvicorn with our own HTTP/1.1 protocol. Each address of the host gets a socket.
+"""
 
 import asyncio
 import contextlib
+import errno
+import socket
 import ssl
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack, contextmanager
 
 import uvicorn
 
@@ -16,13 +22,16 @@ from aeorsync.errors import StartupError
 from aeorsync.server.addresses import spellings
 from aeorsync.server.endpoints import endpoints
 from aeorsync.server.http1 import BoundedProtocol
-from aeorsync.server.listeners import BACKLOG
 from aeorsync.storage.data_folder import DataFolder
 
 DRAIN_SECONDS = 20
 KEEP_ALIVE_SECONDS = 150
 """Longer than proxies keep an idle connection (Caddy: 120 s), so that the proxy closes it first. A
 node could close it just as the proxy sends a request, which a proxy cannot repeat."""
+
+
+BACKLOG = 1024
+_ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 class WebServer(uvicorn.Server):
@@ -102,3 +111,78 @@ def _own_context(settings: Settings) -> Callable[[object, object], ssl.SSLContex
         return context
 
     return make
+
+
+def listen(settings: Settings) -> list[socket.socket]:
+    """Listen at all addresses of ``--host``, at ``--port``; see `listen_at`."""
+    return listen_at(settings.host, settings.port, "--port")
+
+
+@contextmanager
+def listening_for_others(settings: Settings) -> Iterator[list[socket.socket]]:
+    """Listen at ``--cluster-port`` until the end of the block; yields no socket without one."""
+    with ExitStack() as stack:
+        port = settings.cluster_port
+        sockets = listen_at(settings.host, port, "--cluster-port") if port else []
+        yield [stack.enter_context(one) for one in sockets]
+
+
+def listen_at(host: str, port: int, flag: str) -> list[socket.socket]:
+    """Listen at all addresses of a host, at one port; the caller closes the sockets.
+
+    Port 0 takes any free one; ``flag`` is what chooses the port, for the error. It fails if the
+    port is taken at one of the addresses, or if this machine has none of them.
+    """
+    try:
+        return _listen(host, port)
+    except OSError as error:
+        where = f"{host}:{port}"
+        if error.errno == errno.EADDRINUSE:
+            text = f"{where} is in use; stop what runs there, or choose another {flag}"
+        else:
+            text = f"cannot listen on {where}: {error.strerror}"
+        raise StartupError(text, Exit.PORT_IN_USE) from error
+
+
+def _listen(host: str, port: int) -> list[socket.socket]:
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    places = list(dict.fromkeys((family, place) for family, _, _, _, place in found))
+    listeners: list[socket.socket] = []
+    absent: OSError | None = None
+    for family, (name, _, *scope) in places:
+        try:
+            listener = _open(family, (name, port, *scope), is_alone=len(places) == 1)
+        except OSError as error:
+            # A host name may have addresses that this machine lacks, such as ::1 without IPv6.
+            if error.errno not in _ABSENT:
+                _close(listeners)
+                raise
+            absent = error
+        else:
+            listeners.append(listener)
+            port = listener.getsockname()[1]
+    if not listeners and absent is not None:
+        raise absent
+    return listeners
+
+
+def _open(
+    family: socket.AddressFamily, place: tuple[object, ...], *, is_alone: bool
+) -> socket.socket:
+    # With the protocol named, asyncio turns off Nagle's algorithm, which would delay answers.
+    listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6 and not is_alone:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listener.bind(place)
+        listener.listen(BACKLOG)
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+def _close(listeners: list[socket.socket]) -> None:
+    for listener in listeners:
+        listener.close()

@@ -11,7 +11,7 @@ import pytest
 from aeorsync.api.blobs import commit_request, commits
 from aeorsync.api.files import fetch
 from aeorsync.api.files.fetch_bodies import FetchRequest
-from aeorsync.api.state.tree_walks import FEW, WalkLimit
+from aeorsync.api.state.caller_limits import FEW, WalkLimit
 from aeorsync.core.globs import Glob
 from aeorsync.errors import TooLargeError
 from aeorsync.storage.repository import Repository

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.config.settings import load
 from aeorsync.errors import StartupError
-from aeorsync.server.identity_keys import identity_keys
+from aeorsync.server.open_data import identity_keys
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import (
     choose,

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from aeorsync.adapters.dnsplane import messages as wire
-from aeorsync.api.state.memory_budget import Budget
+from aeorsync.api.state.caller_limits import Budget
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger

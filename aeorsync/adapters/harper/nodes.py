@@ -12,7 +12,7 @@ from aeorsync.adapters.harper.bodies import (
 )
 from aeorsync.adapters.harper.names import find, link_to, scheme_of
 from aeorsync.api.cluster.joining import joiner_of
-from aeorsync.api.request.http_basic import read_password
+from aeorsync.api.request.credentials import read_password
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.addresses import complete, parse_address
 from aeorsync.core.auth.serials import parse_serial

@@ -17,7 +17,7 @@ import msgspec
 
 from aeorsync.api.accounts.keys import owner
 from aeorsync.api.request import permissions
-from aeorsync.api.request.session_cookies import base_url
+from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer

@@ -8,7 +8,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.request.session_cookies import base_url
+from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths

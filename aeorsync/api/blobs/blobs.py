@@ -18,18 +18,18 @@ from contextlib import suppress
 from starlette.responses import Response
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.bodies.chunk_frames import (
+from aeorsync.api.bodies.frames import (
     CHUNK_FRAME,
     ChunkReceiver,
     mismatch,
     read_bytes,
     read_frames,
 )
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files.downloads import FILE_FIELDS, get_version
 from aeorsync.api.request import permissions
+from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.request.validators import CONDITIONS, PART
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
 from aeorsync.core.hashing import parse_hash, parse_ids
@@ -205,7 +205,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     "/blobs/{hash}",
     access=Access.USER,
     errors=(NotFoundError, PreconditionError, BadRangeError),
-    parameters=(*CONDITIONS, *PART),
+    parameters=(*READ_CONDITIONS, *PART),
     media=("*/*",),
     also=(206, 304),
     tells=(*FILE_FIELDS, Parameter("X-AeorDB-Hash", {"type": "string"}, "As asked.", "header")),

@@ -22,10 +22,10 @@ from starlette.responses import Response
 
 from aeorsync.api.blobs.blobs import FRAMES
 from aeorsync.api.blobs.commit_request import CommitChunks, require_few, to_batch
-from aeorsync.api.bodies.chunk_frames import ChunkReceiver, read_bytes, read_frames
+from aeorsync.api.bodies.frames import ChunkReceiver, read_bytes, read_frames
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     ID,

@@ -14,10 +14,9 @@ from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.api.bodies.chunk_frames import ChunkReceiver, read_bytes
+from aeorsync.api.bodies.frames import ChunkReceiver, framed, read_bytes
 from aeorsync.api.request import permissions
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
-from aeorsync.api.web.frames import framed
 from aeorsync.core.chunks.signature import describe, follow_steps
 from aeorsync.core.hashing import HASH_SIZE, chunk_id, parse_ids
 from aeorsync.errors import BadRequestError, CorruptError, OverloadedError

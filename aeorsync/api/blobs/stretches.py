@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.api.bodies.chunk_frames import ChunkReceiver
+from aeorsync.api.bodies.frames import ChunkReceiver
 from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, Body, check_body
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query

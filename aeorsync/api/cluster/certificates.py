@@ -7,7 +7,7 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.calling_node import parse_id
+from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer

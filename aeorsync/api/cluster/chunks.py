@@ -17,14 +17,19 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.chunk_frames import read_bytes
+from aeorsync.api.bodies.frames import (
+    ENCODING_PARAMETER,
+    framed,
+    read_bytes,
+    wanted_encoding,
+    wants_frames,
+)
 from aeorsync.api.cluster.diff_page import PROJECTED_MAX, projected
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.cluster.stored_frames import END, HEADER, answer_of, frame
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
-from aeorsync.api.web.frames import ENCODING_PARAMETER, framed, wanted_encoding, wants_frames
 from aeorsync.core.hashing import HASH_SIZE, Buffer, parse_hash, parse_ids
 from aeorsync.errors import (
     AeorError,

@@ -5,7 +5,7 @@ By ``/sync/cycles``, peers tell of those that they ran with this node, and how f
 
 import msgspec
 
-from aeorsync.api.request.calling_node import caller_id, caller_run
+from aeorsync.api.request.credentials import caller_id, caller_run
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
 from aeorsync.cluster.on_demand import TriggerReport

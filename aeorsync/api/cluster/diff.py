@@ -20,7 +20,8 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.bodies.recovery import recovered, with_recovery
+from aeorsync.api.bodies.frames import ENCODING_PARAMETER, framed, wanted_encoding, wants_frames
+from aeorsync.api.bodies.sending import recovered, with_recovery
 from aeorsync.api.cluster.diff_page import DiffPage
 from aeorsync.api.cluster.members import admit_caller, note_pull, require_not_away, scope_of_caller
 from aeorsync.api.request import permissions
@@ -28,7 +29,6 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
-from aeorsync.api.web.frames import ENCODING_PARAMETER, framed, wanted_encoding, wants_frames
 from aeorsync.cluster.feed import (
     ReaderFilter,
     chunks_in_scope,

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.calling_node import caller_id, parse_id
+from aeorsync.api.request.credentials import caller_id, parse_id
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer

@@ -4,7 +4,7 @@ import msgspec
 
 from aeorsync.api.cluster.placement import work_of_all
 from aeorsync.api.request import permissions
-from aeorsync.api.request.calling_node import parse_id
+from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import Call, Json, Routes, answer
 from aeorsync.cluster.members.leave import Orphans, find_orphans, told
 from aeorsync.errors import NotFoundError

@@ -11,9 +11,9 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.request import permissions
+from aeorsync.api.request.credentials import base_url
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.request.session_cookies import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, answer
 from aeorsync.api.web.replies import ListReply

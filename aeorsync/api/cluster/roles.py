@@ -4,7 +4,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.calling_node import parse_id
+from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import bridge

@@ -7,7 +7,7 @@ write it to the socket, and the receiver need not search it for its end.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from aeorsync.api.bodies.file_response import Batch, FileResponse
+from aeorsync.api.bodies.sending import Batch, FileResponse
 from aeorsync.api.state.node import Node
 from aeorsync.core.hashing import Buffer
 from aeorsync.errors import CorruptError

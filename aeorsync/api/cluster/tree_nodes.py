@@ -14,11 +14,11 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync import __version__
+from aeorsync.api.bodies.frames import wants_frames
 from aeorsync.api.cluster.diff import check_reader
 from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_of_caller
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
-from aeorsync.api.web.frames import wants_frames
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import (
     BadRequestError,

@@ -9,7 +9,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.api.console.pages import HOME
-from aeorsync.api.request.session_cookies import base_url
+from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.sign_in_links import LIFE_S
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer

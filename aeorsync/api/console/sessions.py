@@ -1,6 +1,6 @@
 """`/console/session`: signs a browser in to the console, tells who is signed in, and signs out.
 
-The browser gets the token of a login session in a cookie (`api.request.session_cookies`). The
+The browser gets the token of a login session in a cookie (`api.request.credentials`). The
 session ends when the person signs out, when its key is revoked or expires, and when nobody used it
 for as long as a refresh token lives.
 """
@@ -14,7 +14,7 @@ from aeorsync import __version__
 from aeorsync.api.accounts.invitations import key_of_code
 from aeorsync.api.accounts.logins import check_key, require_usable
 from aeorsync.api.request.authenticator import NOBODY
-from aeorsync.api.request.session_cookies import base_url, print_cookie
+from aeorsync.api.request.credentials import base_url, print_cookie
 from aeorsync.api.state.node import Caller
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
 from aeorsync.core.auth.api_keys import KeyRecord

@@ -1,6 +1,6 @@
 """PUT, MKCOL, DELETE, MOVE and COPY, by the operations that all other clients use.
 
-What a client has read last (`api.state.last_read`) is the base of its edit, so a version that it
+What a client has read last (`api.state.files`) is the base of its edit, so a version that it
 has not seen stays beside the new one, as a conflict. The same holds for a file that it deletes or
 that a move replaces: word processors save under another name, and move that into place.
 
@@ -36,8 +36,7 @@ from aeorsync.api.dav.locks import Locks
 from aeorsync.api.dav.places import parse_address
 from aeorsync.api.files import uploads
 from aeorsync.api.files.changes import keep_before, run_apart
-from aeorsync.api.files.uploads import Statement, Written
-from aeorsync.api.request.checksums import CHECKSUMS
+from aeorsync.api.files.uploads import CHECKSUMS, Statement, Written
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, ID, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError

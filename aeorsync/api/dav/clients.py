@@ -7,7 +7,7 @@ from blake3 import blake3
 from starlette.responses import Response
 from starlette.types import Scope
 
-from aeorsync.api.request.http_basic import DAV
+from aeorsync.api.request.credentials import DAV
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Revisions
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.headers import parse_etags

@@ -1,7 +1,7 @@
 """Keeps the locks of WebDAV clients: local records of this node, which a restart does not end.
 
 A lock holds among WebDAV clients. Synced folders, the console and `/files` do not ask for it, nor
-do other nodes: two of them may each grant one. Then what clients have read (`api.state.last_read`)
+do other nodes: two of them may each grant one. Then what clients have read (`api.state.files`)
 makes a conflict of their edits, and nothing is lost.
 
 A lock ends after an hour at most, unless its client refreshes it. But a laptop may have been

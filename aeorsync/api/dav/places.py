@@ -16,7 +16,7 @@ from typing import Final
 from urllib.parse import quote
 
 from aeorsync.api.files import resolve
-from aeorsync.api.request.http_basic import DAV
+from aeorsync.api.request.credentials import DAV
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, missing
 from aeorsync.core.paths import ROOT, TreePath, join, parent, to_key

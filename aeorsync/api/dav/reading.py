@@ -14,9 +14,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.file_response import BATCH, FileResponse
-from aeorsync.api.bodies.generated import gather, streamed
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.sending import BATCH, FileResponse, gather, streamed, with_recovery
 from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import (
     AGENT,
@@ -34,8 +32,8 @@ from aeorsync.api.dav.places import locate, parse_place
 from aeorsync.api.dav.resources import Resource
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond_with
-from aeorsync.api.request.validators import CONDITIONS, PART
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Routes
 from aeorsync.core.auth import access as rules
@@ -87,13 +85,13 @@ async def tell_methods(_call: Call) -> Response:
     PATH,
     **FOR_PROGRAMS,
     summary="The fields of a GET.",
-    parameters=(*CONDITIONS, *PART, AGENT),
+    parameters=(*READ_CONDITIONS, *PART, AGENT),
 )
 @routes.add(
     "GET",
     PATH,
     **FOR_PROGRAMS,
-    parameters=(*CONDITIONS, *PART, AGENT),
+    parameters=(*READ_CONDITIONS, *PART, AGENT),
     media=("*/*",),
 )
 async def get(call: Call) -> Response:

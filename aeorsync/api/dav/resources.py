@@ -16,7 +16,7 @@ from typing import Final
 
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN, is_listed
-from aeorsync.api.request.validators import Validators
+from aeorsync.api.request.etag_headers import Validators
 from aeorsync.core.auth.access import Access
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, parent, to_key

@@ -18,7 +18,7 @@ from aeorsync.api.files import json_patch
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.tree_walks import FEW
+from aeorsync.api.state.caller_limits import FEW
 from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,

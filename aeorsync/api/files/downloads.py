@@ -12,16 +12,22 @@ from functools import partial
 from starlette.responses import Response
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.bodies.file_response import BATCH, COPIES, SMALL_BATCH, FileResponse, Pieces
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.sending import (
+    BATCH,
+    COPIES,
+    SMALL_BATCH,
+    FileResponse,
+    Pieces,
+    with_recovery,
+)
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import Found
 from aeorsync.api.request import etag_headers
+from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD, Validators
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
-from aeorsync.api.request.validators import CONDITIONS, PART, TOLD, Validators
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     FORK,
@@ -177,7 +183,7 @@ async def get_root(call: Call) -> Response:
     access=Access.USER,
     also=(304,),
     errors=(PreconditionError,),
-    parameters=(*_QUERY, *CONDITIONS),
+    parameters=(*_QUERY, *READ_CONDITIONS),
     sees=Revisions.ALL,
     tells=FILE_FIELDS,
 )
@@ -195,7 +201,7 @@ async def get_root(call: Call) -> Response:
     "/files/{path:path}",
     access=Access.USER,
     errors=(PreconditionError, BadRangeError),
-    parameters=(*_QUERY, *CONDITIONS, *PART),
+    parameters=(*_QUERY, *READ_CONDITIONS, *PART),
     media=("*/*",),
     also=(206, 304),
     sees=Revisions.ALL,

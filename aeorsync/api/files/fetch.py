@@ -17,9 +17,8 @@ from functools import partial
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.chunk_frames import read_bytes
-from aeorsync.api.bodies.generated import GeneratedBody, streamed
-from aeorsync.api.bodies.recovery import recovered
+from aeorsync.api.bodies.frames import read_bytes
+from aeorsync.api.bodies.sending import GeneratedBody, recovered, streamed
 from aeorsync.api.files import resolve
 from aeorsync.api.files.fetch_bodies import (
     FULL,
@@ -33,9 +32,8 @@ from aeorsync.api.files.fetch_bodies import (
     Span,
 )
 from aeorsync.api.request import etag_headers
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import FEW, Share
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.state.tree_walks import FEW
 from aeorsync.api.web.endpoint import FORK, SNAPSHOT, Access, Call, Json, Revisions, Routes
 from aeorsync.core import paths
 from aeorsync.core.json_documents import check_json, resolve_pointer

@@ -16,13 +16,13 @@ from dataclasses import dataclass
 from functools import partial
 from weakref import WeakValueDictionary
 
-from aeorsync.api.bodies.chunk_frames import read_bytes
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.frames import read_bytes
+from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import uploads
 from aeorsync.api.files.uploads import Statement
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.web.endpoint import Call, Json, Parameter
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply

@@ -24,7 +24,7 @@ from aeorsync.api.files.name_filter import NameFilter, WordFilter
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging, brief, key_of, paged
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Parameter, answer
 from aeorsync.api.web.replies import Item, Listing

@@ -2,7 +2,7 @@
 
     gather    Walks the folder once, and keeps only a sort key of each row. If there are too many
               keys, only those are kept that may be on the page. Else the next page uses the same
-              keys (`api.state.sorted_folders`), until something in the folder changes.
+              keys (`api.state.files`), until something in the folder changes.
     send      Reads the rows of the page again by their keys, some at a time, and sends them.
 
 The keys count as memory of the request. Only a few such walks run at a time (`Node.walks`). The
@@ -20,10 +20,10 @@ import msgspec
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.generated import streamed
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.bodies.sending import streamed
+from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.sorted_folders import MAX_HELD
 from aeorsync.core import paths
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
@@ -127,7 +127,7 @@ class _Keys:
 
     def _take(self) -> None:
         if self.order.stop is not None and not self._is_part:
-            self._is_part = self._taken >= MAX_HELD or not self.share.try_take(MIB)
+            self._is_part = self._taken >= MAX_SORTED or not self.share.try_take(MIB)
             if not self._is_part:
                 self._taken += MIB
                 return

@@ -12,7 +12,7 @@ from itertools import chain
 
 from starlette.responses import Response
 
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import downloads
 from aeorsync.api.files.resolve import find
 from aeorsync.api.files.undelete import restore_folder

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, answer
 from aeorsync.api.web.replies import RestoredReply

@@ -3,22 +3,24 @@
 The writer thread stores and commits a body of at most `SMALL` bytes in one operation. A longer
 body is cut into chunks and stored while it arrives: one piece is stored while the next is
 received, so memory is bounded whatever the size. The version is committed, and visible, only once
-the whole body has arrived.
+the whole body has arrived, and has the checksums that the request names.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+import hashlib
+import re
+from binascii import Error, a2b_base64, a2b_hex
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from msgspec import UNSET
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.conflicts.given_up import noting
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.checksums import CHECKSUMS, Checksums
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
@@ -36,6 +38,7 @@ from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
 from aeorsync.core import modes, paths
 from aeorsync.core.auth.access import Op
+from aeorsync.core.hashing import hasher
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import NO_CONTENT, Content, Entry, Version
@@ -79,6 +82,18 @@ Written: TypeAlias = tuple[Version, Entry]
 """A new version, and the entry that it is in."""
 Around: TypeAlias = Callable[[Draft, Callable[[Draft], Written]], Written]
 """Gets what writes a version, and calls it."""
+
+
+_TEXT: Final = {"type": "string"}
+CHECKSUMS: Final = (
+    Parameter("Content-MD5", _TEXT, "MD5 that the body must have, in base64.", "header"),
+    Parameter("Content-Digest", _TEXT, "SHA-256 or SHA-512 that it must have.", "header"),
+    Parameter("Repr-Digest", _TEXT, "The same.", "header"),
+    Parameter("X-AeorSync-Content-Hash", _TEXT, "BLAKE3 that it must have, in hex.", "header"),
+)
+_from_base64: Final = partial(a2b_base64, strict_mode=True)
+_OF_OWNCLOUD: Final = re.compile(rb"(?i:(SHA1|MD5)):([0-9A-Fa-f]*)")
+_DIGEST: Final = re.compile(rb"(sha-256|sha-512)=:([A-Za-z0-9+/=]*):")
 
 routes = Routes()
 
@@ -351,3 +366,56 @@ def reply(
         kept=list(kept) or UNSET,
     )
     return answer(facts, status, {"ETag": tag})
+
+
+class _Sum(Protocol):
+    def update(self, data: bytes, /) -> object:
+        """Take more bytes."""
+
+    def digest(self) -> bytes:
+        """Return the checksum of all bytes."""
+
+
+class Checksums:
+    """The checksums that a request names for its body; mostly there are none.
+
+    Content-MD5                    MD5, in base64
+    Content-Digest, Repr-Digest    SHA-256 and SHA-512, as in RFC 9530; others are ignored
+    X-AeorSync-Content-Hash        BLAKE3, in hex, as downloads tell it
+    OC-Checksum                    SHA-1 or MD5, in hex, by clients of ownCloud: WebDAV only
+    """
+
+    def __init__(self, headers: Mapping[bytes, bytes]) -> None:
+        """Read what the body has to have."""
+        self._wanted: list[tuple[str, _Sum, bytes]] = []
+        if text := headers.get(b"content-md5"):
+            self._add("Content-MD5", hashlib.md5(usedforsecurity=False), _from_base64, text)
+        for field in ("Content-Digest", "Repr-Digest"):
+            for name, text in _DIGEST.findall(headers.get(field.lower().encode(), b"")):
+                made = hashlib.new(name.decode().replace("-", ""))
+                self._add(field, made, _from_base64, text)
+        for name, text in _OF_OWNCLOUD.findall(headers.get(b"oc-checksum", b"")):
+            made = hashlib.new(name.decode().lower(), usedforsecurity=False)
+            self._add("OC-Checksum", made, a2b_hex, text)
+        if text := headers.get(b"x-aeorsync-content-hash"):
+            self._add("X-AeorSync-Content-Hash", hasher(), a2b_hex, text.strip())
+
+    def _add(self, field: str, made: _Sum, decode: Callable[[bytes], bytes], text: bytes) -> None:
+        try:
+            self._wanted.append((field, made, decode(text)))
+        except Error as error:
+            raise BadRequestError(f"{field} is no checksum; nothing was stored") from error
+
+    def update(self, data: bytes) -> None:
+        """Take the next bytes of the body."""
+        for _, made, _ in self._wanted:
+            made.update(data)
+
+    def check(self) -> None:
+        """Refuse a body that is not the one that was meant; call it after the whole body."""
+        for field, made, wanted in self._wanted:
+            if made.digest() != wanted:
+                raise BadRequestError(
+                    f"the body does not have the checksum in {field}; nothing was stored. Send it"
+                    " again"
+                )

@@ -21,12 +21,12 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.generated import GeneratedBody, streamed
+from aeorsync.api.bodies.sending import GeneratedBody, streamed
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.files.zip_names import Names, folders, safe
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Caller
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,

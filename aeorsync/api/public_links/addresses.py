@@ -19,9 +19,9 @@ from starlette.responses import Response
 from aeorsync.api.public_links import contents, page
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, visit
+from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.request.validators import CONDITIONS, PART, TOLD
 from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
 from aeorsync.errors import AeorError, BadRangeError, EndedError, NotFoundError, PreconditionError
 
@@ -34,7 +34,7 @@ _LOOKING: Final = (
     Parameter("preview", {"type": "boolean"}, "The file, for a page that shows it."),
     Parameter("pass", _TEXT, "What a counted download goes on with."),
     *BY_NAME,
-    *CONDITIONS,
+    *READ_CONDITIONS,
     *PART,
 )
 _ERRORS: Final = (NotFoundError, EndedError)

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.bodies.recovery import with_recovery
+from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond
 from aeorsync.api.files.listing import HIDDEN, Options

@@ -14,9 +14,8 @@ import msgspec
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
-from aeorsync.api.files.uploads import MTIME_FIELD, Body, check_body, received
+from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, Body, check_body, received
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, visit
-from aeorsync.api.request.checksums import CHECKSUMS
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer
 from aeorsync.api.web.problems import MediaTypeError

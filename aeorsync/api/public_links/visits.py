@@ -20,7 +20,7 @@ from urllib.parse import quote
 from aeorsync.api.accounts.public_links import state_of
 from aeorsync.api.operations.jobs import announce
 from aeorsync.api.public_links.passes import LIFE_S, is_good, make_pass
-from aeorsync.api.request import http_basic
+from aeorsync.api.request import credentials
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.bulletins import LINKS_USED, LinksUsed, LinkUsed
 from aeorsync.api.state.node import Caller, Node
@@ -172,10 +172,10 @@ async def _check_password(here: Visit) -> str | None:
         name, _, text = part.strip().partition("=")
         if name == _COOKIE and is_good(text, node.seal_secret, here.key.key_id, stored, now):
             return None
-    kind, _, credentials = fields.get(b"authorization", b"").partition(b" ")
+    kind, _, given = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
         raise UnauthorizedError("this link has a password; whoever sent it knows it")
-    password = http_basic.read_password(credentials).encode("latin-1").decode(errors="replace")
+    password = credentials.read_password(given).encode("latin-1").decode(errors="replace")
     address, _ = scope.get("client") or ("unknown", 0)
     if not await node.limits.link_passwords.check(
         here.key.key_id, stored, password, address, node.wall.monotonic()

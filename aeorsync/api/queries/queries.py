@@ -2,7 +2,7 @@
 
     by name, ascending    reads the tree from the cursor on, up to the end of the page
     any other order       walks the folder once and sorts it. The sorted keys are kept for the next
-                          pages (`api.state.sorted_folders`), until something in the folder
+                          pages (`api.state.files`), until something in the folder
                           changes. Of very many only those are kept that come next; after some
                           hundred thousand of them, the folder is walked again.
 
@@ -25,9 +25,9 @@ from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.questions import FACTS, QueryRequest, Question
 from aeorsync.api.request.paging import ROWS, Paging, brief, key_of, paged
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.sorted_folders import MAX_HELD
 from aeorsync.api.web.endpoint import (
     FORK,
     SNAPSHOT,
@@ -254,7 +254,7 @@ def _sorted_keys(
         size += len(place) + _KEY_COST
         if size <= taken:
             continue
-        if taken >= MAX_HELD and len(keys) > 2 * page.limit + 4:
+        if taken >= MAX_SORTED and len(keys) > 2 * page.limit + 4:
             keys.sort()
             keys = page.next_half(keys)
             first, last = keys[0], keys[-1]

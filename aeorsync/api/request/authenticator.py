@@ -32,8 +32,8 @@ from uuid import UUID
 
 from starlette.types import Scope
 
-from aeorsync.api.request import http_basic, session_cookies
-from aeorsync.api.request.calling_node import caller_certificate, caller_id, caller_run, note_host
+from aeorsync.api.request import credentials
+from aeorsync.api.request.credentials import caller_certificate, caller_id, caller_run, note_host
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access
 from aeorsync.core.auth import access as rules
@@ -147,7 +147,7 @@ class Authenticator:
         return caller
 
     async def _guest(self, scope: Scope) -> Caller:
-        session_cookies.refuse_other_pages(scope)
+        credentials.refuse_other_pages(scope)
         if self.node.is_open:
             return _ROOT
         try:
@@ -159,7 +159,7 @@ class Authenticator:
         if access is Access.SYNC or scope["raw_path"] == _JOIN:
             raise _no_bearer()
         caller = await self._signed_in(scope)
-        session_cookies.require_own_page(scope)
+        credentials.require_own_page(scope)
         return caller
 
     async def _signed_in(self, scope: Scope) -> Caller:
@@ -168,7 +168,7 @@ class Authenticator:
         Raises:
             UnauthorizedError: There is no such cookie, or its session has ended.
         """
-        text = session_cookies.find_token(scope) if self._has_console else None
+        text = credentials.find_token(scope) if self._has_console else None
         if text is None:
             raise _no_bearer()
         token = RefreshToken.parse(text)
@@ -290,11 +290,11 @@ def _bearer(scope: Scope, *, in_query: bool) -> str | None:
         if kind.lower() == b"bearer" and text:
             return text.strip().decode("latin-1")
         if kind.lower() == b"basic":
-            if scope["raw_path"].startswith(http_basic.DAV):
-                session_cookies.refuse_parts(scope)
+            if scope["raw_path"].startswith(credentials.DAV):
+                credentials.refuse_parts(scope)
             else:
-                session_cookies.require_own_page(scope, or_program=True)
-            return http_basic.read_password(text)
+                credentials.require_own_page(scope, or_program=True)
+            return credentials.read_password(text)
     else:
         return query_token(scope["query_string"]) if in_query else None
     raise _no_bearer()

@@ -1,7 +1,7 @@
-"""Makes ETags, and reads the conditions that a client sets for a write.
+"""Makes ETags, and reads the conditions that a client sets for a write or a read.
 
 An ETag says which versions of a path the client has seen (`core.etags`). Every node of the cluster
-can read the ETags of every other.
+can read the ETags of every other. For a write:
 
     If-Match: "…"            write only if the path still has this ETag        412 otherwise
     If-None-Match: *         write only if nothing is at the path              412 otherwise
@@ -9,19 +9,34 @@ can read the ETags of every other.
     X-AeorSync-Base: "…"     the client edited what had this ETag; versions that came since stay,
                              as a conflict
     X-AeorSync-Base: ""      the client had seen nothing at the path
+
+For a read (`Validators`):
+
+    If-Match, else If-Unmodified-Since     412 if the path has changed
+    If-None-Match, else If-Modified-Since  304 if the path has not changed
+    If-Range, an ETag or a date            the whole file instead of a range if it has changed
+
+``Last-Modified`` has whole seconds and does not cover conflicts; it is for clients that cannot
+keep an ETag. Files read through a symlink, in a snapshot or in a fork have no such date, because
+an older file may take their place.
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
+from starlette.responses import Response
+
+from aeorsync.api.bodies.sending import FileResponse
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import ETAG, Parameter
 from aeorsync.core import etags
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version
-from aeorsync.errors import BadRequestError
+from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, Tags
-from aeorsync.wire.dates import parse_date
-from aeorsync.wire.headers import parse_etags, print_etag
+from aeorsync.wire.dates import parse_date, print_date
+from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
 BASE = "X-AeorSync-Base"
 _NAMES = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
@@ -30,6 +45,22 @@ identity = identity_of
 
 Headers = Mapping[bytes, bytes]
 """Header fields of a request by their names in lower case."""
+
+
+READ_CONDITIONS = (
+    Parameter("If-Match", {"type": "string"}, "412 unless it has this ETag.", "header"),
+    Parameter("If-None-Match", {"type": "string"}, "304 if it still has this ETag.", "header"),
+    Parameter("If-Modified-Since", {"type": "string"}, "304 if it is not newer.", "header"),
+    Parameter("If-Unmodified-Since", {"type": "string"}, "412 if it is newer.", "header"),
+)
+PART = (
+    Parameter("Range", {"type": "string"}, "One range of bytes, as `bytes=0-99`.", "header"),
+    Parameter("If-Range", {"type": "string"}, "Range only if it has this ETag or date.", "header"),
+)
+TOLD = (
+    ETAG,
+    Parameter("Last-Modified", {"type": "string"}, "When readers got what is there.", "header"),
+)
 
 
 def etag(node: Node, path: TreePath, entry: Entry) -> str:
@@ -97,3 +128,68 @@ def version_etag(node: Node, path: TreePath, version: Version) -> str:
 
 def _print(node: Node, path: TreePath, seen: Vector) -> str:
     return print_etag(etags.make_etag(node.seal_secret, path, seen))
+
+
+@dataclass(frozen=True, slots=True)
+class Validators:
+    """The ETag and the date of what is at a path."""
+
+    tag: str  # ETag, quotes included
+    changed: int | None  # see `core.versions.Entry.changed`; None if it has no date
+    # Whether ``changed`` is a date that people set. An older file may take the place of a newer
+    # one, so only an equal date says that nothing has changed.
+    may_go_back: bool = False
+
+    def fields(self, now_ms: int) -> list[tuple[bytes, bytes]]:
+        """Return the headers of an answer."""
+        fields = [(b"etag", self.tag.encode())]
+        if self.changed is not None:
+            is_later = self.changed > now_ms // 1000 and not self.may_go_back
+            date = print_date(now_ms // 1000 if is_later else self.changed)
+            fields.append((b"last-modified", date.encode()))
+        return fields
+
+    def judge(self, headers: Headers) -> Response | None:
+        """Return 304 if the client's copy is current; None if the file has to be sent.
+
+        It refuses if ``If-Match`` or ``If-Unmodified-Since`` is not met.
+        """
+        if self._holds(headers, b"if-match", b"if-unmodified-since") is False:
+            raise PreconditionError("what is there is not what was asked for")
+        if self._holds(headers, b"if-none-match", b"if-modified-since"):
+            return FileResponse(304, [(b"etag", self.tag.encode())])
+        return None
+
+    def part(self, headers: Headers, size: int) -> tuple[int, int] | None:
+        """Return the range to send, as start and stop; None for the whole file.
+
+        Raises:
+            BadRangeError: It is malformed or outside the file.
+        """
+        header = headers.get(b"range")
+        if header is None:
+            return None
+        unchanged = headers.get(b"if-range")
+        if unchanged is None or self._is(unchanged.decode("latin-1").strip()):
+            return parse_range(header.decode("latin-1"), size)
+        return None
+
+    def _is(self, text: str) -> bool:
+        """Whether an ETag or a date is exactly the current one."""
+        try:
+            return self._is_among(parse_etags(text))
+        except BadRequestError:
+            return self.changed is not None and parse_date(text) == self.changed
+
+    def _is_among(self, tags: ETags) -> bool:
+        return self.tag in map(print_etag, tags.names())
+
+    def _holds(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
+        """Whether an ETag header, else a date header, covers this; None if neither is set."""
+        if by_tag in headers:
+            tags = parse_etags(headers[by_tag].decode("latin-1"))
+            return tags.is_any or self._is_among(tags)
+        since = parse_date(headers.get(by_date, b"").decode("latin-1"))
+        if since is None or self.changed is None:
+            return None
+        return self.changed == since if self.may_go_back else self.changed <= since

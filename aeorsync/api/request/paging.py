@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Parameter, answer
 from aeorsync.api.web.replies import ListReply

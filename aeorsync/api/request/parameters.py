@@ -1,12 +1,19 @@
-"""Parses query parameters strictly: a value that makes no sense is refused, not ignored."""
+"""Reads query parameters strictly, and refuses input that an endpoint would ignore.
+
+If a dry run, a filter or a snapshot were ignored, or a value that makes no sense, the node would
+do or show something else than the client asked for. The route table has the parameters of each
+endpoint; `api.web.json_body` checks the fields of bodies.
+"""
 
 import re
 from collections.abc import Collection
 from typing import Final
 from urllib.parse import parse_qsl
 
+from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
 from aeorsync.core.suggestions import no_such
-from aeorsync.errors import BadRequestError
+from aeorsync.errors import BadRequestError, InvalidFieldError
+from aeorsync.wire.limits import MAX_JSON
 
 ADDED: Final = re.compile(
     r"_.*"  # by jQuery, Ext JS and others, so that no cache answers: `_`, `_t`, `_dc`
@@ -19,6 +26,13 @@ MAX_PARAMETERS = 1000
 _WHOLE = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
 # In capitals as `requests` sends the values of Python.
 _FLAGS = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
+
+
+_ANYWHERE: Final = frozenset({"token"})
+_REVISIONS: Final = frozenset({"snapshot", "version", "fork"})
+"""Parameters that name a revision. `api.request.revision` refuses them with a reason."""
+_EMPTY_BODIES: Final = frozenset({b"", b"{}", b"[]", b"null"})
+_WITHOUT_BODY: Final = frozenset({"GET", "HEAD"})
 
 
 class Query:
@@ -82,3 +96,31 @@ class Query:
         if text is not None and text not in words:
             raise BadRequestError(f"{name} must be one of {', '.join(words)}")
         return default if text is None else text
+
+
+async def refuse_ignored(call: Call, endpoint: Endpoint) -> None:
+    """Refuse a request that the endpoint would partly ignore.
+
+    Requests of other nodes pass, because a newer node may send more.
+    """
+    raw: bytes = call.request.scope["query_string"]
+    if raw and not endpoint.is_watched and not call.is_from_node:
+        Query(raw).check(_parameters(endpoint))
+    reads_body = endpoint.request is not None or endpoint.takes_bytes
+    if not reads_body and endpoint.method not in _WITHOUT_BODY and not call.is_from_node:
+        await _check_no_body(call, endpoint)
+
+
+def _parameters(endpoint: Endpoint) -> frozenset[str]:
+    """Return the names that the query may have."""
+    own = {one.name for one in endpoint.parameters if one.place == "query"}
+    return _ANYWHERE.union(own, () if endpoint.sees is Revisions.ANYTHING else _REVISIONS)
+
+
+async def _check_no_body(call: Call, endpoint: Endpoint) -> None:
+    """Refuse a body with content; many programs send an empty object with each POST."""
+    if (await call.bytes(MAX_JSON)).strip() in _EMPTY_BODIES:
+        return
+    own = [f"?{one.name}=" for one in endpoint.parameters if one.place == "query"]
+    hint = f"; say it in the URL, by {' or '.join(own)}" if own else ""
+    raise InvalidFieldError(f"{endpoint.method} {endpoint.path} takes no body{hint}")

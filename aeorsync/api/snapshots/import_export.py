@@ -17,7 +17,7 @@ import msgspec
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.generated import GeneratedBody, gather, streamed
+from aeorsync.api.bodies.sending import GeneratedBody, gather, streamed
 from aeorsync.api.operations.jobs import announce
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query

@@ -1,21 +1,34 @@
-"""What a node keeps about its files besides them: who wrote, reads and may read them."""
+"""What a node keeps about its files besides them: who wrote and read them, and sorted folders."""
 
 import threading
+from collections import OrderedDict
+from collections.abc import Mapping
 from typing import Final
 
-from aeorsync.api.state.authors import Authors
 from aeorsync.api.state.chunk_access import ChunkAccess
-from aeorsync.api.state.last_read import LastRead
-from aeorsync.api.state.sorted_folders import SortedFolders
-from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.core import dots
+from aeorsync.core.auth.tokens import ROOT, SigningKey
+from aeorsync.core.auth.users import ROOT_NAME
+from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.core.versions import Vector, Version
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.maintenance.collector import Collector
-from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.accounts import KEYS, USERS, Accounts
 from aeorsync.storage.records.exposed_keys import ExposedKeys
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.views import TOLD_BEHIND, TOLD_HOLD_S, TOLD_PLACES, PinnedViews
+from aeorsync.wire.conflicts import Author
+from aeorsync.wire.limits import MIB
 
 _monotonic: Final = SystemClock().monotonic
+
+
+MAX_READ: Final = 50_000
+
+
+MAX_SORTED: Final = 32 * MIB
+"""Bytes that the keys of all folders may take together: about 400 000 names."""
 
 
 class Files:
@@ -43,3 +56,124 @@ class Files:
         """Close older views that can be done without: who reads them begins again."""
         self.told.tidy(seq)
         self.compared.tidy(seq)
+
+
+class Authors:
+    """Finds who wrote a version, from the mark in its dot. Blocking; safe from any thread."""
+
+    def __init__(self, repository: Repository, accounts: Accounts) -> None:
+        """Read the keys and users when they are first needed, and again when they change."""
+        self._accounts = accounts
+        self._age = 1
+        self._known: tuple[int, Mapping[int, Author]] = (0, {})
+        repository.follow(self._notice, KEYS, USERS)
+
+    def of(self, version: Version) -> Author | None:
+        """Return who wrote a version; None if no key did, or an older node accepted it.
+
+        Of a key that is not known here any more, only the first digits of its id are left.
+        """
+        mark = version.author
+        if mark == dots.NOBODY:
+            return None
+        return self._all().get(mark) or Author(key_id=f"{mark:08x}")
+
+    def _all(self) -> Mapping[int, Author]:
+        age, known = self._known
+        if age != self._age:
+            age = self._age
+            users = {user.user_id: user.username for user in self._accounts.users.all()}
+            users[ROOT] = ROOT_NAME
+            known = {
+                dots.mark_of(key.key_id): Author(
+                    username=users.get(key.user_id), label=key.label, key_id=str(key.key_id)
+                )
+                for key in self._accounts.all()
+            }
+            self._known = (age, known)
+        return known
+
+    def _notice(self, _: list[Change]) -> None:
+        self._age += 1
+
+
+class LastRead:
+    """Remembers which version of a file each WebDAV client read last. Safe from any thread.
+
+    These clients do not say what they edited. When one writes a file that it has read before, that
+    version is taken for the base of the edit: what somebody else wrote meanwhile then stays as a
+    conflict. A client that has read nothing replaces what is there, and the node keeps that as a
+    past version.
+
+    Only bytes count as read, never a listing: file managers list folders all day and show nobody a
+    text. What was read long ago, or before a restart, is forgotten.
+    """
+
+    def __init__(self) -> None:
+        self._seen: OrderedDict[tuple[bytes, TreePath], Vector] = OrderedDict()
+        self._lock = threading.Lock()
+
+    def get(self, client: bytes, path: TreePath) -> Vector | None:
+        """Return what a client had seen with the bytes of a file; None if it read none."""
+        with self._lock:
+            return self._seen.get((client, path))
+
+    def note(self, client: bytes, path: TreePath, seen: Vector) -> None:
+        """Remember what a client has seen with the bytes that it reads or writes."""
+        with self._lock:
+            self._seen[client, path] = seen
+            self._seen.move_to_end((client, path))
+            if len(self._seen) > MAX_READ:
+                self._seen.popitem(last=False)
+
+    def forget(self, client: bytes, path: TreePath) -> None:
+        """Forget what a client read at a path and inside it."""
+        with self._lock:
+            for key in self._inside(client, path):
+                del self._seen[key]
+
+    def inside(self, client: bytes, path: TreePath) -> dict[TreePath, Vector]:
+        """Return what a client had seen of a path and of all in it."""
+        with self._lock:
+            return {key[1]: self._seen[key] for key in self._inside(client, path)}
+
+    def _inside(self, client: bytes, path: TreePath) -> list[tuple[bytes, TreePath]]:
+        return [key for key in self._seen if key[0] == client and is_inside(key[1], path)]
+
+
+class SortedFolders:
+    """The sorted keys of folders, by question. Safe from any thread.
+
+    A page by ``offset`` costs a walk over the whole folder, so the keys are kept for the next
+    pages. They stay valid until something in the folder changes; writes elsewhere do not matter.
+    A question is a hash of the folder's state, the caller's access, the filter and the order.
+    """
+
+    def __init__(self) -> None:
+        self._held: dict[bytes, tuple[list[bytes], int]] = {}
+        self._used: set[bytes] = set()
+        self._lock = threading.Lock()
+
+    def get(self, question: bytes) -> list[bytes] | None:
+        """Return the sorted keys for a question; None if the folder has to be walked."""
+        with self._lock:
+            found = self._held.pop(question, None)
+            if found is None:
+                return None
+            self._used.add(question)
+            self._held[question] = found
+            return found[0]
+
+    def keep(self, question: bytes, keys: list[bytes], size: int) -> None:
+        """Keep the sorted keys for a question, of ``size`` bytes; drops the least lately used."""
+        with self._lock:
+            self._held[question] = keys, size
+            self._used.add(question)
+            while sum(size for _, size in self._held.values()) > MAX_SORTED:
+                del self._held[next(iter(self._held))]
+
+    def rest(self) -> None:
+        """Drop the keys that no request has used since the last call."""
+        with self._lock:
+            self._held = {at: one for at, one in self._held.items() if at in self._used}
+            self._used = set()

@@ -1,5 +1,6 @@
 """`Node` has everything that handlers use of the running node; `Caller` is the client or peer."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -10,19 +11,14 @@ from uuid import UUID
 from starlette.types import Scope
 
 from aeorsync.api.state.bulletins import Bulletins
+from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.caretaker import Caretaker
 from aeorsync.api.state.chosen_paths import ChosenPaths
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.invitations import Invitations
-from aeorsync.api.state.link_passwords import LinkPasswords
-from aeorsync.api.state.link_tally import LinkTally
-from aeorsync.api.state.memory_budget import Budget
-from aeorsync.api.state.pending_requests import PendingRequests
-from aeorsync.api.state.rate_limit import RateLimit
 from aeorsync.api.state.sign_in_links import SignInLinks
 from aeorsync.api.state.task_queue import TaskBoard
-from aeorsync.api.state.tree_walks import WalkLimit
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.push import PushReceiver
@@ -41,7 +37,6 @@ from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.public_links import LinkUse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import Revision
-from aeorsync.wire import limits
 from aeorsync.wire.peers import JoiningReply, JoiningRequest
 
 
@@ -96,21 +91,26 @@ class Sharing:
     url: str | None = None
 
 
-class Limits:
-    """What callers may use of a node."""
+class PendingRequests:
+    """Makes a repeated request wait while the first one is running. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        # Failed logins by address, with any API key.
-        self.address_logins = RateLimit(limits.MAX_ADDRESS_LOGINS, limits.LOGIN_WINDOW_S)
-        self.budget = Budget()
-        # Exchanges that were begun with short codes, by address.
-        self.hellos = RateLimit(limits.MAX_HELLOS, limits.LOGIN_WINDOW_S)
-        # Requests to join by address, in a minute and in an hour.
-        self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
-        self.link_passwords = LinkPasswords()
-        self.link_tally = LinkTally()
-        self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
-        self.walks = WalkLimit()
+        self._ends: dict[bytes, asyncio.Future[None]] = {}
+
+    async def enter(self, name: bytes) -> None:
+        """Begin a request once no other with its name is running; `leave` has to follow."""
+        await self.over(name)
+        self._ends[name] = asyncio.get_running_loop().create_future()
+
+    async def over(self, name: bytes) -> None:
+        """Wait until no request with this name is running."""
+        while (end := self._ends.get(name)) is not None:
+            # `wait` leaves the future alone when this request is cancelled; others wait for it.
+            await asyncio.wait([end])
+
+    def leave(self, name: bytes) -> None:
+        """End the request that `enter` began."""
+        self._ends.pop(name).set_result(None)
 
 
 async def own_name() -> str:

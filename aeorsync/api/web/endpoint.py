@@ -24,7 +24,7 @@ import msgspec
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
-from aeorsync.api.state.memory_budget import Share
+from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.api.web.json_body import parse_body

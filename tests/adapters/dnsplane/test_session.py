@@ -8,7 +8,7 @@ import pytest
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane import session
 from aeorsync.adapters.dnsplane.session import Session, is_right
-from aeorsync.api.state.memory_budget import Budget
+from aeorsync.api.state.caller_limits import Budget
 
 
 def test_an_empty_secret_is_known_to_nobody() -> None:

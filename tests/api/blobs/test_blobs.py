@@ -401,7 +401,7 @@ def test_who_takes_in_too_much_at_once_is_told_to_come_again(call: Browser) -> N
 def test_a_body_without_end_of_one_small_chunk_is_stopped(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.api.bodies.chunk_frames._GROUP", 1)
+    monkeypatch.setattr("aeorsync.api.bodies.frames._GROUP", 1)
     budget = call.here.node.limits.budget
     left, budget.left = budget.left, 100_000
     pieces = [encode(Kind.HEADER, msgspec.msgpack.encode({}))]

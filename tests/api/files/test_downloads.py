@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from starlette.types import Message
 
-from aeorsync.api.bodies import file_response
+from aeorsync.api.bodies import sending
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import LostChunkError
@@ -355,12 +355,12 @@ def test_a_damaged_file_is_an_error_and_not_a_wrong_byte(call: Browser, tmp_path
 
 def test_damage_found_while_sending_breaks_the_answer_off(call: Browser) -> None:
     def pieces(start: int) -> Iterator[bytes]:
-        for at in range(start, 2 * file_response.BATCH, file_response.BATCH):
-            yield bytes([at & 255]) * file_response.BATCH
+        for at in range(start, 2 * sending.BATCH, sending.BATCH):
+            yield bytes([at & 255]) * sending.BATCH
         raise LostChunkError("a chunk is damaged", [b"x"])
 
-    source = file_response.Pieces(pieces, 0)
-    response = file_response.FileResponse(200, [], source.gather(), source, call.here.node)
+    source = sending.Pieces(pieces, 0)
+    response = sending.FileResponse(200, [], source.gather(), source, call.here.node)
     sent = []
 
     async def send(message: Message) -> None:
@@ -372,7 +372,7 @@ def test_damage_found_while_sending_breaks_the_answer_off(call: Browser) -> None
 
     with pytest.raises(CorruptError):
         call.run(response({"type": "http"}, receive, send))
-    assert sum(len(message.get("body", b"")) for message in sent) == 2 * file_response.BATCH
+    assert sum(len(message.get("body", b"")) for message in sent) == 2 * sending.BATCH
     assert all(message["more_body"] for message in sent[1:])
 
 
@@ -383,10 +383,10 @@ def test_nothing_more_is_read_for_a_client_that_has_gone(call: Browser) -> None:
         nonlocal read
         for _ in range(100):
             read += 1
-            yield b"x" * file_response.BATCH
+            yield b"x" * sending.BATCH
 
-    source = file_response.Pieces(pieces, 0)
-    response = file_response.FileResponse(200, [], source.gather(), source, call.here.node)
+    source = sending.Pieces(pieces, 0)
+    response = sending.FileResponse(200, [], source.gather(), source, call.here.node)
 
     async def send(_message: Message) -> None:
         await asyncio.sleep(0)
@@ -407,7 +407,7 @@ def test_what_follows_a_chunk_that_was_lost_comes_in_its_place_once_it_is_back()
                 raise LostChunkError("a chunk is lost", [b"x"])
             yield DATA[at : at + 100_000]
 
-    source = file_response.Pieces(read, 40_000)
+    source = sending.Pieces(read, 40_000)
     got = source.gather()
     with pytest.raises(LostChunkError):
         source.gather()

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.files import listing, long_listing
-from aeorsync.api.state.memory_budget import Budget, weigh
+from aeorsync.api.state.caller_limits import Budget, weigh
 from aeorsync.errors import OverloadedError
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.conftest import Browser
@@ -46,7 +46,7 @@ def test_a_long_listing_says_what_a_short_one_says(
     monkeypatch.setattr(long_listing, "_ROWS", 4)
     assert [many("GET", url).content for url in urls] == short
     monkeypatch.setattr(many.here.node.files.orders, "get", lambda _: None)
-    monkeypatch.setattr(long_listing, "MAX_HELD", 0)
+    monkeypatch.setattr(long_listing, "MAX_SORTED", 0)
     assert [many("GET", url).content for url in urls] == short
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.bodies import recovery
+from aeorsync.api.bodies import sending
 from aeorsync.api.files import trash
 from aeorsync.core import paths
 from aeorsync.core.hashing import chunk_id
@@ -146,7 +146,7 @@ def test_what_is_brought_back_is_what_was_looked_at(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     delete(call, "/a")
-    rescued = recovery.with_recovery
+    rescued = sending.with_recovery
 
     async def overtaken(node, *rest):  # type: ignore[no-untyped-def]
         found = await rescued(node, *rest)

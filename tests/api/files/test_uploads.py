@@ -10,7 +10,7 @@ from blake3 import blake3
 from starlette.types import Message
 
 from aeorsync.api.files.uploads import SMALL
-from aeorsync.api.state import memory_budget
+from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.core.paths import parse
@@ -388,7 +388,7 @@ def test_an_upload_that_breaks_off_leaves_nothing_in_memory(call: Browser, size:
 
     async def receive() -> Message:
         budget = call.here.node.limits.budget
-        held.append(memory_budget.BYTES - budget.left)
+        held.append(caller_limits.BYTES - budget.left)
         if len(held) > 3:
             return {"type": "http.disconnect"}
         return {"type": "http.request", "body": piece, "more_body": True}
@@ -405,7 +405,7 @@ def test_an_upload_that_breaks_off_leaves_nothing_in_memory(call: Browser, size:
         gc.enable()
     assert held[0] == 0
     assert held[1] >= size  # from the first byte
-    assert call.here.node.limits.budget.left == memory_budget.BYTES
+    assert call.here.node.limits.budget.left == caller_limits.BYTES
 
 
 def test_markdown_is_stored_as_such_and_browsers_still_show_it(call: Browser) -> None:

@@ -13,7 +13,7 @@ import pytest
 from aeorsync.api.operations import jobs
 from aeorsync.api.operations.jobs import open_board, runner
 from aeorsync.runtime import resources
-from aeorsync.server.housekeeping import OVERDUE, PRESSED, due, keeping_time
+from aeorsync.server.background import OVERDUE, PRESSED, due, keeping_time
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records.tasks import MAX_ENDED, CronItem, TaskBook
 from tests.api.conftest import Browser, running

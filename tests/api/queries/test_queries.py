@@ -74,11 +74,11 @@ def test_an_entry_looks_as_in_a_listing(call: Browser) -> None:
 
 @pytest.mark.parametrize("sort", ["name", "size", "mtime", "created_at", "updated_at"])
 @pytest.mark.parametrize("order", ["asc", "desc"])
-@pytest.mark.parametrize("held", [0, queries.MAX_HELD])
+@pytest.mark.parametrize("held", [0, queries.MAX_SORTED])
 def test_pages_of_any_order_have_everything_once(
     call: Browser, monkeypatch: pytest.MonkeyPatch, sort: str, order: str, held: int
 ) -> None:
-    monkeypatch.setattr(queries, "MAX_HELD", held)
+    monkeypatch.setattr(queries, "MAX_SORTED", held)
     fill(call, FILES)
     whole = ask(call, type="file", sort=sort, order=order)
     assert whole["next"] is None
@@ -128,7 +128,7 @@ def test_the_next_page_needs_no_second_walk(
 def test_one_walk_serves_many_pages_also_of_more_than_can_be_kept(
     call: Browser, monkeypatch: pytest.MonkeyPatch, order: str
 ) -> None:
-    monkeypatch.setattr(queries, "MAX_HELD", 0)
+    monkeypatch.setattr(queries, "MAX_SORTED", 0)
     fill(call, {f"/{number}": number * 7 % 40 for number in range(40)})
     walks: list[object] = []
     walk = View.walk

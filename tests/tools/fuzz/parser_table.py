@@ -24,7 +24,7 @@ from aeorsync.api.blobs.commits import _parse_header as parse_commit
 from aeorsync.api.cluster import diff, peers
 from aeorsync.api.dav import conditions, documents, places
 from aeorsync.api.events import events
-from aeorsync.api.request import calling_node, parameters, positions
+from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.signs import parse_sign
 from aeorsync.cluster import push
@@ -1252,9 +1252,9 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "node ids",
-        lambda data: (calling_node.parse_id(text(data)), peers.parse_node_id(text(data))),
+        lambda data: (credentials.parse_id(text(data)), peers.parse_node_id(text(data))),
         lines("7", "9223372036854775807"),
-        ("api.request.calling_node:parse_id", "api.cluster.peers:parse_node_id"),
+        ("api.request.credentials:parse_id", "api.cluster.peers:parse_node_id"),
     ),
     Parser(
         "fingerprint",

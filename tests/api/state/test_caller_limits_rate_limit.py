@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.state.rate_limit import RateLimit
+from aeorsync.api.state.caller_limits import RateLimit
 from aeorsync.errors import RateLimitedError
 
 

@@ -1,7 +1,8 @@
-"""Receives the chunks that a client sends in frames.
+"""Sends answers in frames (`wire.framing`), and receives the chunks that a client sends in frames.
 
-Each group of chunks is checked and stored while the next one arrives. If the body breaks off, the
-chunks that arrived whole are kept, so that the client need not send them again.
+Answers are compressed as the client asks (`wire.compression`). Of a request, each group of chunks
+is checked and stored while the next one arrives. If the body breaks off, the chunks that arrived
+whole are kept, so that the client need not send them again.
 """
 
 import asyncio
@@ -10,17 +11,29 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Final, Self
 
-from starlette.requests import ClientDisconnect
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.state.memory_budget import Share
-from aeorsync.api.web.endpoint import Call
+from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.web.endpoint import Call, Parameter
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import AeorError, BadRequestError, CorruptError
 from aeorsync.runtime import bridge
 from aeorsync.storage.content.assembly import Taken
 from aeorsync.storage.store.base import StoredChunk
+from aeorsync.wire.compression import Compressor, Encoding, accepted
 from aeorsync.wire.framing import HEAD_SIZE, Decoder, Frame, Kind, parse_chunk
 from aeorsync.wire.limits import FRAME_COST, KIB, MAX_CHUNK, MIB
+from aeorsync.wire.sync import FRAMES_TYPE
+
+_GZIP = {"Content-Encoding": "gzip"}
+ENCODING_PARAMETER = Parameter(
+    "Accept-Encoding",
+    {"type": "string"},
+    "Of frames only: zstd for chunks as they are stored, gzip, identity for plain ones.",
+    "header",
+)
+
 
 CHUNK_FRAME: Final = MAX_CHUNK + KIB
 _GROUP: Final = 2 * MIB
@@ -30,6 +43,40 @@ _NAME_COST: Final = 128
 
 Heard = Callable[[Sequence[StoredChunk], Taken], None]
 """Called with chunks that were stored, in a thread, one call at a time."""
+
+
+def wants_frames(request: Request) -> bool:
+    """Whether the client asks for an answer in frames."""
+    return FRAMES_TYPE in request.headers.get("accept", "")
+
+
+def wanted_encoding(request: Request) -> Encoding:
+    """Return the compression that the client asks for."""
+    return accepted(request.headers.get("accept-encoding"))
+
+
+async def framed(request: Request, frames: bytes | AsyncIterator[bytes]) -> Response:
+    """Return the answer that carries the frames, compressed as the client asks."""
+    is_gzip = wanted_encoding(request) is Encoding.GZIP
+    headers = _GZIP if is_gzip else None
+    if isinstance(frames, bytes):
+        body = await bridge.run(_compress, frames) if is_gzip else frames
+        return Response(body, headers=headers, media_type=FRAMES_TYPE)
+    parts = _compress_parts(frames) if is_gzip else frames
+    return StreamingResponse(parts, headers=headers, media_type=FRAMES_TYPE)
+
+
+def _compress(data: bytes) -> bytes:
+    compressor = Compressor()
+    return compressor.feed(data) + compressor.finish()
+
+
+async def _compress_parts(parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    compressor = Compressor()
+    async for part in parts:
+        if compressed := await bridge.run(compressor.feed, part):
+            yield compressed
+    yield compressor.finish()
 
 
 class ChunkReceiver:

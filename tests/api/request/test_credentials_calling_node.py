@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.request.calling_node import MAX_HOSTS, note_host
+from aeorsync.api.request.credentials import MAX_HOSTS, note_host
 
 
 @pytest.mark.parametrize(

@@ -7,17 +7,19 @@ from unittest.mock import patch
 import pytest
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.state.memory_budget import Budget
+from aeorsync.api.state.caller_limits import Budget
 from aeorsync.runtime.long_body import EXTENSION
 from aeorsync.runtime.long_body import GATHERED as MOST
-from aeorsync.server import http1, long_body
-from aeorsync.server.long_body import LEAST
+from aeorsync.server import http1
+from aeorsync.server.http1 import LONG_BODY
 from tests.server.site import GET, Site, statuses, talk
 
 HEAD = b"PUT /long HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n"
 
 
-@pytest.mark.parametrize("size", [LEAST - 1, LEAST, LEAST + 1, MOST + LEAST, 5 * MOST + 7])
+@pytest.mark.parametrize(
+    "size", [LONG_BODY - 1, LONG_BODY, LONG_BODY + 1, MOST + LONG_BODY, 5 * MOST + 7]
+)
 @pytest.mark.parametrize("step", [100_000, 700_001, 10 * MOST])
 def test_it_arrives_whole_and_the_next_request_is_read(size: int, step: int) -> None:
     body = random.Random(size).randbytes(size)
@@ -66,7 +68,7 @@ def test_what_a_slow_client_sent_does_not_wait_for_a_full_buffer() -> None:
                 )
         writer.close()
 
-    with patch.object(long_body, "HELD_SECONDS", 0.05):
+    with patch.object(http1, "HELD_SECONDS", 0.05):
         talk(conversation, app=listener)
 
 
@@ -88,9 +90,9 @@ def test_what_came_before_a_client_left_is_not_lost() -> None:
 def test_who_drips_is_heard_and_who_goes_silent_is_let_go() -> None:
     async def conversation(site: Site) -> None:
         drops = [b"a"] * 60  # 20 ms apart: longer than the time that a silence may take
-        assert statuses(await site.say(HEAD % LEAST, *drops, b"a" * (LEAST - 60))) == [200]
-        assert site.seen.pop() == ("/long", b"a" * LEAST)
-        assert statuses(await site.say(HEAD % LEAST, b"a")) == [499]
+        assert statuses(await site.say(HEAD % LONG_BODY, *drops, b"a" * (LONG_BODY - 60))) == [200]
+        assert site.seen.pop() == ("/long", b"a" * LONG_BODY)
+        assert statuses(await site.say(HEAD % LONG_BODY, b"a")) == [499]
 
     with patch.multiple(http1, BODY_SECONDS=0.5):
         talk(conversation)
@@ -126,7 +128,7 @@ class Reader:
 
 
 @pytest.mark.parametrize(
-    ("memory", "lent", "piece"), [(100 * MOST, long_body.COST, MOST), (MOST, 0, MOST // 2)]
+    ("memory", "lent", "piece"), [(100 * MOST, http1.BUFFER_COST, MOST), (MOST, 0, MOST // 2)]
 )
 def test_large_pieces_are_for_requests_that_have_memory_for_them(
     memory: int, lent: int, piece: int
@@ -152,13 +154,13 @@ def test_who_takes_long_or_leaves_gives_the_memory_back() -> None:
         _, writer = await asyncio.open_connection("127.0.0.1", site.port)
         writer.write(HEAD % (8 * MOST) + b"a" * (4 * MOST) + b"b")
         await reader.has_read(4 * MOST + 1)
-        assert long_body.COST in reader.held
+        assert http1.BUFFER_COST in reader.held
         assert reader.budget.held(b"") == 0
         writer.write(b"a" * (2 * MOST))
         await reader.has_read(6 * MOST + 1)
         writer.close()
         await reader.is_done.wait()
 
-    with patch.object(long_body, "HELD_SECONDS", 0.05):
+    with patch.object(http1, "HELD_SECONDS", 0.05):
         talk(conversation, app=reader)
     assert reader.budget.held(b"") == 0

@@ -1,6 +1,6 @@
 """Bodies on their way to the application."""
 
-from aeorsync.server.request_body import RequestBody
+from aeorsync.server.http1 import RequestBody
 
 
 def test_one_piece_is_handed_on_as_it_came_and_more_are_joined() -> None:

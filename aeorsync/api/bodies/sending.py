@@ -1,23 +1,39 @@
-"""Sends a file, a range of it, or another long body of known length, in bounded memory.
+"""Sends long answers in bounded memory, and fetches from peers the chunks that they lack.
 
-A thread reads and checks the chunks. If the server offers it (`runtime.socket_writer`), the same
-thread writes them to the socket; else the event loop sends them batch by batch.
+    `FileResponse`     a file, a range of it, or another body of known length
+    `streamed`         what a blocking generator makes, which reads files by `GeneratedBody`
+    `with_recovery`    any other code that reads chunks
+
+Threads read and check the chunks. If the server offers it (`runtime.socket_writer`), the thread of
+a file also writes to the socket; else the event loop sends batch by batch.
 
 If a chunk is missing or damaged, it is fetched from a peer while the client waits. If no peer has
 it, the connection is cut: the client never takes a short or padded file for the whole.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections import Counter
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Coroutine,
+    Generator,
+    Iterator,
+)
 from contextlib import asynccontextmanager
-from typing import Protocol
+from functools import partial
+from typing import Any, Final, ParamSpec, Protocol, TypeVar
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.recovery import with_recovery
 from aeorsync.api.state.node import Node
 from aeorsync.core.hashing import Buffer
+from aeorsync.core.versions import Content
+from aeorsync.runtime import bridge
 from aeorsync.runtime.socket_writer import EXTENSION, ByteSink, Outlets
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.limits import MIB
@@ -31,6 +47,16 @@ COPIES = 6
 
 Read = Callable[[int], Iterator[bytes | memoryview]]
 """Yields the bytes of a file from an offset on."""
+
+
+_RESCUE_S = 120
+
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_BORROWS: Final = 5
+"""How often the same chunks are borrowed from other nodes, should memory be short."""
 
 
 class Source(Protocol):
@@ -187,3 +213,104 @@ async def _no_outlets(*, is_light: bool = False) -> AsyncIterator[None]:
 async def _until_gone(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
+
+
+class GeneratedBody:
+    """Reads files for blocking generators; has to be created in the event loop of the node."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._loop = asyncio.get_running_loop()
+
+    def read(self, content: Content, start: int = 0, stop: int | None = None) -> Iterator[bytes]:
+        """Yield the bytes of a file, in pieces of about `BATCH`. Blocking.
+
+        Raises:
+            LostChunkError: A chunk is damaged or missing, and no peer could give it.
+        """
+        tree = self._node.tree
+        pieces = Pieces(lambda at: tree.read(content, at, stop), start)
+        tried = Counter[bytes]()
+        while True:
+            try:
+                batch = pieces.gather()
+            except LostChunkError as error:
+                if is_vain(self._node, tried, error) or not self._fetch(error):
+                    raise
+                tried.update(error.chunks)
+                continue
+            if not batch:
+                return
+            yield batch
+
+    def borrow(self, chunks: Collection[bytes]) -> bool:
+        """Fetch chunks that are not here; return whether all can be read now. Blocking."""
+        return self._wait(self._node.member.source.bring(chunks))
+
+    def _fetch(self, lost: LostChunkError) -> bool:
+        return self._wait(self._node.member.source.bring(lost.chunks, lost.ahead))
+
+    def _wait(self, fetching: Coroutine[Any, Any, bool]) -> bool:
+        asked = asyncio.run_coroutine_threadsafe(fetching, self._loop)
+        try:
+            return asked.result(_RESCUE_S)
+        except TimeoutError:
+            asked.cancel()
+            return False
+
+
+async def streamed(
+    made: Generator[bytes, None, None],
+    run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = bridge.run,
+) -> AsyncGenerator[bytes, None]:
+    """Have a blocking generator ``run`` in threads; yield its bytes in pieces of about `BATCH`."""
+    try:
+        while batch := await run(partial(gather, made)):
+            yield batch
+    finally:
+        await bridge.run_surely(made.close)
+
+
+def gather(made: Iterator[bytes]) -> bytes:
+    """Return the next pieces of a generator, about `BATCH` bytes; none at its end. Blocking."""
+    pieces: list[bytes] = []
+    size = 0
+    for piece in made:
+        pieces.append(piece)
+        size += len(piece)
+        if size >= BATCH:
+            break
+    return b"".join(pieces)
+
+
+def is_vain(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
+    """Return whether it is no use to fetch chunks again.
+
+    If a chunk is lost again that was stored here, the disk damages it.
+    """
+    most = _BORROWS if node.repository.placement.is_limited else 1
+    return min(tried[name] for name in lost.chunks) >= most
+
+
+async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call blocking code that reads chunks; if a chunk is lost, fetch it and call again.
+
+    Raises:
+        LostChunkError: No peer sent the chunk in time.
+    """
+    return await recovered(node, partial(bridge.run, read, *args, **kwargs))
+
+
+async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
+    """Do as `with_recovery`, for work that finds its thread by itself."""
+    tried = Counter[bytes]()
+    while True:
+        try:
+            return await read()
+        except LostChunkError as error:
+            if is_vain(node, tried, error) or not await node.member.source.bring(
+                error.chunks, error.ahead
+            ):
+                text = f"{error.message}, and no peer that can be reached could give it"
+                raise LostChunkError(text, error.chunks) from error
+            tried.update(error.chunks)

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
-from aeorsync.server.listeners import listen
+from aeorsync.server.web_server import listen
 
 V4 = socket.AF_INET, "127.0.0.1"
 V6 = socket.AF_INET6, "::1"

@@ -8,7 +8,7 @@ import pytest
 from starlette.requests import ClientDisconnect
 from starlette.types import Message
 
-from aeorsync.api.state.tree_walks import CALLERS, FEW, WAITING, WALKS, WalkLimit
+from aeorsync.api.state.caller_limits import CALLERS, FEW, WAITING, WALKS, WalkLimit
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.errors import OverloadedError
 from aeorsync.runtime.bridge import wait_for_end

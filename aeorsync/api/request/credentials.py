@@ -1,0 +1,236 @@
+"""Reads what a request says of its sender; `api.request.authenticator` decides whether it is true.
+
+*A browser* that is signed in to the console sends a cookie with the token of its login session
+(`core.auth.refresh_tokens`). No script can read it (``HttpOnly``), and its name has the port,
+since cookies ignore ports. Browsers send cookies by themselves, so one counts only if no other
+site made the browser send it:
+
+    another site                  ``SameSite=Strict``: the browser sends no cookie
+    another port of this host     the same site to browsers, which then send the cookie; but
+                                  ``Sec-Fetch-Site`` or ``Origin`` tell
+    this node's own files         opened in a sandbox, which is another site
+
+*A program* may use HTTP Basic, as `curl -u :$KEY` does: any user name, and a bearer as password.
+Some send it only after they were asked. Browsers would then open a login window over the console,
+so they are not asked. One that got the password all the same adds it to every request, so it is
+checked like a cookie.
+
+*WebDAV clients* know nothing but passwords, and some call themselves what browsers do. So below
+`DAV` everybody is asked for one, and for nothing else. Pages of other origins may send it there:
+what they could change needs a method for which browsers first ask the node (`api.web.cors`).
+
+*Another node* states its id, its run and the serial of its certificate.
+"""
+
+import binascii
+import re
+from typing import Final
+from urllib.parse import SplitResult, urlsplit
+
+from starlette.types import Scope
+
+from aeorsync.core.auth.serials import parse_serial
+from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
+from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
+
+COOKIE_LIFE_S: Final = 400 * 86_400
+"""As long as browsers keep a cookie at most. The node decides when the session ends."""
+_SAFE: Final = ("GET", "HEAD")
+_VISIT: Final = b"document"
+"""What a person opens as a page of its own: by a link, a bookmark or the address bar."""
+_PARTS: Final = frozenset(
+    {b"script", b"style", b"worker", b"sharedworker", b"serviceworker", b"audioworklet"}
+)
+"""What acts with the rights of a page. The console's own are open; files must never be that."""
+_PORTS: Final = {"http": 80, "https": 443}
+
+
+DAV: Final = b"/dav/"
+"""How the paths of WebDAV begin."""
+_TOKEN: Final = (b"www-authenticate", b"Bearer")
+_PASSWORD: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
+_BROWSER: Final = b"mozilla/"
+"""How all browsers begin their name."""
+
+
+MAX_HOSTS = 50
+_HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([\w.-]{1,253}))(?::[0-9]*)?\Z", re.ASCII)
+_FROM = FROM_HEADER.lower().encode()
+_RUN = RUN_HEADER.lower().encode()
+_CERTIFICATE = CERTIFICATE_HEADER.lower().encode()
+_RUN_FORM = re.compile(r"[0-9a-f]{1,16}\Z")
+_MAX_ID = len(str(1 << 63))
+
+
+def print_cookie(scope: Scope, token: str) -> str:
+    """Return the ``Set-Cookie`` header that keeps a token; an empty token ends the cookie."""
+    name, life = _cookie_name(scope), COOKIE_LIFE_S if token else 0
+    secure = "; Secure" if _scheme(scope) == "https" else ""
+    return f"{name}={token}; Path=/; Max-Age={life}; HttpOnly; SameSite=Strict{secure}"
+
+
+def find_token(scope: Scope) -> str | None:
+    """Return the token in the cookie of a request; None if there is none."""
+    for field, value in scope["headers"]:
+        if field == b"cookie":
+            start = f"{_cookie_name(scope)}=".encode()
+            for part in value.split(b";"):
+                if part.strip().startswith(start):
+                    return part.strip()[len(start) :].decode("latin-1") or None
+    return None
+
+
+def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
+    """Refuse a request with a cookie that another page than the console may have caused.
+
+    With ``or_program`` it may also come from a program, which has no page.
+    """
+    if scope["method"] not in _SAFE:
+        is_own = _is_own(scope)
+        if not is_own and not (or_program and is_own is None):
+            raise _refusal()
+        return
+    refuse_parts(scope)
+    use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
+    if _is_own(scope) is False and use != _VISIT:
+        raise _not_for_this()
+
+
+def refuse_parts(scope: Scope) -> None:
+    """Refuse to make a file a part of a page, such as a script."""
+    if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _PARTS:
+        raise _not_for_this()
+
+
+def refuse_other_pages(scope: Scope) -> None:
+    """Refuse what signs a browser in or out for another site; programs sign in as they like."""
+    if scope["method"] not in _SAFE and _is_own(scope) is False:
+        raise _refusal()
+
+
+def _not_for_this() -> UnauthorizedError:
+    return UnauthorizedError("the session of the console is not for this")
+
+
+def _refusal() -> DeniedError:
+    return DeniedError(
+        "this request did not come from the console of this node; a proxy between them has to pass"
+        " on the Host field"
+    )
+
+
+def base_url(scope: Scope) -> str:
+    """Return the URL at which the browser reaches this node, without a slash at its end."""
+    host = dict(scope["headers"]).get(b"host", b"").decode("latin-1")
+    return f"{_scheme(scope)}://{host}"
+
+
+def _is_own(scope: Scope) -> bool | None:
+    """Whether a page of this node sent the request; None if no page did, or the browser is old."""
+    fields = dict(scope["headers"])
+    site: bytes | None = fields.get(b"sec-fetch-site")
+    if site is not None:
+        return None if site == b"none" else site == b"same-origin"
+    origin = fields.get(b"origin")
+    if origin is None:
+        return None
+    return _is_same(_split(origin), _split(b"//" + fields.get(b"host", b"")))
+
+
+def _is_same(origin: SplitResult | None, host: SplitResult | None) -> bool:
+    if origin is None or host is None or not origin.hostname:
+        return False
+    usual = _PORTS.get(origin.scheme)
+    return (origin.hostname, origin.port or usual) == (host.hostname, host.port or usual)
+
+
+def _split(url: bytes) -> SplitResult | None:
+    try:
+        parts = urlsplit(url.decode("latin-1"))
+        _ = parts.port
+    except ValueError:
+        return None
+    return parts
+
+
+def _scheme(scope: Scope) -> str:
+    """Return the scheme of the URL that the browser asked for, as far as proxies tell."""
+    scheme: str = scope.get("scheme", "http")
+    return scheme
+
+
+def _cookie_name(scope: Scope) -> str:
+    parts = _split(b"//" + dict(scope["headers"]).get(b"host", b""))
+    port = None if parts is None else parts.port
+    prefix = "__Host-" if _scheme(scope) == "https" else ""
+    return f"{prefix}aeorsync-{port}" if port else f"{prefix}aeorsync"
+
+
+def read_password(credentials: bytes) -> str:
+    """Return the password in an ``Authorization`` field, without the word ``Basic``.
+
+    The user name may have any characters but a colon, in any encoding.
+    """
+    try:
+        text = binascii.a2b_base64(credentials.strip(), strict_mode=True)
+    except binascii.Error:
+        text = b""
+    password = text.partition(b":")[2]
+    if not password:
+        raise UnauthorizedError("HTTP Basic needs an API key as password; the user name is free")
+    return password.decode("latin-1")
+
+
+def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
+    """Return the headers of a refusal that say by what a caller can prove who it is."""
+    if scope["raw_path"].startswith(DAV):
+        return [_PASSWORD]
+    agents = [value for name, value in scope["headers"] if name == b"user-agent"]
+    is_browser = any(agent.lower().startswith(_BROWSER) for agent in agents)
+    return [_TOKEN] if is_browser else [_TOKEN, _PASSWORD]
+
+
+def caller_id(scope: Scope) -> int | None:
+    """Return the node id of the caller; None for a client that states none."""
+    for name, value in scope["headers"]:
+        if name == _FROM:
+            return parse_id(value.decode("latin-1"))
+    return None
+
+
+def caller_run(scope: Scope) -> int | None:
+    """Return the run of the calling node; None for a client that states none."""
+    for name, value in scope["headers"]:
+        if name == _RUN:
+            text = value.decode("latin-1")
+            if not _RUN_FORM.match(text):
+                raise BadRequestError("a run is 1 to 16 hex digits")
+            return int(text, 16)
+    return None
+
+
+def caller_certificate(scope: Scope) -> int | None:
+    """Return the serial of the caller's certificate; None for a caller that states none."""
+    for name, value in scope["headers"]:
+        if name == _CERTIFICATE:
+            return parse_serial(value.decode("latin-1"))
+    return None
+
+
+def note_host(scope: Scope, called: set[str]) -> None:
+    """Add the name or address by which a request came to those known; at most `MAX_HOSTS`."""
+    hosts = (value for name, value in scope["headers"] if name == b"host")
+    host = _HOST.match(next(hosts, b"").decode("latin-1"))
+    if host and len(called) < MAX_HOSTS:
+        called.add((host[1] or host[2]).lower())
+
+
+def parse_id(text: str) -> int:
+    """Return the node id that ``text`` spells, or refuse it."""
+    if (
+        not (text.isascii() and text.isdigit())
+        or len(text) > _MAX_ID
+        or not 0 < int(text) < 1 << 63
+    ):
+        raise BadRequestError("a node id is a number")
+    return int(text)

@@ -1,0 +1,356 @@
+"""Bounds what callers may use of a node, so that others are served: memory, walks, and attempts.
+
+Each request takes the memory that it holds from one budget, and gives it back at its end. If the
+budget is used up, the client is told to send the request again, before more of it is read. So
+memory is bounded however many clients call at once, and a slow client holds only what has arrived.
+
+    all requests together    `BYTES`
+    requests of one caller   half of it, so that no caller can take all
+    peers' ids of chunks     not counted, so that large uploads do not stop nodes from syncing
+
+Parsed JSON takes more memory than its text; `weigh` estimates how much at most.
+"""
+
+import asyncio
+import threading
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from types import TracebackType
+from typing import Final, Self, TypeVar
+from uuid import UUID
+
+from blake3 import blake3
+from starlette.requests import ClientDisconnect
+from starlette.types import Receive
+
+from aeorsync.api.state.link_tally import LinkTally
+from aeorsync.core.auth.access import Access
+from aeorsync.errors import OverloadedError, RateLimitedError, TooLargeError
+from aeorsync.runtime import bridge, passwords, randomness
+from aeorsync.wire import limits
+from aeorsync.wire.limits import MIB
+
+BYTES: Final = 512 * MIB
+MAX_PARSED: Final = 192 * MIB
+"""Bytes that one body may take once it is parsed: less than what one caller may hold."""
+_STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
+"""Bytes that a quote, a comma, a bracket, a brace of JSON may cost beside its text, at most."""
+
+
+T = TypeVar("T")
+
+WALKS: Final = 2
+CALLERS: Final = 6
+"""Walks that run at most, if they are of different callers."""
+FEW: Final = 20
+"""Rows that anybody may always read without a turn."""
+WAITING: Final = 64
+"""Walks that may run and wait for one caller."""
+_MOST_WAITING: Final = 8 * WAITING
+
+
+MAX_NAMES = 10_000
+
+
+_PASSWORD_WINDOW_S: Final = 60
+_MOST_PASSWORDS: Final = 1000
+
+
+class Limits:
+    """What callers may use of a node."""
+
+    def __init__(self) -> None:
+        # Failed logins by address, with any API key.
+        self.address_logins = RateLimit(limits.MAX_ADDRESS_LOGINS, limits.LOGIN_WINDOW_S)
+        self.budget = Budget()
+        # Exchanges that were begun with short codes, by address.
+        self.hellos = RateLimit(limits.MAX_HELLOS, limits.LOGIN_WINDOW_S)
+        # Requests to join by address, in a minute and in an hour.
+        self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
+        self.link_passwords = LinkPasswords()
+        self.link_tally = LinkTally()
+        self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
+        self.walks = WalkLimit()
+
+
+def weigh(text: bytes) -> int:
+    """Return an upper bound of the bytes that JSON takes once it is parsed, its text included."""
+    count = text.count
+    extra = _STRING * count(b'"') + _ITEM * count(b",")
+    return len(text) + extra + _LIST * count(b"[") + _OBJECT * count(b"{")
+
+
+class Budget:
+    """Bytes that may be held at once. Safe from any thread."""
+
+    def __init__(self, limit: int = BYTES) -> None:
+        self.left = limit
+        self._most = limit // 2
+        self._held: dict[bytes, int] = {}
+        self._lock = threading.Lock()
+
+    def share(self, owner: bytes = b"") -> "Share":
+        """Return the share of one request, empty at first; use it in a ``with`` block."""
+        return Share(self, owner)
+
+    def held(self, owner: bytes) -> int:
+        """Return the bytes that the requests of a caller hold."""
+        return self._held.get(owner, 0)
+
+    def is_half_used(self, owner: bytes) -> bool:
+        """Whether a caller, or all together, hold so much that new requests should use less."""
+        return self.held(owner) * 2 > self._most or self.left < self._most
+
+    def take(self, owner: bytes, size: int) -> bool:
+        """Take bytes if enough are left, and return whether that was so; for `Share`."""
+        with self._lock:
+            held = self._held.get(owner, 0) + size
+            if size > self.left or held > self._most:
+                return False
+            self.left -= size
+            self._held[owner] = held
+            return True
+
+    def give(self, owner: bytes, size: int) -> None:
+        """Give bytes back; for `Share`."""
+        with self._lock:
+            self.left += size
+            held = self._held.get(owner, 0) - size
+            self._held[owner] = held
+            if not held:
+                del self._held[owner]
+
+
+class Share:
+    """The bytes that one request holds; given back at the end of its ``with`` block."""
+
+    def __init__(self, budget: Budget, owner: bytes) -> None:
+        self._budget = budget
+        self.owner = owner
+        self._held = 0
+
+    @property
+    def should_save(self) -> bool:
+        """Whether memory is short, so that the request should use smaller buffers."""
+        return self._budget.is_half_used(self.owner)
+
+    def take(self, size: int) -> None:
+        """Take bytes from the budget; raises `OverloadedError` if not enough are left."""
+        if not self.try_take(size):
+            raise OverloadedError(
+                "this node has too much to hold at once; nothing was changed; send it again"
+            )
+
+    def take_parsed(self, text: bytes) -> None:
+        """Take what JSON needs once it is parsed, beside its text."""
+        weight = weigh(text)
+        if weight > MAX_PARSED:
+            raise TooLargeError("the body has too many values; nothing was changed; send fewer")
+        self.take(weight - len(text))
+
+    def try_take(self, size: int) -> bool:
+        """Take bytes from the budget; returns False if not enough are left."""
+        if not self._budget.take(self.owner, size):
+            return False
+        self._held += size
+        return True
+
+    def give(self, size: int) -> None:
+        """Give bytes back before the request ends."""
+        if size:
+            self._budget.give(self.owner, size)
+            self._held -= size
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        _kind: type[BaseException] | None,
+        _error: BaseException | None,
+        _trace: TracebackType | None,
+    ) -> None:
+        self.give(self._held)
+
+
+class WalkLimit:
+    """Lets some long walks of the tree run, and others wait. Belongs to one event loop.
+
+    Who asks for many walks waits for his own, not everybody for him: `WALKS` run at a time, and
+    beside them the first one of each other caller, up to `CALLERS`. Beyond that callers take
+    turns. A walk ends when its client leaves. A short walk needs no turn, as long as its caller
+    has only a few of them (`at_once`).
+    """
+
+    def __init__(self) -> None:
+        self._running = Counter[bytes]()
+        self._short = Counter[bytes]()
+        self._short_lock = threading.Lock()
+        self._asked: dict[bytes, int] = {}
+        self._turns: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
+
+    @contextmanager
+    def at_once(self, owner: bytes, access: Access, rows: int) -> Iterator[int]:
+        """Yield how many of some rows a caller may read now, without a turn. For any thread."""
+        one = Counter((owner,))
+        with self._short_lock:
+            self._short += one
+            is_crowded = self._short[owner] > WALKS
+        try:
+            yield min(rows, FEW) if is_crowded or access.is_slow else rows
+        finally:
+            with self._short_lock:
+                self._short -= one
+
+    async def run(
+        self, walk: Callable[[], T], owner: bytes = b"", receive: Receive | None = None
+    ) -> T:
+        """Wait for a turn, then run a walk in a thread.
+
+        The walk calls `bridge.wait_for_end` now and then. ``receive`` tells when the client
+        leaves; its request has been read.
+
+        Raises:
+            OverloadedError: Too many walks wait already.
+            ClientDisconnect: The client has left.
+        """
+        count = self._asked.get(owner, 0)
+        if count >= WAITING or sum(self._asked.values()) >= _MOST_WAITING:
+            raise OverloadedError("this node lists too much at once; ask again")
+        self._asked[owner] = count + 1
+        try:
+            work = self.go_on(walk, owner)
+            return await (work if receive is None else _while_there(receive, work))
+        finally:
+            self._asked[owner] -= 1
+            if not self._asked[owner]:
+                del self._asked[owner]
+
+    async def go_on(self, walk: Callable[[], T], owner: bytes) -> T:
+        """Wait for a turn, then run a further step of an answer; it is never refused."""
+        await self._enter(owner)
+        try:
+            return await bridge.run(walk)
+        finally:
+            self._leave(owner)
+
+    def _has_room(self, owner: bytes) -> bool:
+        return self._running.total() < (WALKS if owner in self._running else CALLERS)
+
+    async def _enter(self, owner: bytes) -> None:
+        if self._has_room(owner):
+            self._running[owner] += 1
+            return
+        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._turns.setdefault(owner, deque()).append(turn)
+        try:
+            await turn
+        except asyncio.CancelledError:
+            if not turn.cancelled():
+                self._leave(owner)  # it was given the turn just now
+            raise
+
+    def _leave(self, done: bytes) -> None:
+        """End a walk of a caller, and give turns to the next ones who wait."""
+        self._running -= Counter((done,))
+        while (owner := next(filter(self._has_room, self._turns), None)) is not None:
+            turns = self._turns.pop(owner)
+            turn = turns.popleft()
+            if turns:
+                self._turns[owner] = turns  # behind all others
+            if not turn.done():
+                turn.set_result(None)
+                self._running[owner] += 1
+
+
+async def _while_there(receive: Receive, work: Awaitable[T]) -> T:
+    """Return the result of ``work``; cancel it if the client leaves before."""
+    working, leaving = asyncio.ensure_future(work), asyncio.create_task(_left(receive))
+    try:
+        await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
+        if not working.done() and leaving.result():
+            raise ClientDisconnect
+        return await working
+    finally:
+        working.cancel()
+        leaving.cancel()
+        await asyncio.gather(working, leaving, return_exceptions=True)
+
+
+async def _left(receive: Receive) -> bool:
+    """Wait until the client has left; False if a server does not tell that."""
+    for _ in range(2):  # the first message may be the end of the request
+        if (await receive())["type"] == "http.disconnect":
+            return True
+    return False
+
+
+class RateLimit:
+    """Counts attempts in this process; for one event loop, lost at a restart.
+
+    A name may make ``limit`` attempts in any window. Beyond ``max_names``, the name that tried
+    least lately is forgotten.
+    """
+
+    def __init__(self, limit: int, window_s: float, max_names: int = MAX_NAMES) -> None:
+        self._limit = limit
+        self._window_s = window_s
+        self._max_names = max_names
+        # The name that tried last comes last.
+        self._times: dict[str, deque[float]] = {}
+
+    def take(self, name: str, now: float) -> None:
+        """Count one attempt; a refused one is not counted. ``now`` is in monotonic seconds.
+
+        Raises:
+            RateLimitedError: The window is full.
+        """
+        times = self._times.pop(name, None) or deque()
+        while times and times[0] <= now - self._window_s:
+            times.popleft()
+        self._times[name] = times
+        if len(self._times) > self._max_names:
+            del self._times[next(iter(self._times))]
+        if len(times) >= self._limit:
+            wait = int(times[0] + self._window_s - now) + 1
+            raise RateLimitedError(f"too many attempts; try again in {wait} seconds", wait)
+        times.append(now)
+
+
+class LinkPasswords:
+    """Checks the passwords of public links, one at a time. Belongs to one event loop.
+
+    A right password is remembered, so a whole class may open a link at once. Of others, one
+    address may try ten a minute, and all together thirty for one link.
+    """
+
+    def __init__(self) -> None:
+        self._by_address = RateLimit(10, _PASSWORD_WINDOW_S)
+        self._by_link = RateLimit(30, _PASSWORD_WINDOW_S)
+        self._turn = asyncio.Lock()
+        self._key = randomness.token_bytes(32)
+        self._known: dict[bytes, None] = {}
+
+    async def check(
+        self, key_id: UUID, stored: str, password: str, address: str, now: float
+    ) -> bool:
+        """Whether a password fits the ``stored`` hash of a link; ``now`` is in monotonic seconds.
+
+        Raises:
+            RateLimitedError: There were too many tries.
+        """
+        name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
+        if name in self._known:
+            return True
+        self._by_address.take(address, now)
+        self._by_link.take(str(key_id), now)
+        async with self._turn:
+            is_right = name in self._known or await bridge.run(
+                passwords.is_password, password, stored
+            )
+        if is_right:
+            self._known[name] = None
+            if len(self._known) > _MOST_PASSWORDS:
+                del self._known[next(iter(self._known))]
+        return is_right
