@@ -69,45 +69,28 @@ _WORDS: Final[Mapping[type, str]] = {
 
 
 class Remote(msgspec.Struct, frozen=True):
-    """A path on a server.
+    """A path on a server."""
 
-    Attributes:
-        url: URL of the server, without a slash at its end.
-        path: Path on the server; the root by default.
-    """
-
-    url: str
-    path: TreePath
+    url: str  # URL of the server, without a slash at its end
+    path: TreePath  # path on the server; the root by default
 
     def __str__(self) -> str:
         return f"{self.url}{self.path}"
 
 
 class SyncFolder(msgspec.Struct, frozen=True):
-    """A local folder, the server path it is synced with, and the options.
+    """A local folder, the server path it is synced with, and the options."""
 
-    Attributes:
-        local: Absolute path of the folder.
-        remote: The path on a server.
-        profile: Name of the stored login to use; None for the default.
-        direction: Which way changes travel.
-        include: Globs of files to sync; empty for all.
-        exclude: Globs of files not to sync.
-        max_delete: Deletions above which a pass stops and asks.
-        delete_local: Whether to delete files here that were deleted on the server.
-        delete_remote: Whether to delete files on the server that were deleted here.
-        consistency: Which nodes must hold what is sent; None: as the server has it.
-    """
-
-    local: Path
+    local: Path  # absolute path of the folder
     remote: Remote
-    profile: str | None = None
+    profile: str | None = None  # name of the stored login to use; None for the default
     direction: Direction = Direction.BOTH
-    include: tuple[str, ...] = ()
+    include: tuple[str, ...] = ()  # globs of files to sync; empty for all
     exclude: tuple[str, ...] = ()
-    max_delete: DeleteLimit = _DEFAULT_LIMIT
-    delete_local: bool = True
-    delete_remote: bool = True
+    max_delete: DeleteLimit = _DEFAULT_LIMIT  # deletions above which a pass stops and asks
+    delete_local: bool = True  # whether to delete files here that were deleted on the server
+    delete_remote: bool = True  # whether to delete files on the server that were deleted here
+    # Which nodes must hold what is sent; None: as the server has it.
     consistency: Level | None = None
 
     def options(self, limit: DeleteLimit, *, dry_run: bool = False) -> Options:
@@ -124,11 +107,7 @@ class SyncFolder(msgspec.Struct, frozen=True):
 
 
 def find(flag: str | None, environment: Mapping[str, str] = os.environ) -> Path:
-    """Return the path of the file that lists folders; the file need not exist.
-
-    Raises:
-        StartupError: The flag or the variable is not the name of a file.
-    """
+    """Return the path of the file that lists folders; the file need not exist."""
     if flag:
         return values.parse_path(Given(flag, "--config"))
     if text := environment.get(CONFIG_VARIABLE):
@@ -137,11 +116,7 @@ def find(flag: str | None, environment: Mapping[str, str] = os.environ) -> Path:
 
 
 def load(file: Path) -> tuple[SyncFolder, ...]:
-    """Return the folders that a file lists, in its order.
-
-    Raises:
-        StartupError: The file, a table, a key or a value cannot be used; or two folders overlap.
-    """
+    """Return the folders that a file lists, in its order."""
     document = toml.read(file)
     known = {"sync"} | {setting.toml.split(".")[0] for setting in SETTINGS if setting.toml}
     for key in document:
@@ -158,12 +133,9 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
 def add(file: Path, folder: SyncFolder) -> SyncFolder:
     """List one more folder in a file, which may be missing; what else it says stays to the letter.
 
-    Returns:
-        The folder as it is listed. An entry of the same folder and path stays as it is; if the
-        server has another address now, that is replaced.
-
-    Raises:
-        StartupError: The file cannot be used or written, or the folder overlaps with another one.
+    Returns the folder as it is listed. An entry of the same folder and path stays as it is; if the
+    server has another address now, that is replaced. Raises `StartupError` if the file cannot be
+    used or written, or the folder overlaps with another one.
     """
     file = file.resolve()
     listed = load(file) if file.exists() else ()
@@ -188,11 +160,7 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
 
 
 def require_apart(file: Path, local: Path) -> None:
-    """Refuse a folder that cannot be listed, since one in or around it is.
-
-    Raises:
-        StartupError: There is such a folder, or the file cannot be used.
-    """
+    """Refuse a folder that cannot be listed, since one in or around it is."""
     listed = load(file) if file.exists() else ()
     others = [one for one in listed if one.local != local]
     _check_apart((*others, SyncFolder(local, Remote("", ROOT))), file)
@@ -220,20 +188,12 @@ def _quoted(text: str) -> str:
 
 
 def parse_local(given: Given) -> Path:
-    """Return an absolute path of a folder; nothing is looked up on disk.
-
-    Raises:
-        StartupError: It is not the name of a folder.
-    """
+    """Return an absolute path of a folder; nothing is looked up on disk."""
     return Path(os.path.normpath(values.parse_path(given).absolute()))
 
 
 def parse_remote(given: Given) -> Remote:
-    """Return the server and the path on it that a URL names.
-
-    Raises:
-        StartupError: It is not such a URL.
-    """
+    """Return the server and the path on it that a URL names."""
     match = re.fullmatch(r"([^/?#]*//[^/]*)(/.*)?", given.text.strip())
     if not match:
         raise given.refused("is not a URL like http://host:6830/path")
@@ -248,11 +208,7 @@ def parse_remote(given: Given) -> Remote:
 
 
 def parse_direction(given: Given) -> Direction:
-    """Return which way changes travel.
-
-    Raises:
-        StartupError: It is none of the three words.
-    """
+    """Return which way changes travel."""
     try:
         return Direction(given.text)
     except ValueError as error:
@@ -260,11 +216,7 @@ def parse_direction(given: Given) -> Direction:
 
 
 def parse_max_delete(given: Given) -> DeleteLimit:
-    """Return the limit of deletions: a number of files, or a share like ``50%``.
-
-    Raises:
-        StartupError: It is neither.
-    """
+    """Return the limit of deletions: a number of files, or a share like ``50%``."""
     try:
         return DeleteLimit.parse(given.text)
     except BadRequestError as error:
@@ -272,11 +224,7 @@ def parse_max_delete(given: Given) -> DeleteLimit:
 
 
 def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
-    """Return patterns in gitignore syntax after checking each.
-
-    Raises:
-        StartupError: One is empty or holds a line break.
-    """
+    """Return patterns in gitignore syntax after checking each."""
     for text in texts:
         if not text.strip() or not text.isprintable():
             raise Given(text, origin).refused("is not a pattern")

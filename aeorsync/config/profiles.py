@@ -34,19 +34,12 @@ _FOR_OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
 class Profile(msgspec.Struct, frozen=True):
-    """A stored login: a server and the key for it.
-
-    Attributes:
-        name: Name of the login.
-        url: URL of the server, without a slash at its end.
-        key: API key or token; None if the server needs none. Not in the ``repr``.
-        cluster_ca: PEM file of the authorities to believe; None for the system's.
-    """
+    """A stored login: a server and the key for it."""
 
     name: str
-    url: str
-    key: str | None
-    cluster_ca: Path | None = None
+    url: str  # URL of the server, without a slash at its end
+    key: str | None  # API key or token; None if the server needs none. Not in the `repr`.
+    cluster_ca: Path | None = None  # PEM file of the authorities to believe; None for the system's
 
     def __repr__(self) -> str:
         return f"Profile({self.name!r}, {self.url!r})"
@@ -56,11 +49,7 @@ class Profiles:
     """The stored logins; read from the file at each call, and written as a whole."""
 
     def __init__(self, file: Path | None) -> None:
-        """Prepare; reads nothing yet.
-
-        Args:
-            file: The file with the logins; None if the user has no home folder.
-        """
+        """Prepare; reads nothing yet. ``file`` is None if the user has no home folder."""
         self.file = file
 
     @classmethod
@@ -74,8 +63,7 @@ class Profiles:
     def all(self) -> list[Profile]:
         """Return all logins, sorted by name.
 
-        Raises:
-            StartupError: The file cannot be read, or other users may read it.
+        Raises `StartupError` if the file cannot be read, or other users may read it.
         """
         return [self._load()[name] for name in sorted(self._load())]
 
@@ -84,11 +72,7 @@ class Profiles:
         return next((profile for profile in self.all() if profile.name == name), None)
 
     def save(self, profile: Profile) -> Path:
-        """Store a login, and replace any with the same name; returns the file.
-
-        Raises:
-            StartupError: The file cannot be written, or the name is not allowed.
-        """
+        """Store a login, and replace any with the same name; returns the file."""
         check_name(profile.name)
         ca = profile.cluster_ca
         kept = msgspec.structs.replace(profile, cluster_ca=None if ca is None else ca.absolute())
@@ -101,11 +85,7 @@ class Profiles:
         return next((ca.stem for ca in kept if ca is not None and ca.parent == folder), None)
 
     def keep_authority(self, fingerprint: str, certificate: str) -> Path:
-        """Store the certificate of an authority, for a login that trusts it; returns the file.
-
-        Raises:
-            StartupError: The file cannot be written.
-        """
+        """Store the certificate of an authority, for a login that trusts it; returns the file."""
         if self._authorities is None:
             raise refused(f"no home folder is known to store the login in; set {HOME_VARIABLE}")
         file = self._authorities / f"{fingerprint}.pem"
@@ -177,11 +157,7 @@ def _parsed(document: Any) -> dict[str, Profile]:  # noqa: ANN401  # any JSON
 
 
 def _one(name: str, record: Mapping[str, object]) -> Profile:
-    """Return a stored login.
-
-    Raises:
-        TypeError: A value has the wrong type.
-    """
+    """Return a stored login. Raises `TypeError` if a value has the wrong type."""
     url, key, ca = record["url"], record.get("key"), record.get("cluster_ca")
     if not (isinstance(url, str) and isinstance(key, str | None) and isinstance(ca, str | None)):
         raise TypeError(name)
@@ -194,11 +170,7 @@ def _plain(profile: Profile) -> dict[str, str]:
 
 
 def check_name(name: str) -> str:
-    """Return the name of a profile after checking it.
-
-    Raises:
-        StartupError: The name is not allowed.
-    """
+    """Return the name of a profile after checking it."""
     if not _NAME.match(name):
         raise refused(
             f"--profile: {name!r:.80} is not a name: use letters, digits, dot, dash, underscore"

@@ -105,100 +105,65 @@ MACHINE: Final = "machine"
 
 
 class Settings(msgspec.Struct, frozen=True):
-    """All settings of a node, parsed and checked against each other.
+    """All settings of a node, parsed and checked against each other."""
 
-    Attributes:
-        data: The data folder; it need not exist yet.
-        shared: The database and the bucket that hold the data instead; None for the folder.
-        auth: Where keys are kept.
-        identity_file: The file to take keys from; set iff ``auth`` is ``FILE``.
-        host: Address or name to listen on, without brackets.
-        port: 0 for any free one.
-        advertise_url: URL of this node for others, without a slash at its end.
-        peers: URLs without a slash at their ends, each once, in the order given.
-        join: URL of a node of the cluster to join; ``join_token`` is then set too.
-        join_token: Secret; not in the ``repr``.
-        tls_cert: PEM file; set iff ``tls_key`` is.
-        tls_key: PEM file.
-        tls: Whether the node makes its own certificate.
-        fingerprint: That of the authority of the cluster to join; None if it is not known.
-        cors_origins: As browsers spell them; ``*`` for all; none when empty.
-        console: Whether the node serves the web console.
-        share: Whether the node makes and shows public links.
-        share_url: Base URL of public links; None for that by which the node is asked.
-        search: Whether the node searches, once somebody asks it to.
-        trusted_proxies: Networks of proxies that may state the address of a client.
-        cluster_ca: PEM file; None for the system's authorities.
-        replica_only: Whether it takes files and gives none; None if the cluster may say.
-        reject_local_writes: Whether it refuses changes by clients; None if the cluster may say.
-        jwt_expiry: Seconds.
-        log_format: For ``runtime.log``.
-        sync_interval: Seconds.
-        failure_detector: When silent peers are suspected.
-        replace_after: Seconds after which others take over the copies of a node that is away.
-        gc_interval: Hours after which garbage is collected at the latest; 0: only on request.
-        grave_retention: Seconds.
-        keep_versions: Seconds for which replaced versions are kept; 0 for none.
-        merge: Whether the user agreed to merge two clusters by joining; only a flag can set it.
-        name: Name of this node, for people; empty for that of its host.
-        zone: Where this node stands; empty if nobody said.
-        topology: Which links it has: ``MESH`` or ``EXPLICIT``.
-        peers_srv: Service whose SRV records name nodes; None for none.
-        peers_srv_interval: Seconds between two looks at them; 0 to look once.
-        auto_sync: Whether links exchange files without being asked.
-        consistency: How many nodes must hold a change before it is answered.
-        ack_timeout: Seconds that this may take.
-        compression: How peers compress what they send, if their link does not say.
-        bandwidth_limit: Thousands of bytes a second over a link that does not say; 0 for no limit.
-        cluster_port: The port for dnsplane's nodes; 0 for none.
-        cluster_token: Opens that port; empty to let nobody in. Secret; not in the ``repr``.
-        admin_token: Lets others change settings through it; empty for nobody. Secret as well.
-    """
-
-    data: Path
+    data: Path  # the data folder; it need not exist yet
     auth: AuthMode
-    identity_file: Path | None
-    host: str
-    port: int
-    advertise_url: str | None
-    peers: tuple[str, ...]
-    join: str | None
-    join_token: str | None
-    tls_cert: Path | None
-    tls_key: Path | None
-    cluster_ca: Path | None
-    jwt_expiry: int
+    identity_file: Path | None  # the file to take keys from; set iff `auth` is `FILE`
+    host: str  # address or name to listen on, without brackets
+    port: int  # 0 for any free one
+    advertise_url: str | None  # URL of this node for others, without a slash at its end
+    peers: tuple[str, ...]  # URLs without a slash at their ends, each once, in the order given
+    join: str | None  # URL of a node of the cluster to join; `join_token` is then set too
+    join_token: str | None  # secret; not in the `repr`
+    tls_cert: Path | None  # PEM file; set iff `tls_key` is
+    tls_key: Path | None  # PEM file
+    cluster_ca: Path | None  # PEM file; None for the system's authorities
+    jwt_expiry: int  # seconds
     log_format: LogFormat
-    sync_interval: int
-    grave_retention: int
+    sync_interval: int  # seconds
+    grave_retention: int  # seconds
+    # Seconds for which replaced versions are kept; 0 for none.
     keep_versions: int = KEEP_VERSIONS_S
+    # Hours after which garbage is collected at the latest; 0: only on request.
     gc_interval: int = 24
-    cors_origins: tuple[str, ...] = ()
+    cors_origins: tuple[str, ...] = ()  # as browsers spell them; `*` for all; none when empty
+    # Networks of proxies that may state the address of a client.
     trusted_proxies: tuple[str, ...] = ()
     console: bool = True
     share: bool = True
+    # Base URL of public links; None for that by which the node is asked.
     share_url: str | None = None
-    search: bool = True
+    search: bool = True  # whether the node searches, once somebody asks it to
+    # Whether the user agreed to merge two clusters by joining; only a flag can set it.
     merge: bool = False
-    name: str = ""
-    zone: str = ""
-    topology: Topology = Topology.MESH
-    peers_srv: Service | None = None
-    peers_srv_interval: int = 60
-    auto_sync: bool = True
-    consistency: Level = "eventual"
-    ack_timeout: int = 5
+    name: str = ""  # name of this node, for people; empty for that of its host
+    zone: str = ""  # where this node stands; empty if nobody said
+    topology: Topology = Topology.MESH  # which links it has: `MESH` or `EXPLICIT`
+    peers_srv: Service | None = None  # service whose SRV records name nodes; None for none
+    peers_srv_interval: int = 60  # seconds between two looks at them; 0 to look once
+    auto_sync: bool = True  # whether links exchange files without being asked
+    consistency: Level = "eventual"  # how many nodes must hold a change before it is answered
+    ack_timeout: int = 5  # seconds that this may take
+    # How peers compress what they send, if their link does not say.
     compression: Encoding = Encoding.ZSTD
+    # Thousands of bytes a second over a link that does not say; 0 for no limit.
     bandwidth_limit: int = 0
     failure_detector: DetectorSettings = DetectorSettings()
+    # Seconds after which others take over the copies of a node that is away.
     replace_after: int = 600
-    cluster_port: int = 0
-    cluster_token: str = ""
+    cluster_port: int = 0  # the port for dnsplane's nodes; 0 for none
+    cluster_token: str = ""  # Opens that port; empty to let nobody in. Secret; not in the `repr`.
+    # Lets others change settings through it; empty for nobody. Secret as well.
     admin_token: str = ""
+    # Whether it takes files and gives none; None if the cluster may say.
     replica_only: bool | None = None
+    # Whether it refuses changes by clients; None if the cluster may say.
     reject_local_writes: bool | None = None
-    tls: bool = False
+    tls: bool = False  # whether the node makes its own certificate
+    # That of the authority of the cluster to join; None if it is not known.
     fingerprint: str | None = None
+    # The database and the bucket that hold the data instead; None for the folder.
     shared: SharedPlace | None = None
 
     @property
@@ -214,12 +179,7 @@ class Settings(msgspec.Struct, frozen=True):
 def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.environ) -> Settings:
     """Return the settings from the flags, the environment and the TOML file.
 
-    Args:
-        flags: The text given for each setting, by its name; None or absent if not given.
-        environment: Variables by name.
-
-    Raises:
-        StartupError: A value, a key or a combination cannot be used.
+    ``flags`` has the text given for each setting, by its name; None or absent if not given.
     """
     given = {setting.name: Given(setting.default, "default") for setting in SETTINGS}
     stated = _from_environment(environment) | _from_flags(flags)
@@ -416,8 +376,7 @@ def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
 def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace:
     """Return the place with the keys, the region and the style of names in the environment.
 
-    Raises:
-        StartupError: There are no keys anywhere.
+    Raises `StartupError` if there are no keys anywhere.
     """
     place = msgspec.structs.replace(
         place,
@@ -436,11 +395,7 @@ def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace
 
 
 def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
-    """Return where the data is shared; None where it is in the data folder.
-
-    Raises:
-        StartupError: A setting is missing, or cannot be used.
-    """
+    """Return where the data is shared; None where it is in the data folder."""
     match given["store"].text:
         case "embedded":
             others = [given[name] for name in ("postgres", "s3", "own_url") if given[name].text]
@@ -482,11 +437,7 @@ def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
 
 
 def refuse_contradictions(settings: Settings) -> "Settings":
-    """Return settings after checking that they do not contradict each other.
-
-    Raises:
-        StartupError: Two of them do.
-    """
+    """Return settings after checking that they do not contradict each other."""
     if settings.auth is AuthMode.DISABLED and not is_loopback(settings.host):
         raise refused(
             f"auth is disabled and host is {settings.host}: anybody who reaches this machine could"

@@ -14,26 +14,18 @@ MAX_RETENTION_S: Final = 3650 * 24 * 3600
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """One setting of a node.
+    """One setting of a node."""
 
-    Attributes:
-        name: Its name, which is also that of the field in ``Settings``.
-        flags: Its flags on the command line, the long one last; none if it is for experts, and
-            has a variable and a key only.
-        toml: Its dotted key in the TOML file; empty if it must not or cannot be set there.
-        default: Its default as text; empty for none.
-        help: One line for the help.
-        metavar: Placeholder for the value in the help.
-        kind: The type it has in the TOML file. A list, or a table of numbers, may be written as
-            one text with commas.
-    """
-
-    name: str
+    name: str  # its name, which is also that of the field in `Settings`
+    # Its flags on the command line, the long one last; none if it is for experts, and has a
+    # variable and a key only.
     flags: tuple[str, ...]
-    toml: str
-    default: str
+    toml: str  # its dotted key in the TOML file; empty if it must not or cannot be set there
+    default: str  # its default as text; empty for none
     help: str
     metavar: str
+    # The type it has in the TOML file. A list, or a table of numbers, may be written as one text
+    # with commas.
     kind: type[str | int | bool | list[str] | dict[str, int]] = str
 
     @property

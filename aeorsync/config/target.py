@@ -20,17 +20,11 @@ DEFAULT_URL: Final = "http://localhost:6830"
 
 
 class Target(msgspec.Struct, frozen=True):
-    """A running node that a command talks to.
+    """A running node that a command talks to."""
 
-    Attributes:
-        url: Without a slash at its end.
-        key: API key or token; None where auth is disabled. Not in the ``repr``.
-        cluster_ca: PEM file of the authorities to believe; None for the system's.
-    """
-
-    url: str
-    key: str | None
-    cluster_ca: Path | None = None
+    url: str  # without a slash at its end
+    key: str | None  # API key or token; None where auth is disabled. Not in the `repr`.
+    cluster_ca: Path | None = None  # PEM file of the authorities to believe; None for the system's
 
     def __repr__(self) -> str:
         return f"Target({self.url!r})"
@@ -49,14 +43,7 @@ def target(
 
     The stored key of a profile goes to the server it was stored with, and nowhere else.
 
-    Args:
-        url: The text of ``--url``; None if not given.
-        key: The text of ``--key``; None if not given.
-        environment: Variables by name.
-        profile: The text of ``--profile``; None if not given.
-
-    Raises:
-        StartupError: The URL, the key or the profile cannot be used.
+    ``url``, ``key`` and ``profile`` are the texts of the flags; None if not given.
     """
     stored = _chosen(profile, environment)
     asked = _asked_url(url, environment, is_profile_asked=profile is not None)
@@ -93,11 +80,7 @@ def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool
 
 
 def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
-    """Return a root key for the cluster of a node, as it is known for joining; None for none.
-
-    Raises:
-        StartupError: The file of the key cannot be read.
-    """
+    """Return a root key for the cluster of a node, as it is known for joining; None for none."""
     return variable(environment, JOIN_VARIABLE).strip() or stored_key(url, environment)
 
 
@@ -151,11 +134,7 @@ def _checked_key(secret: str | None, origin: str) -> str | None:
 
 
 def fingerprint_given(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
-    """Return the fingerprint that a flag or a variable gives for a first contact; else None.
-
-    Raises:
-        StartupError: It is no fingerprint.
-    """
+    """Return the fingerprint that a flag or a variable gives for a first contact; else None."""
     if flag is not None:
         return values.parse_optional_fingerprint(Given(flag, "--fingerprint"))
     text = variable(environment, FINGERPRINT_VARIABLE)

@@ -11,11 +11,7 @@ FILE_MAX_BYTES: Final = 1 << 20
 
 
 def read(path: Path) -> dict[str, object]:
-    """Return the contents of a TOML file.
-
-    Raises:
-        StartupError: It cannot be read, is too large, or is not TOML.
-    """
+    """Return the contents of a TOML file."""
     import tomllib  # noqa: PLC0415  # takes a while, and many users have no such file
 
     try:

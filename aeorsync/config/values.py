@@ -343,8 +343,7 @@ def parse_auth(given: Given) -> tuple[AuthMode, Path | None]:
 def variable(environment: Mapping[str, str], name: str) -> str:
     """Return a variable without a trailing CR, left by Windows line ends in files of variables.
 
-    Raises:
-        StartupError: The file of a secret cannot be read.
+    Raises `StartupError` if the file of a secret cannot be read.
     """
     text = environment.get(name, "").removesuffix("\r")
     if text or name not in SECRETS:

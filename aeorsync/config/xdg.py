@@ -15,11 +15,7 @@ _USUAL = {
 
 
 def home(variable: str, environment: Mapping[str, str] = os.environ) -> Path:
-    """Return the folder of aeorsync in the home that ``variable`` names; it need not exist.
-
-    Raises:
-        StartupError: The variable does not name a folder, or the user has no home folder.
-    """
+    """Return the folder of aeorsync in the home that ``variable`` names; it need not exist."""
     folder = environment.get(variable, "")
     if not folder.startswith("/"):  # the specification says to ignore a relative one
         folder = f"~/{_USUAL[variable]}"

@@ -25,8 +25,7 @@ _MAX_NAME: Final = 253
 def parse_address(text: str) -> str:
     """Return the base URL ``text`` names, without a trailing slash, host in lower case.
 
-    Raises:
-        BadRequestError: It is not the http or https URL of a host.
+    Raises `BadRequestError` if it is not the http or https URL of a host.
     """
     if not text or len(text) > _MAX_ADDRESS or not text.isprintable() or " " in text:
         raise BadRequestError(
@@ -47,9 +46,9 @@ def parse_address(text: str) -> str:
 def complete(text: str, scheme: str = "http") -> str:
     """Return the URL that a person means by a host, perhaps with a port, or by a URL.
 
-    Args:
-        text: Such as ``192.168.1.2``, ``nas:6830`` or ``wss://nas:6830``; not checked.
-        scheme: The one to add if it has none.
+    Such as ``192.168.1.2``, ``nas:6830`` or ``wss:
+
+    nas:6830``; it is not checked. ``scheme`` is added if it has none.
     """
     before, mark, rest = text.partition("://")
     if mark:
@@ -97,25 +96,16 @@ def _printed(scheme: str, host: str, port: int | None) -> str:
 
 
 class Service(msgspec.Struct, frozen=True):
-    """A service to ask for.
+    """A service to ask for."""
 
-    Attributes:
-        name: Name of its SRV records.
-        server: IP address of the name server to ask; None for those of this machine.
-        port: Port of that server.
-    """
-
-    name: str
+    name: str  # name of its SRV records
+    # IP address of the name server to ask; None for those of this machine.
     server: str | None = None
     port: int = 53
 
 
 def parse_service(text: str) -> Service:
-    """Return the service that ``_aeorsync._tcp.example.org`` or ``…@10.0.0.2:8600`` names.
-
-    Raises:
-        BadRequestError: It is no such text.
-    """
+    """Return the service that ``_aeorsync._tcp.example.org`` or ``…@10.0.0.2:8600`` names."""
     match = _ASKED.fullmatch(text)
     port = int(match["port"] or 53) if match else 0
     if not match or len(match["name"]) > _MAX_NAME or not 0 < port < 1 << 16:

@@ -25,11 +25,8 @@ _MARK: Final = re.compile(
 def copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = ()) -> str:
     """Return the name of the copy that shows a version of the file ``name``.
 
-    Args:
-        name: Last component of the path.
-        version: Id of the version.
-        updated_ms: When a node accepted it, in milliseconds since the Unix epoch.
-        taken: Names that may not be used.
+    ``name`` is the last component of the path; a node accepted the version at ``updated_ms``.
+    Names that are ``taken`` are not used.
     """
     stem, suffix = _split(name)
     day = datetime.fromtimestamp(min(max(updated_ms, 0), _MAX_MS) // 1000, UTC)

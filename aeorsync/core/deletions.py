@@ -20,8 +20,7 @@ between nodes, `core.replication.deleted_elsewhere` decides, and `core.lost_byte
 def is_deletion(*, was_asked_for: bool, is_same_version: bool) -> bool:
     """Whether somebody has deleted a version that was agreed on; if not, it is only not seen.
 
-    Args:
-        was_asked_for: Whether its folder was read to the end, and asked for the name itself.
-        is_same_version: Whether the version that would go elsewhere is the one that was here.
+    ``was_asked_for`` says whether its folder was read to the end, and asked for the name itself.
+    ``is_same_version`` says whether the version that would go elsewhere is the one that was here.
     """
     return was_asked_for and is_same_version

@@ -40,10 +40,7 @@ _DECODER = msgspec.msgpack.Decoder(tuple[tuple[_Incarnation, _Counter], ...])
 def make_etag(secret: bytes, path: str, vector: Vector) -> str:
     """Return the ETag that contains ``vector``.
 
-    Args:
-        secret: 32 bytes, the same on every node of the cluster.
-        path: Normal form.
-        vector: Pairs of incarnation and highest counter seen, strictly ascending.
+    ``secret`` has 32 bytes, and is the same on every node of the cluster.
     """
     body = _ENCODER.encode(vector)
     return _to_text(body + _tag(secret, path, body))

@@ -60,23 +60,15 @@ class _Pattern(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Glob:
-    """One pattern.
-
-    Attributes:
-        text: As given.
-        is_negated: Whether it matches what its expression does not.
-        expression: Regular expression over bytes.
-        size: Symbols in all alternatives together.
-        weight: How long matching may take; see `MAX_WEIGHT`.
-        is_vain: Whether its expression matches no path there can be: those begin with a slash,
-            and neither end in one nor have two in a row.
-    """
+    """One pattern."""
 
     text: str
-    is_negated: bool = field(repr=False)
-    expression: bytes = field(repr=False)
-    size: int = field(repr=False)
-    weight: int = field(repr=False)
+    is_negated: bool = field(repr=False)  # whether it matches what its expression does not
+    expression: bytes = field(repr=False)  # regular expression over bytes
+    size: int = field(repr=False)  # symbols in all alternatives together
+    weight: int = field(repr=False)  # how long matching may take; see `MAX_WEIGHT`
+    # Whether its expression matches no path there can be: those begin with a slash, and neither
+    # end in one nor have two in a row.
     is_vain: bool = field(repr=False)
     _pattern: _Pattern = field(repr=False, compare=False)
 
@@ -84,8 +76,7 @@ class Glob:
     def parse(cls, text: str) -> "Glob":
         """Return the glob that ``text`` spells.
 
-        Raises:
-            BadRequestError: It is too long, too deeply nested, or has no meaning.
+        Raises `BadRequestError` if it is too long, too deeply nested, or has no meaning.
         """
         try:
             raw = text.encode()
@@ -116,11 +107,7 @@ class Glob:
 
 
 def parse_stated(text: str) -> Glob:
-    """Return the glob in a rule or setting, after checking that it can match a path.
-
-    Raises:
-        BadRequestError: It cannot be parsed, or no path can match it.
-    """
+    """Return the glob in a rule or setting, after checking that it can match a path."""
     glob = Glob.parse(text)
     if not glob.is_vain:
         return glob
@@ -135,11 +122,7 @@ def parse_stated(text: str) -> Glob:
 
 
 def require_light(globs: Iterable[Glob]) -> None:
-    """Check globs that somebody states for a question or a key of their own.
-
-    Raises:
-        BadRequestError: It would take too long to match paths with them.
-    """
+    """Check globs that somebody states for a question or a key of their own."""
     if sum(glob.weight for glob in globs) > MAX_WEIGHT:
         raise BadRequestError(
             "it would take too long to match: use fewer ? and brackets behind stars, and fewer"
@@ -156,11 +139,7 @@ class Globs:
 
     @classmethod
     def parse(cls, texts: Iterable[str]) -> "Globs":
-        """Return the set of the globs that ``texts`` spell.
-
-        Raises:
-            BadRequestError: There are too many, or one of them cannot be parsed.
-        """
+        """Return the set of the globs that ``texts`` spell."""
         globs: list[Glob] = []
         for text in texts:
             globs.append(Glob.parse(text))
@@ -359,27 +338,18 @@ _MAX_SHOWN = 100
 
 
 class Filter(msgspec.Struct, frozen=True):
-    """Decides by two lists of globs which paths pass.
+    """Decides by two lists of globs which paths pass."""
 
-    Attributes:
-        included: Only paths that match one of these pass; None for all paths.
-        excluded: Paths that match one of these do not pass; None for no exception.
-        start_ms: Start time of the link, see `core.start_times`; None without one.
-    """
-
-    included: Globs | None = None
+    included: Globs | None = None  # only paths that match one of these pass; None for all paths
+    # Paths that match one of these do not pass; None for no exception.
     excluded: Globs | None = None
-    start_ms: int | None = None
+    start_ms: int | None = None  # start time of the link, see `core.start_times`; None without one
 
     @classmethod
     def parse(
         cls, included: Sequence[str] | None = None, excluded: Sequence[str] | None = None
     ) -> "Filter":
-        """Return the filter of two lists of globs; None and an empty list mean the same.
-
-        Raises:
-            BadRequestError: A list is too long, or one of its globs cannot be parsed.
-        """
+        """Return the filter of two lists of globs; None and an empty list mean the same."""
         return cls(
             Globs.parse(included) if included else None,
             Globs.parse(excluded) if excluded else None,
@@ -414,8 +384,7 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
 
     A path without any wildcard means the file, or the folder and all that is in it.
 
-    Raises:
-        BadRequestError: One cannot be parsed, or no path can match it; the text says which.
+    Raises `BadRequestError` if one cannot be parsed, or no path can match it; the text says which.
     """
     found: list[str] = []
     for text in stated:

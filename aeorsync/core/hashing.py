@@ -46,10 +46,7 @@ def hasher() -> blake3:
 def file_identity(path: str, content_type: str, ids: bytes) -> Hash:
     """Return the identity of a file.
 
-    Args:
-        path: Normal form.
-        content_type: Media type, or empty.
-        ids: The chunk ids in file order, 32 bytes each, joined.
+    ``content_type`` may be empty; ``ids`` are the chunk ids in file order, 32 bytes each, joined.
     """
     head = f"fileid:{path}\0{content_type}\0"
     return blake3(head.encode()).update(ids).digest()
@@ -66,11 +63,7 @@ def node_id(body: Buffer) -> Hash:
 
 
 def parse_hash(text: str) -> Hash:
-    """Return the hash that ``text`` spells in 64 hex digits.
-
-    Raises:
-        BadRequestError: It is anything else.
-    """
+    """Return the hash that ``text`` spells in 64 hex digits."""
     try:
         name = bytes.fromhex(text)
     except ValueError:
@@ -82,11 +75,7 @@ def parse_hash(text: str) -> Hash:
 
 
 def parse_ids(data: bytes) -> list[Hash]:
-    """Return the hashes that stand in ``data`` one after another, as raw bytes.
-
-    Raises:
-        BadRequestError: The last one is cut off.
-    """
+    """Return the hashes that stand in ``data`` one after another, as raw bytes."""
     if len(data) % HASH_SIZE:
         raise BadRequestError(f"this is not a whole number of {HASH_SIZE}-byte ids")
     return [data[at : at + HASH_SIZE] for at in range(0, len(data), HASH_SIZE)]

@@ -32,20 +32,12 @@ _PACKED: Final = b"\1"
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True):
-    """The answer to a write.
+    """The answer to a write."""
 
-    Attributes:
-        at_ms: When the node answered, in milliseconds since the Unix epoch.
-        said: Digest of the request; another request with the same id is refused.
-        status: HTTP status.
-        fields: Header fields, without the length.
-        body: Bytes of the body.
-    """
-
-    at_ms: int
-    said: bytes
+    at_ms: int  # when the node answered, in milliseconds since the Unix epoch
+    said: bytes  # digest of the request; another request with the same id is refused
     status: int
-    fields: dict[str, str]
+    fields: dict[str, str]  # header fields, without the length
     body: bytes
 
 
@@ -55,12 +47,7 @@ _decode: Final = msgspec.msgpack.Decoder(Answer).decode
 
 @dataclass(frozen=True, slots=True)
 class AnswerKey:
-    """The name and key of the record for one id of one sender.
-
-    Attributes:
-        name: Name of the record.
-        key: Key that encrypts it.
-    """
+    """The name and key of the record for one id of one sender."""
 
     name: bytes
     key: bytes

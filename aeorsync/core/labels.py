@@ -19,8 +19,7 @@ def told_apart(names: Iterable[tuple[int, str]]) -> dict[int, str]:
     The first node of a name has it as it is. The others have the last digits of their ids behind
     it, so that they keep what they are called when nodes join.
 
-    Args:
-        names: Ids and names of nodes, in the order in which they joined.
+    ``names`` are ids and names of nodes, in the order in which they joined.
     """
     shown: dict[int, str] = {}
     taken: set[str] = set()

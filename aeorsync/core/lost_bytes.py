@@ -61,10 +61,8 @@ def is_kept(place: Place) -> bool:
 def whose(marks: Collection[str], known: Collection[str], *, is_named: bool) -> Place:
     """Return whose a place is.
 
-    Args:
-        marks: The marks that are there.
-        known: Those of them that this database has written.
-        is_named: Whether the place names this node.
+    Of the ``marks`` that are there, this database has written the ``known`` ones. ``is_named``
+    says whether the place names this node.
     """
     if not is_named:
         return Place.FOREIGN

@@ -55,15 +55,11 @@ def maximal(versions: Mapping[Dot, Version]) -> tuple[Version, ...]:
 
 
 class Visible(msgspec.Struct, frozen=True, gc=False):
-    """The version of an entry that readers see, and those in conflict with it.
+    """The version of an entry that readers see, and those in conflict with it."""
 
-    Attributes:
-        winner: The version served at the path; it may be a deletion.
-        losers: Other versions that a person has to decide about, best first. Empty means that
-            there is no conflict.
-    """
-
-    winner: Version
+    winner: Version  # the version served at the path; it may be a deletion
+    # Other versions that a person has to decide about, best first. Empty means that there is no
+    # conflict.
     losers: tuple[Version, ...] = ()
 
     @property

@@ -61,9 +61,7 @@ class Own(StrEnum):
 def of_folder(names: Collection[str], head: Head) -> Own | None:
     """Return what of ours a whole folder is, by the names in it; None if it is the user's.
 
-    Args:
-        names: All names in the folder.
-        head: Reads the beginning of one of these files.
+    ``head`` reads the beginning of one of these files.
     """
     if _LEDGER.issubset(names):
         return Own.LEDGER
@@ -81,9 +79,7 @@ def of_folder(names: Collection[str], head: Head) -> Own | None:
 def of_file(name: str, head: Head) -> Own | None:
     """Return what of ours a single file is; None if it is the user's.
 
-    Args:
-        name: Its name; only a few names lead to a look at the file.
-        head: Reads the beginning of the file.
+    Only a few names lead to a look at the beginning of the file (``head``).
     """
     if name == "signing.key" and _OLD_SIGNING_KEY.match(head(name)):
         return Own.IDENTITY

@@ -53,13 +53,9 @@ _IGNORABLE = re.compile(
 def parse(text: str, *, allow_system: bool = False) -> TreePath:
     """Return the normal form of ``text``.
 
-    Args:
-        text: A path, already percent-decoded.
-        allow_system: Accept the system namespace, in its one exact spelling.
-
-    Raises:
-        BadRequestError: A name is empty, too long, or forbidden.
-        NotFoundError: The path lies in the system namespace.
+    It is percent-decoded already. Raises `BadRequestError` if a name is empty, too long, or
+    forbidden, and `NotFoundError` for the system namespace, whose one exact spelling
+    ``allow_system`` accepts.
     """
     # As a URL has it after the prefix of its route, without the slash in front.
     usual = text if text[:1] == "/" else "/" + text
@@ -118,8 +114,7 @@ def decode(raw: bytes) -> str:
 
     A percent sign that begins no escape is itself: many programs send names as they are.
 
-    Raises:
-        BadRequestError: It is too long, or the result is not UTF-8.
+    Raises `BadRequestError` if it is too long, or the result is not UTF-8.
     """
     if len(raw) > MAX_ESCAPED:
         raise BadRequestError(f"The path is longer than {MAX_PATH} bytes.")
@@ -158,9 +153,8 @@ def from_key(key: bytes) -> TreePath:
 def parse_key(key: bytes, *, allow_system: bool) -> TreePath:
     """Return the path of a key that came from elsewhere.
 
-    Raises:
-        BadRequestError: The key is not the one key of an allowed path.
-        NotFoundError: The path lies in the system namespace.
+    Raises `BadRequestError` if the key is not the one key of an allowed path, and `NotFoundError`
+    if the path lies in the system namespace.
     """
     try:
         text = key.decode()

@@ -49,12 +49,7 @@ def partition_of(path: TreePath) -> int:
 
 
 def fnv1a(text: str, before: int = _START) -> int:
-    """Return the hash of a text.
-
-    Args:
-        text: The text.
-        before: The hash of what stands before it.
-    """
+    """Return the hash of a text. ``before`` is the hash of what stands before it."""
     # Python marks the byte order of UTF-16 by a first unit, which is no part of the text.
     is_plain = text.isascii()
     units = text.encode() if is_plain else memoryview(text.encode("utf-16")).cast("H")[1:]
@@ -70,28 +65,18 @@ def _folder_hash(folder: str) -> int:
 
 
 class Site(msgspec.Struct, frozen=True):
-    """A node that keeps content, or did so once. Times are milliseconds since the Unix epoch.
-
-    Attributes:
-        node_id: Id of the node.
-        joined_at: When it became a member.
-        removed_at: When it was removed; None if it was not.
-        zone: Where it stands; None if nobody said.
-    """
+    """A node that keeps content, or did so once. Times are milliseconds since the Unix epoch."""
 
     node_id: int
     joined_at: int
-    removed_at: int | None = None
-    zone: str | None = None
+    removed_at: int | None = None  # when it was removed; None if it was not
+    zone: str | None = None  # where it stands; None if nobody said
 
 
 class PlacementMap(msgspec.Struct, frozen=True):
-    """Which nodes hold which partition.
+    """Which nodes hold which partition."""
 
-    Attributes:
-        partitions: For each partition the ids of its holders, its owner first.
-    """
-
+    # For each partition the ids of its holders, its owner first.
     partitions: tuple[tuple[int, ...], ...]
 
     def holders(self, partition: int) -> tuple[int, ...]:
@@ -121,11 +106,9 @@ def make_map(
 ) -> PlacementMap:
     """Return the map for one rule, whatever the order in which the nodes are given.
 
-    Args:
-        sites: All nodes that ever kept content, those that were removed included.
-        copies: How many nodes hold each partition, if there are as many; None for all nodes.
-        zones: Only nodes in these zones hold anything, unless none of them is there.
-        failed: Ids of nodes that are not there now.
+    ``sites`` are all nodes that ever kept content, removed ones included; the ``failed`` ones are
+    not there now. Each partition gets ``copies`` holders, if there are as many; None for all. Only
+    nodes in ``zones`` hold anything, unless none of them is there.
     """
     chosen = [site for site in sites if site.zone in zones]
     if not any(site.removed_at is None and site.node_id not in failed for site in chosen):
@@ -160,16 +143,13 @@ class _Layout:
 
     Whatever is chosen here must not depend on the order of a set, which other versions of Python
     may have in another way.
-
-    Attributes:
-        holders: For each partition the nodes that hold it, its owner first.
-        held: For each node the partitions that it holds.
     """
 
     def __init__(self, copies: int, zones: Mapping[int, str | None]) -> None:
         """Begin without nodes."""
+        # For each partition the nodes that hold it, its owner first.
         self.holders: list[list[int]] = [[] for _ in range(PARTITIONS)]
-        self.held: dict[int, set[int]] = {}
+        self.held: dict[int, set[int]] = {}  # for each node the partitions that it holds
         self._copies = copies
         self._zones = zones
 

@@ -40,45 +40,28 @@ _MARK_DIGITS: Final = 16
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What one folder says; None where it says nothing.
-
-    Attributes:
-        folder: The folder.
-        consistency: A level, as in the header ``X-Consistency``.
-        conflicts: What becomes of concurrent edits.
-        writers: Ids of the nodes that may change files there; empty for all nodes.
-        copies: How many nodes keep the content of files there.
-        zones: The zones of these nodes; empty for all zones.
-        keep_versions: Seconds for which replaced versions are kept; 0 for none.
-    """
+    """What one folder says; None where it says nothing."""
 
     folder: TreePath
-    consistency: str | None = None
+    consistency: str | None = None  # a level, as in the header `X-Consistency`
     conflicts: Conflicts | None = None
+    # Ids of the nodes that may change files there; empty for all nodes.
     writers: tuple[int, ...] | None = None
-    copies: Copies | None = None
-    zones: tuple[str, ...] | None = None
-    keep_versions: int | None = None
+    copies: Copies | None = None  # how many nodes keep the content of files there
+    zones: tuple[str, ...] | None = None  # the zones of these nodes; empty for all zones
+    keep_versions: int | None = None  # seconds for which replaced versions are kept; 0 for none
 
 
 class PathPolicy(msgspec.Struct, frozen=True):
-    """What holds at a path.
+    """What holds at a path."""
 
-    Attributes:
-        consistency: The level of writes; None where the node's settings decide.
-        conflicts: What becomes of concurrent edits.
-        writers: Ids of the nodes that may change it; empty for all nodes.
-        copies: How many nodes keep its content; None for all that may.
-        zones: The zones of the nodes that may keep its content; empty for all zones.
-        keep_versions: Seconds for which its replaced versions are kept; None where the node's
-            settings decide.
-    """
-
-    consistency: str | None = None
+    consistency: str | None = None  # the level of writes; None where the node's settings decide
     conflicts: Conflicts = "keep"
-    writers: tuple[int, ...] = ()
-    copies: int | None = None
+    writers: tuple[int, ...] = ()  # ids of the nodes that may change it; empty for all nodes
+    copies: int | None = None  # how many nodes keep its content; None for all that may
+    # The zones of the nodes that may keep its content; empty for all zones.
     zones: tuple[str, ...] = ()
+    # Seconds for which its replaced versions are kept; None where the node's settings decide.
     keep_versions: int | None = None
 
     @property
@@ -106,17 +89,12 @@ OPEN: Final = PathPolicy()
 
 
 class PolicyTable:
-    """The policies of all folders. Never changes, and so is safe from any thread.
-
-    Attributes:
-        all: The policies by folder.
-        has_copies: Whether there is a folder whose content only some nodes keep.
-    """
+    """The policies of all folders. Never changes, and so is safe from any thread."""
 
     def __init__(self, policies: Iterable[Policy] = ()) -> None:
         """Hold some policies, at most one for each folder."""
         known = {policy.folder: policy for policy in policies}
-        self.all: Final = dict(sorted(known.items()))
+        self.all: Final = dict(sorted(known.items()))  # the policies by folder
         self._at: dict[TreePath, PathPolicy] = {}
         for folder, policy in self.all.items():  # sorted, so those above come first
             above = OPEN if folder == ROOT else self.at(parent(folder))
@@ -129,6 +107,7 @@ class PolicyTable:
                 above.zones if policy.zones is None else policy.zones,
                 above.keep_versions if policy.keep_versions is None else policy.keep_versions,
             )
+        # Whether there is a folder whose content only some nodes keep.
         self.has_copies: Final = any(here.is_placed for here in self._at.values())
 
     def at(self, path: TreePath) -> PathPolicy:
@@ -154,8 +133,7 @@ class PolicyTable:
     def mark(self, may_know: Callable[[TreePath], bool]) -> str:
         """Return a text that changes whenever it changes where somebody has to decide.
 
-        Args:
-            may_know: Whether the reader may know of a folder.
+        ``may_know`` says whether the reader may know of a folder.
         """
         said = [(one.folder, one.conflicts) for one in self.all.values() if one.conflicts]
         known = [one for one in said if may_know(one[0])]
@@ -167,9 +145,8 @@ class PolicyTable:
 def parse_folder(text: str) -> TreePath:
     """Return the folder that a person means by ``/photos``, ``photos/`` or ``/photos/**``.
 
-    Raises:
-        BadRequestError: It is no path, or a pattern for some of the files in a folder.
-        NotFoundError: It lies in the system namespace.
+    Raises `BadRequestError` if it is no path, or a pattern for some of the files in a folder, and
+    `NotFoundError` if it lies in the system namespace.
     """
     inner = text.removesuffix("**")
     if not _WILD.isdisjoint(inner):
@@ -181,11 +158,7 @@ def parse_folder(text: str) -> TreePath:
 
 
 def parse_copies(text: str) -> Copies:
-    """Return how many nodes a person means by ``2`` or ``all``.
-
-    Raises:
-        BadRequestError: It is neither ``all`` nor a number that is allowed.
-    """
+    """Return how many nodes a person means by ``2`` or ``all``."""
     if text == "all":
         return "all"
     if _COPIES.fullmatch(text) and int(text) <= MAX_COPIES:
@@ -196,11 +169,7 @@ def parse_copies(text: str) -> Copies:
 
 
 def parse_zones(names: Collection[str]) -> tuple[str, ...]:
-    """Return the zones that a person means, each once.
-
-    Raises:
-        BadRequestError: There are too many, or one has no name that can be shown on one line.
-    """
+    """Return the zones that a person means, each once."""
     if len(names) <= MAX_ZONES and all(name and is_label(name) for name in names):
         return tuple(sorted(set(names)))
     raise BadRequestError(

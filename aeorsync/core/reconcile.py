@@ -54,19 +54,12 @@ class Direction(Enum):
 
 
 class State(NamedTuple):
-    """The state of a path on one side; None stands for a path that does not exist.
-
-    Attributes:
-        kind: File, folder or symlink.
-        content: Hash of a file's bytes; a symlink's target in UTF-8; empty for a folder.
-        executable: The one mode bit that matters; of files only.
-        mtime_ns: When its content changed, nanoseconds since the Unix epoch; 0 for a folder.
-    """
+    """The state of a path on one side; None stands for a path that does not exist."""
 
     kind: Kind
-    content: bytes = b""
-    executable: bool = False
-    mtime_ns: int = 0
+    content: bytes = b""  # hash of a file's bytes; a symlink's target in UTF-8; empty for a folder
+    executable: bool = False  # the one mode bit that matters; of files only
+    mtime_ns: int = 0  # when its content changed, nanoseconds since the Unix epoch; 0 for a folder
 
 
 FOLDER = State(Kind.DIRECTORY)
@@ -111,19 +104,13 @@ class Policy(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """The action on a path, with its details.
-
-    Attributes:
-        verb: The action.
-        base: For an upload or a deletion on the server: the state it was made from.
-        is_conflict: For an upload: whether the server will then have two versions.
-        reason: For `Verb.KEEP`: why both sides stay as they are.
-    """
+    """The action on a path, with its details."""
 
     verb: Verb
+    # For an upload or a deletion on the server: the state it was made from.
     base: Base = Base.AGREED
-    is_conflict: bool = False
-    reason: Reason | None = None
+    is_conflict: bool = False  # for an upload: whether the server will then have two versions
+    reason: Reason | None = None  # for `Verb.KEEP`: why both sides stay as they are
 
 
 _NOTHING = Decision(Verb.NOTHING)
@@ -139,11 +126,7 @@ def reconcile(
 ) -> Decision:
     """Decide about one path; every combination has an answer.
 
-    Args:
-        agreed: What both sides last had.
-        local: What is on the disk.
-        remote: What the server shows.
-        policy: What the settings of the folder allow.
+    ``agreed`` is what both sides last had.
     """
     return _allowed(_decide(agreed, local, remote, policy.direction), policy)
 
@@ -167,9 +150,7 @@ def restate(local: State | None, remote: State | None, policy: Policy) -> Decisi
 def taken_back(remote: State | None, policy: Policy) -> Decision:
     """Decide about a path that is missing here, though nobody has deleted what the server shows.
 
-    Args:
-        remote: What the server shows, if it tells; None if it only has what was agreed.
-        policy: What the settings of the folder allow.
+    ``remote`` is what the server shows, if it tells; None if it only has what was agreed.
     """
     if remote is None:
         return Decision(Verb.KEEP, reason=Reason.NOT_SEEN)

@@ -21,11 +21,7 @@ _LAST_DAY_OF_ALL = 28
 
 
 def check_schedule(expression: str) -> str:
-    """Return a cron expression after checking that it has five fields and is due at some time.
-
-    Raises:
-        BadRequestError: It does not.
-    """
+    """Return a cron expression after checking that it has five fields and is due at some time."""
     if len(expression) > MAX_EXPRESSION or len(expression.split()) != _FIELDS:
         raise BadRequestError(
             "a schedule has five fields: minute, hour, day, month, weekday; like 0 3 * * *"
@@ -37,12 +33,8 @@ def check_schedule(expression: str) -> str:
 def next_ms(expression: str, after_ms: int) -> int:
     """Return when an expression is due next, in milliseconds since the Unix epoch.
 
-    Args:
-        expression: Five fields, in UTC.
-        after_ms: The result is later than this; milliseconds since the Unix epoch.
-
-    Raises:
-        BadRequestError: The expression cannot be read, or is never due.
+    That is later than ``after_ms``. Raises `BadRequestError` if it cannot be read, or is never
+    due.
     """
     start = _EPOCH + timedelta(milliseconds=after_ms)
     try:

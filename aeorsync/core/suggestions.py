@@ -6,10 +6,8 @@ from collections.abc import Iterable
 def no_such(thing: str, name: str, known: Iterable[str]) -> str:
     """Return the text that a name is unknown, with the known name that was probably meant.
 
-    Args:
-        thing: What the name stands for, such as ``field``.
-        name: The unknown name; dotted when it is nested.
-        known: All known names, spelled in the same way.
+    ``thing`` is what it stands for, such as ``field``. Nested names are dotted, the known ones
+    too.
     """
     names = list(known)
     close = closest(name, names)

@@ -20,8 +20,7 @@ def decode_text(data: bytes) -> str:
 
     Nothing is guessed: text in a code page, or in UTF-16 without a mark, is refused.
 
-    Raises:
-        BadRequestError: It cannot be decoded; the message names the line and what to do.
+    Raises `BadRequestError` if it cannot be decoded; the message names the line and what to do.
     """
     mark, encoding = next((one for one in _MARKS if data.startswith(one[0])), (b"", "utf-8"))
     body = data[len(mark) :]

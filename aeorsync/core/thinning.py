@@ -28,24 +28,17 @@ _INTERVALS: Final = ((DAY_MS, 10 * _MINUTE_MS), (7 * DAY_MS, HOUR_MS))
 
 
 class Span(NamedTuple):
-    """When a version was written, and when it was replaced; milliseconds since the Unix epoch.
-
-    Attributes:
-        is_deleted: Whether it was deleted, and not replaced at once.
-    """
+    """When a version was written, and when it was replaced; milliseconds since the Unix epoch."""
 
     written: int
     replaced: int
-    is_deleted: bool = False
+    is_deleted: bool = False  # whether it was deleted, and not replaced at once
 
 
 def surplus(spans: Iterable[Span], now_ms: int, keep_ms: int) -> set[Span]:
     """Return those of a path's replaced versions that need not stay.
 
-    Args:
-        spans: All its replaced versions.
-        now_ms: Milliseconds since the Unix epoch.
-        keep_ms: How long after its replacement the last one goes, too.
+    ``spans`` are all of them. The last one goes, too, ``keep_ms`` after its replacement.
     """
     gone: set[Span] = set()
     last: dict[tuple[int, int, bool], Span] = {}

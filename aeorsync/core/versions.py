@@ -62,57 +62,35 @@ class Kind(IntEnum):
 
 
 class Content(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The bytes of a file.
+    """The bytes of a file."""
 
-    Attributes:
-        hash: BLAKE3-256 of the whole file, no prefix.
-        size: Bytes in the whole file.
-        depth: Manifest levels between ``refs`` and the data; 0 when refs name data chunks.
-        refs: Concatenated references, each a chunk id (32 bytes) and the number of file bytes
-            below it (u64 big-endian), in file order.
-    """
-
-    hash: bytes
-    size: int
-    depth: int = 0
+    hash: bytes  # BLAKE3-256 of the whole file, no prefix
+    size: int  # bytes in the whole file
+    depth: int = 0  # manifest levels between `refs` and the data; 0 when refs name data chunks
+    # Concatenated references, each a chunk id (32 bytes) and the number of file bytes below it
+    # (u64 big-endian), in file order.
     refs: bytes = b""
 
 
 class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One state of one path. A deletion keeps the content it deleted, for undelete.
+    """One state of one path. A deletion keeps the content it deleted, for undelete."""
 
-    Attributes:
-        kind: A `Kind`, as an int.
-        deleted: Whether this version is a deletion.
-        content: Bytes of a file; hash of the target for a symlink; empty for a directory.
-        target: Where a symlink points, verbatim; empty otherwise.
-        content_type: Media type of a file, empty when unknown, followed by the read permissions
-            that were taken away (`modes`).
-        executable: The one mode bit that matters.
-        mtime: Nanoseconds since the Unix epoch as the writer stated, may be negative.
-        created: Milliseconds since the Unix epoch when the path first came to be.
-        stamp: Hybrid logical clock: ``wall_ms << 16 | tick``. Ranks concurrent versions only.
-        node: Id of the accepting node; breaks ties and is shown to people.
-        incarnation: First half of the dot.
-        n: Second half of the dot; says also who wrote it (`core.dots`).
-        vector: What the writer had seen, without this version's own dot.
-        base: Content hash this was edited from; empty for a new path.
-    """
-
-    kind: int
+    kind: int  # a `Kind`, as an int
     deleted: bool
-    content: Content
-    target: str
+    content: Content  # bytes of a file; hash of the target for a symlink; empty for a directory
+    target: str  # where a symlink points, verbatim; empty otherwise
+    # Media type of a file, empty when unknown, followed by the read permissions that were taken
+    # away (`modes`).
     content_type: str
-    executable: bool
-    mtime: int
-    created: int
-    stamp: int
-    node: int
-    incarnation: int
-    n: int
-    vector: Vector = ()
-    base: bytes = b""
+    executable: bool  # the one mode bit that matters
+    mtime: int  # nanoseconds since the Unix epoch as the writer stated, may be negative
+    created: int  # milliseconds since the Unix epoch when the path first came to be
+    stamp: int  # Hybrid logical clock: `wall_ms << 16 | tick`. Ranks concurrent versions only.
+    node: int  # id of the accepting node; breaks ties and is shown to people
+    incarnation: int  # first half of the dot
+    n: int  # second half of the dot; says also who wrote it (`core.dots`)
+    vector: Vector = ()  # what the writer had seen, without this version's own dot
+    base: bytes = b""  # content hash this was edited from; empty for a new path
 
     @property
     def media_type(self) -> str:
@@ -242,8 +220,7 @@ def decode_entry(data: bytes) -> Entry:
 def parse_entry(data: bytes) -> Entry:
     """Read an entry that a peer sent, and check every rule of this module.
 
-    Raises:
-        BadRequestError: It is not an entry, or breaks a rule.
+    Raises `BadRequestError` if it is not an entry, or breaks a rule.
     """
     try:
         entry = _entry_decoder.decode(data)
@@ -273,8 +250,7 @@ def _check_beside(versions: tuple[Version, ...]) -> None:
 def check_version(version: Version) -> None:
     """Check every rule that a single version must keep.
 
-    Raises:
-        BadRequestError: It breaks one; the text says which.
+    Raises `BadRequestError` if it breaks one; the text says which.
     """
     problem = (
         _number_problem(version)

@@ -43,8 +43,8 @@ def writable(table: PolicyTable, node_id: int) -> Filters:
 def check(table: PolicyTable) -> None:
     """Check that every node can be told where it may write.
 
-    Raises:
-        BadRequestError: There are too many folders with writers, or one is nested too deeply.
+    Raises `BadRequestError` if there are too many folders with writers, or one is nested too
+    deeply.
     """
     named = chain.from_iterable(policy.writers or () for policy in table.all.values())
     for node_id in {0, *named}:

@@ -37,8 +37,7 @@ _caller: contextvars.ContextVar[_Caller | None] = contextvars.ContextVar("caller
 def wait_for_end() -> None:
     """End the current call if its caller was cancelled; for points where long work can stop.
 
-    Raises:
-        CancelledError: The caller was cancelled.
+    Raises `CancelledError` if the caller was cancelled.
     """
     caller = _caller.get()
     if caller is not None and caller.has_left:
@@ -83,8 +82,7 @@ async def await_result(future: Future[T]) -> T:
     When the caller is cancelled, this still waits for the thread, and then raises the cancellation
     whatever the result is. It never cancels the future itself, which other callers may share.
 
-    Raises:
-        UnavailableError: The future was cancelled, because the node is shutting down.
+    Raises `UnavailableError` if the future was cancelled, because the node is shutting down.
     """
     return await _result(future, on_cancel=None)
 

@@ -90,8 +90,7 @@ def decompress(squeezed: bytes | memoryview, size: int) -> bytes:
 
     Never uses more memory than the largest chunk, whatever the frame claims.
 
-    Raises:
-        CorruptError: The frame is damaged, or holds another number of bytes.
+    Raises `CorruptError` if the frame is damaged, or holds another number of bytes.
     """
     try:
         stated = zstandard.frame_content_size(squeezed)
@@ -109,9 +108,7 @@ def decompress(squeezed: bytes | memoryview, size: int) -> bytes:
 def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
     """Return a delta from ``base`` to ``plain``; it may be longer than ``plain``.
 
-    Args:
-        plain: A chunk.
-        base: Chunks that are probably similar, joined; at most 1 MiB and not empty.
+    ``base`` is chunks that are probably similar, joined; at most 1 MiB and not empty.
     """
     past = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
     return zstandard.ZstdCompressor(dict_data=past, compression_params=_PARAMETERS).compress(plain)
@@ -122,13 +119,8 @@ def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
 
     Never uses more memory than the largest chunk, whatever the delta claims.
 
-    Args:
-        delta: The delta; it may come from an untrusted sender.
-        base: The base given to `make_delta`; any other gives other bytes, or an error.
-        size: Size of the chunk in bytes.
-
-    Raises:
-        CorruptError: The delta cannot be read, or states another size.
+    It may come from an untrusted sender. Another base than that given to `make_delta` gives other
+    bytes, or a `CorruptError`; so does a delta that cannot be read, or states another ``size``.
     """
     try:
         stated = zstandard.frame_content_size(delta)

@@ -48,11 +48,8 @@ def set_up(
 ) -> None:
     """Send all logging of the process to ``stream``; a second call replaces the first.
 
-    Args:
-        log_format: ``pretty`` has colours iff ``stream`` is a terminal; ``json`` is one object a
-            line, with ``time`` (ISO 8601, UTC), ``level``, ``logger``, ``event`` and the fields.
-        stream: Standard error if None.
-        level: The least level that is logged, as in the standard library.
+    ``pretty`` has colours iff the stream (standard error if None) is a terminal; ``json`` is one
+    object a line, with ``time`` (ISO 8601, UTC), ``level``, ``logger``, ``event`` and the fields.
     """
     target = sys.stderr if stream is None else stream
     shared: list[Processor] = [

@@ -40,15 +40,11 @@ EXTENSION: Final = "aeorsync.lending"
 
 
 class LongBody:
-    """What is to come of one body.
-
-    Attributes:
-        left: Bytes that have not arrived.
-    """
+    """What is to come of one body."""
 
     def __init__(self, left: int, most: int = GATHERED) -> None:
         """Begin with a body of which ``left`` bytes are to come, ``most`` gathered at a time."""
-        self.left = left
+        self.left = left  # bytes that have not arrived
         self.gather(most)
 
     @property

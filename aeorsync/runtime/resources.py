@@ -34,8 +34,7 @@ few hundred bytes, so at most some MiB of garbage wait."""
 def share_arenas() -> bool:
     """Let the threads of this process share their heaps; call this before the first one starts.
 
-    Returns:
-        Whether the C library supports it.
+    Returns whether the C library supports it.
     """
     return _set(_M_ARENA_MAX, ARENAS)
 
@@ -58,8 +57,7 @@ def keep_spare() -> bool:
     Otherwise each buffer of a MiB or two comes from the system, which has to find and clear its
     pages. In a transfer of 1 GiB that took a third of all system time, at either end.
 
-    Returns:
-        Whether the C library supports it.
+    Returns whether the C library supports it.
     """
     return _set(_M_MMAP_THRESHOLD, LARGEST) and _set(_M_TRIM_THRESHOLD, SPARE)
 

@@ -30,26 +30,18 @@ class ByteSink(Protocol):
 
 
 class SocketWriter:
-    """Writes to a socket without blocking; use it in a ``with`` block, in one thread at a time.
-
-    Attributes:
-        sent: Bytes that the socket took.
-        rest: Bytes that the socket did not take; they have to be sent before any others.
-    """
+    """Writes to a socket without blocking; use it in a ``with`` block, in one thread at a time."""
 
     def __init__(self, descriptor: int) -> None:
         """Prepare to write to a socket.
 
-        Args:
-            descriptor: That of the socket. It must be non-blocking, and no data may wait to be
-                sent on it.
-
-        Raises:
-            OSError: This process has too many files open.
+        It must be non-blocking, and no data may wait to be sent on it. Raises `OSError` if this
+        process has too many files open.
         """
         # A copy: if the connection is closed meanwhile, its number may soon be another file's.
         self._socket = socket.socket(fileno=os.dup(descriptor))
-        self.sent = 0
+        self.sent = 0  # bytes that the socket took
+        # Bytes that the socket did not take; they have to be sent before any others.
         self.rest: Buffer = b""
 
     def __enter__(self) -> Self:
@@ -75,15 +67,8 @@ class SocketWriter:
     def take_file(self, head: bytes, file: int, at: int, size: int) -> int:
         """Take some bytes and, behind them, a range of a file, which is not read here.
 
-        Args:
-            head: The first bytes.
-            file: Descriptor of the file.
-            at: Offset of the range.
-            size: Bytes of the range.
-
-        Returns:
-            How many bytes of both together were taken. There are fewer if the socket is full, or
-            if the file cannot be read; the caller then reads the others, and takes care of them.
+        Returns how many bytes of both together were taken. There are fewer if the socket is full,
+        or if the file cannot be read; the caller then reads the others, and takes care of them.
         """
         done = 0
         # After any error, the caller finds out why.
@@ -107,9 +92,8 @@ class Outlets(Protocol):
     ) -> AbstractAsyncContextManager[SocketWriter | None]:
         """Provide a writer for one turn.
 
-        Args:
-            is_light: The thread does next to nothing but write. Of others, one has a writer at a
-                time.
+        ``is_light`` says that the thread does next to nothing but write. Of others, one has a
+        writer at a time.
         """
 
 

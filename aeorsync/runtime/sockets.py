@@ -23,19 +23,12 @@ _INFO: Final = struct.Struct("@2xB21xI28xI60xQ")
 
 
 class Flow(NamedTuple):
-    """How much of the data sent on a connection has arrived.
+    """How much of the data sent on a connection has arrived."""
 
-    Attributes:
-        taken: Bytes that the other machine has acknowledged since the connection began.
-        is_sending: Whether sent data is not acknowledged yet.
-        is_vain: Whether the system has sent that data repeatedly without an answer.
-        silent_s: Seconds since the last acknowledgement.
-    """
-
-    taken: int = 0
-    is_sending: bool = False
-    is_vain: bool = False
-    silent_s: float = 0.0
+    taken: int = 0  # bytes that the other machine has acknowledged since the connection began
+    is_sending: bool = False  # whether sent data is not acknowledged yet
+    is_vain: bool = False  # whether the system has sent that data repeatedly without an answer
+    silent_s: float = 0.0  # seconds since the last acknowledgement
 
 
 def look_after(wire: socket.socket) -> None:

@@ -68,42 +68,27 @@ class State(IntEnum):
 
 
 class Wanted(msgspec.Struct, frozen=True, array_like=True):
-    """A text that has to be read.
+    """A text that has to be read."""
 
-    Attributes:
-        text: Its id.
-        key: Key of a path that has it.
-        hash: Hash of the content.
-        due: When it was to be read; 0 for a new one, or `HARD`.
-    """
-
-    text: int
-    key: bytes
+    text: int  # its id
+    key: bytes  # key of a path that has it
     hash: bytes
-    due: int
+    due: int  # when it was to be read; 0 for a new one, or `HARD`
 
 
 class Counts(msgspec.Struct, frozen=True, array_like=True):
-    """How much there is.
+    """How much there is."""
 
-    Attributes:
-        entries: Paths whose names can be found.
-        texts: Files with a text, equal ones counted once.
-        waiting: Those whose text is not read yet.
-        failed: Those whose text cannot be read.
-    """
-
-    entries: int = 0
-    texts: int = 0
-    waiting: int = 0
-    failed: int = 0
+    entries: int = 0  # paths whose names can be found
+    texts: int = 0  # files with a text, equal ones counted once
+    waiting: int = 0  # those whose text is not read yet
+    failed: int = 0  # those whose text cannot be read
 
 
 def open_writer(path: Path) -> sqlite3.Connection:
     """Open the index to write, and begin it if there is none that can be used.
 
-    Raises:
-        sqlite3.Error: The disk refuses.
+    Raises `sqlite3.Error` if the disk refuses.
     """
     try:
         return _connect(path)
@@ -145,8 +130,7 @@ def _check_version(database: sqlite3.Connection) -> None:
 def reading(path: Path) -> Iterator[sqlite3.Connection]:
     """Open the index to read, as it is now.
 
-    Raises:
-        sqlite3.Error: There is none, or it cannot be read.
+    Raises `sqlite3.Error` if there is none, or it cannot be read.
     """
     with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True)) as database:
         database.execute("PRAGMA query_only=ON")

@@ -77,9 +77,7 @@ _LONGEST: Final = 32_000
 def decode(data: bytes, stated: str | None = None) -> str | None:
     """Return a text; None if the bytes are none.
 
-    Args:
-        data: The beginning of the file, or all of it. It may end within a character.
-        stated: The encoding that the file itself names.
+    ``data`` may end within a character; ``stated`` is the encoding that the file itself names.
     """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
@@ -138,9 +136,7 @@ def _guess(sample: bytes) -> str:
 def page_text(data: bytes, stated: str | None = None) -> str | None:
     """Return the text of a page, without its scripts and styles; None if it is no text.
 
-    Args:
-        data: The page.
-        stated: Its encoding, if something else than the page itself states one.
+    ``stated`` is its encoding, if something else than the page itself states one.
     """
     if stated is None and (found := _CHARSET.search(data[:_HEAD])):
         stated = found[1].decode("ascii", "replace")

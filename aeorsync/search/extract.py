@@ -20,8 +20,7 @@ _BROKEN: Final = "\x02"
 def read_text(kind: Kind, data: bytes) -> str:
     """Return the beginning of a file's text, in its usual characters; empty if it has none.
 
-    Raises:
-        Exception: The file is damaged or encrypted; each library has its own errors.
+    Raises `Exception` if the file is damaged or encrypted; each library has its own errors.
     """
     # One character may stand for eighteen.
     return plain(_beginning(_READERS[kind](data)))[:MAX_TEXT]

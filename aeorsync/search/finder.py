@@ -80,49 +80,30 @@ _MOST: Final = 100
 
 
 class Question(msgspec.Struct, frozen=True):
-    """What is looked for.
+    """What is looked for."""
 
-    Attributes:
-        words: All of them have to occur, in the name or in the text.
-        looks: In what.
-        folder: Key of the folder to look in; empty for all.
-        access: What the asker may know, for `search.finder`.
-        allows: Whether the asker may find a path by its ``name`` or by its ``content``.
-    """
-
-    words: tuple[Word, ...]
-    looks: Looks
-    folder: bytes
-    access: Access
+    words: tuple[Word, ...]  # all of them have to occur, in the name or in the text
+    looks: Looks  # in what
+    folder: bytes  # key of the folder to look in; empty for all
+    access: Access  # what the asker may know, for `hints`
+    # Whether the asker may find a path by its `name` or by its `content`.
     allows: Callable[[bytes, FoundIn], bool]
 
 
 class Place(msgspec.Struct, frozen=True, array_like=True):
-    """Where the next page goes on.
+    """Where the next page goes on."""
 
-    Attributes:
-        names: Names of entries with smaller ids are left; 0 for none.
-        texts: The same for texts.
-        seen: How many of the round were on pages before.
-    """
-
-    names: int = _FIRST
-    texts: int = _FIRST
-    seen: int = 0
+    names: int = _FIRST  # names of entries with smaller ids are left; 0 for none
+    texts: int = _FIRST  # the same for texts
+    seen: int = 0  # how many of the round were on pages before
 
 
 class Found(msgspec.Struct, frozen=True):
-    """A file that fits.
-
-    Attributes:
-        key: Key of its path.
-        score: How well it fits, 0 to 1.
-        text: Id of the text that fits; None if it is the name.
-    """
+    """A file that fits."""
 
     key: bytes
-    score: float
-    text: int | None = None
+    score: float  # how well it fits, 0 to 1
+    text: int | None = None  # id of the text that fits; None if it is the name
 
 
 class Finder:
@@ -244,9 +225,7 @@ def _all(expressions: Iterable[str]) -> str:
 def hints(folder: bytes, access: Access) -> Iterator[str]:
     """Yield the hints for what somebody may find in a folder.
 
-    Args:
-        folder: Its key; empty for the root.
-        access: What the asker may know.
+    ``folder`` is its key; empty for the root.
     """
     if folder:
         yield f'"{in_token(folder)}"'

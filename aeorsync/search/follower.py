@@ -50,39 +50,29 @@ HIDDEN: Final = b".aeordb-"
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """How much of the tree the index has.
+    """How much of the tree the index has."""
 
-    Attributes:
-        epoch: Epoch of ``seq``.
-        seq: Number of the last change that was taken in.
-        root: Root of exactly the tree that the index has; empty if it never had one whole.
-        walked: Key up to which the tree was walked; None once it was walked to its end.
-        edition: The `EDITION` of the program that took all of this in.
-    """
-
-    epoch: int
-    seq: int
+    epoch: int  # epoch of `seq`
+    seq: int  # number of the last change that was taken in
+    # Root of exactly the tree that the index has; empty if it never had one whole.
     root: bytes = b""
+    # Key up to which the tree was walked; None once it was walked to its end.
     walked: bytes | None = None
-    edition: int = 0
+    edition: int = 0  # the `EDITION` of the program that took all of this in
 
 
 class Follower:
-    """Follows the tree of one node. Blocking; used by one thread at a time.
-
-    Attributes:
-        position: How much of the tree the index has; None before the first step.
-        counts: What there is in the index, as of the last time it was counted.
-        was_whole: Whether all paths and texts have been taken in once, since the start.
-    """
+    """Follows the tree of one node. Blocking; used by one thread at a time."""
 
     def __init__(self, repository: Repository, worker: Worker, wall: WallClock) -> None:
         self._repository = repository
         self._worker = worker
         self._wall = wall
         self._reader = FileReader(Peeking(repository.store))
+        # How much of the tree the index has; None before the first step.
         self.position: Position | None = None
-        self.counts = Counts()
+        self.counts = Counts()  # what there is in the index, as of the last time it was counted
+        # Whether all paths and texts have been taken in once, since the start.
         self.was_whole = False
 
     def step(self) -> bool:

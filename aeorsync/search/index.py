@@ -68,11 +68,9 @@ class Index:
         Returns False, and does nothing, if this is a new index, and paths that come before these
         are not in it: the one of the caller was damaged or of another version, and is gone.
 
-        Args:
-            rows: The key of each, and the hash of its content if it has a text, else nothing.
-            gone: Keys at which nothing is.
-            span: Keys from after the first up to the second: ``rows`` is all that is there.
-            position: Where the reader of the tree stands then.
+        ``rows`` has the key of each, and the hash of its content if it has a text; at ``gone``
+        nothing is. In ``span``, from after its first key up to its second, ``rows`` is all that is
+        there. ``position`` is where the reader of the tree stands then.
         """
         is_first = span is not None and not span[0]
         if not is_first and self.position() is None:

@@ -62,12 +62,7 @@ _TEXTS: Final = re.compile(
 
 
 def kind_of(name: str, media_type: str) -> Kind | None:
-    """Return how the text of a file is read; None if it has none.
-
-    Args:
-        name: Name of the file.
-        media_type: Its media type, as it is stored.
-    """
+    """Return how the text of a file is read; None if it has none."""
     stem, _, ending = name.lower().rpartition(".")
     if stem and ending in _ENDINGS:
         return _ENDINGS[ending]

@@ -116,9 +116,8 @@ _DEEPEST: Final = 1000
 def office_text(data: bytes) -> Iterator[str]:
     """Yield the paragraphs of an office file.
 
-    Raises:
-        zipfile.BadZipFile: It is none, or it is encrypted.
-        xml.etree.ElementTree.ParseError: A part of it is damaged.
+    Raises `zipfile.BadZipFile` if it is none, or it is encrypted, and
+    `xml.etree.ElementTree.ParseError` if a part of it is damaged.
     """
     with ZipFile(BytesIO(data)) as archive:
         parts = [found for name in archive.namelist() if (found := _PARTS.fullmatch(name))]
@@ -161,9 +160,8 @@ def _name(element: Element) -> str:
 def old_office_text(data: bytes) -> Iterator[str]:
     """Yield the text of a compound file.
 
-    Raises:
-        ValueError: It is encrypted, too old, or neither a document nor a presentation.
-        struct.error: It is damaged.
+    Raises `ValueError` if it is encrypted, too old, or neither a document nor a presentation, and
+    `struct.error` if it is damaged.
     """
     file = _Compound(data)
     if document := file.stream("WordDocument"):
@@ -271,26 +269,18 @@ def _slides(records: bytes) -> Iterator[str]:
 
 @dataclass(slots=True)
 class _Group:
-    """What holds up to the closing brace.
+    """What holds up to the closing brace."""
 
-    Attributes:
-        is_seen: Whether its text is shown.
-        is_deleted: Whether the text is a deletion that was tracked.
-        font: Number of the font; None for the usual one.
-        spare: Characters that follow a number of Unicode, for readers that do not know it.
-    """
-
-    is_seen: bool = True
-    is_deleted: bool = False
-    font: int | None = None
-    spare: int = 1
+    is_seen: bool = True  # whether its text is shown
+    is_deleted: bool = False  # whether the text is a deletion that was tracked
+    font: int | None = None  # number of the font; None for the usual one
+    spare: int = 1  # characters that follow a number of Unicode, for readers that do not know it
 
 
 def rich_text(data: bytes) -> Iterator[str]:
     """Yield the text of an RTF file, line by line.
 
-    Raises:
-        ValueError: Its groups are nested too deeply.
+    Raises `ValueError` if its groups are nested too deeply.
     """
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # an editor has saved it
         data = data.decode("utf-16", "replace").encode("cp1252", "replace")
@@ -311,16 +301,11 @@ def _in_utf_8(data: bytes) -> str | None:
 
 
 class _Reader:
-    """Follows the groups and fonts of one file, and collects its text.
-
-    Attributes:
-        at: Where the next token is looked for.
-        line: The text since the last `end_line`.
-    """
+    """Follows the groups and fonts of one file, and collects its text."""
 
     def __init__(self) -> None:
-        self.at = 0
-        self.line: list[str] = []
+        self.at = 0  # where the next token is looked for
+        self.line: list[str] = []  # the text since the last `end_line`
         self._group = _Group(is_seen=False)
         self._outer: list[_Group] = []
         self._pages: dict[int | None, int] = {None: 1252}

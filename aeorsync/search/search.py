@@ -86,14 +86,7 @@ class Search:
     def __init__(
         self, repository: Repository, bus: Bus[Committed], wall: WallClock, folder: Path
     ) -> None:
-        """Begin nothing yet.
-
-        Args:
-            repository: The files.
-            bus: Tells of commits.
-            wall: The clock.
-            folder: Where the index is kept.
-        """
+        """Begin nothing yet."""
         self._repository = repository
         self._bus = bus
         self._wall = wall
@@ -124,8 +117,7 @@ class Search:
     async def prepare(self) -> None:
         """Begin the index if there is none, and wait a moment for the last changes.
 
-        Raises:
-            UnavailableError: Its process does not run, so nothing would be found.
+        Raises `UnavailableError` if its process does not run, so nothing would be found.
         """
         patience = PATIENCE_S
         if not await bridge.run(self._path.exists):

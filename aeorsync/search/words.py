@@ -136,9 +136,6 @@ def name_tokens(key: bytes) -> str:
     """Return what the index has of a path: parts of its name, and where it is.
 
     The parts are all runs of two and three characters, with ``_`` for the spaces around words.
-
-    Args:
-        key: Key of the path in the tree.
     """
     above, _, name = key.rpartition(b"\0")
     folded = fold_name(name.decode())
@@ -184,15 +181,11 @@ def at_token(key: bytes) -> str:
 
 
 class Word(msgspec.Struct, frozen=True):
-    """Something that has to occur.
+    """Something that has to occur."""
 
-    Attributes:
-        text: Folded, with one space between words.
-        form: A ``word`` and a ``start`` may be any part of a name; of a text, one is a whole word
-            and the other begins one. A ``phrase`` consists of whole words in both.
-    """
-
-    text: str
+    text: str  # folded, with one space between words
+    # A `word` and a `start` may be any part of a name; of a text, one is a whole word and the
+    # other begins one. A `phrase` consists of whole words in both.
     form: Literal["word", "start", "phrase"] = "word"
 
     def name_query(self) -> str:
@@ -259,8 +252,7 @@ def parse_question(text: str) -> tuple[Word, ...]:
 
     Quotes and a star at the end of a word have a meaning; all else is text.
 
-    Raises:
-        BadRequestError: It is too long, or has no letter and no digit.
+    Raises `BadRequestError` if it is too long, or has no letter and no digit.
     """
     if len(text) > MAX_QUESTION:
         raise BadRequestError(f"q has more than {MAX_QUESTION} characters")

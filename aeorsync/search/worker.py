@@ -37,11 +37,7 @@ class LostWorkerError(UnavailableError):
 
 
 class Worker:
-    """The process of one index. Safe from any thread; one call at a time.
-
-    Attributes:
-        is_closed: Whether it was ended for good.
-    """
+    """The process of one index. Safe from any thread; one call at a time."""
 
     def __init__(self, path: Path) -> None:
         """Start nothing yet; ``path`` is the file of the index."""
@@ -52,16 +48,15 @@ class Worker:
         self._has_begun = False
         self._file: tuple[int, int] | None = None
         self._lock = threading.RLock()
-        self.is_closed = False
+        self.is_closed = False  # whether it was ended for good
 
     def call(
         self, name: str, *arguments: object, patience_s: float = PATIENCE_S, work_s: float = WORK_S
     ) -> Any:  # noqa: ANN401
         """Call a method of `search.index.Index`, with so much time, and time of the processor.
 
-        Raises:
-            LostWorkerError: It crashed, or took too long.
-            UnavailableError: The disk refused, and nothing was changed.
+        Raises `LostWorkerError` if it crashed, or took too long, and `UnavailableError` if the
+        disk refused, and nothing was changed.
         """
         with self._lock:
             process = self._running()
@@ -90,8 +85,7 @@ class Worker:
     def stop(self) -> str:
         """End the process; what it has not finished is done again.
 
-        Returns:
-            What it said last, if it ended by itself.
+        Returns what it said last, if it ended by itself.
         """
         with self._lock:
             process, self._process = self._process, None
@@ -158,8 +152,7 @@ def _identity(path: Path) -> tuple[int, int] | None:
 def _exchange(process: subprocess.Popen[bytes], message: bytes, patience_s: float) -> bytes:
     """Send a message, and return the answer.
 
-    Raises:
-        OSError: The process has ended, or does not answer in time.
+    Raises `OSError` if the process has ended, or does not answer in time.
     """
     assert process.stdin is not None  # noqa: S101  # for the type checker
     assert process.stdout is not None  # noqa: S101

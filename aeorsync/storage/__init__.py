@@ -9,7 +9,7 @@
     store/          keeps chunks, tree nodes, the feed and local records on disk
 
     snapshots/      snapshots, forks and restoring
-    chunk_access/   the chunks that a client with limited permissions may use
+    chunk_access    the chunks that a client with limited permissions may use
     records/        API keys, users, login sessions, members, tasks
     maintenance/    garbage collection and verification
     transfer/       export, import, moving to another store, and deltas of chunks

@@ -245,10 +245,7 @@ class UploadedChunks:
     def __init__(self, store: Store, wall: WallClock, limit: int = MAX_IDS) -> None:
         """Start with the local records of a store; they are read when first needed.
 
-        Args:
-            store: The store with the local records.
-            wall: The clock.
-            limit: Most chunks that are remembered, of all owners together.
+        At most ``limit`` chunks are remembered, of all owners together.
         """
         self._store = store
         self._wall = wall
@@ -261,12 +258,8 @@ class UploadedChunks:
     def note(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         """Record that an owner has uploaded chunks; durable on return.
 
-        Args:
-            owner: 16 bytes that name the owner.
-            ids: Ids of the chunks, which are stored already; each once.
-
-        Returns:
-            The ids that the owner had uploaded before.
+        ``owner`` has 16 bytes; the chunks are stored already, and each is listed once. Returns the
+        ids that the owner had uploaded before.
         """
         if not ids:
             return set()

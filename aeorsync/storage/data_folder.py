@@ -57,24 +57,17 @@ _OURS = {
 
 
 class GrantedJoin(msgspec.Struct, frozen=True):
-    """The answer of a cluster member that let this node join.
-
-    Attributes:
-        address: URL of the member.
-        node_id: Id of the member.
-        signing_key: The cluster's seed, base64.
-        is_foreign: Whether the member is a versionless peer; its API keys do not work here.
-        settled: The URL that ``--join`` named while the node joined at run time; starts that name
-            it again do not go back to that cluster.
-        terms: Settings of the link to the member.
-    """
+    """The answer of a cluster member that let this node join."""
 
     address: str
     node_id: int
-    signing_key: str
+    signing_key: str  # the cluster's seed, base64
+    # Whether the member is a versionless peer; its API keys do not work here.
     is_foreign: bool = False
+    # The URL that `--join` named while the node joined at run time; starts that name it again do
+    # not go back to that cluster.
     settled: str | None = None
-    terms: PeerTerms = PeerTerms()
+    terms: PeerTerms = PeerTerms()  # settings of the link to the member
 
 
 class Identity(msgspec.Struct, frozen=True):
@@ -108,11 +101,7 @@ class DataFolder:
             return None
 
     def keep_unshown(self, key: str) -> None:
-        """Keep a new root key until it was shown, in case that this start does not get so far.
-
-        Raises:
-            StartupError: The disk refused.
-        """
+        """Keep a new root key until it was shown, in case that this start does not get so far."""
         try:
             write_once(self.path / _UNSHOWN, f"{key}\n".encode(), mode=0o600)
         except OSError as error:
@@ -133,8 +122,7 @@ class DataFolder:
     def check(self) -> None:
         """Check that a node can use this folder, without changing anything.
 
-        Raises:
-            StartupError: It cannot; the message says why and what to do.
+        Raises `StartupError` if it cannot; the message says why and what to do.
         """
         path = self.path
         is_there = self._is_there()
@@ -172,11 +160,7 @@ class DataFolder:
             raise _not_yet(f"{self.path} cannot be looked at: {error.strerror}") from error
 
     def check_lived_in(self) -> None:
-        """Check that a node has used this folder and can go on, without changing anything.
-
-        Raises:
-            StartupError: No node has used it, or it cannot be used any more.
-        """
+        """Check that a node has used this folder and can go on, without changing anything."""
         with suppress(PermissionError):  # `check` reports it
             if self.is_new:
                 self._check_whole()
@@ -218,19 +202,14 @@ class DataFolder:
 
         Older versions refuse a folder with packs and no database, too.
 
-        Args:
-            place: Where the data is now, for people.
+        ``place`` says where the data is now, for people.
         """
         write_once(self.path / _MOVED, place.encode())
         (self.path / _DATABASE).rename(self.path / f"{_DATABASE}.moved")
         sync_folder(self.path)
 
     def make(self) -> None:
-        """Make the folder if it does not exist.
-
-        Raises:
-            StartupError: The disk refused.
-        """
+        """Make the folder if it does not exist."""
         try:
             self.path.mkdir(mode=0o700, exist_ok=True)
             sync_folder(self.path.absolute().parent)
@@ -243,11 +222,7 @@ class DataFolder:
         return (self.path / "signing.key").exists()
 
     def kept_key(self) -> SigningKey:
-        """Return the signing key in this folder.
-
-        Raises:
-            StartupError: There is none, or it cannot be read.
-        """
+        """Return the signing key in this folder."""
         path = self.path / "signing.key"
         try:
             return SigningKey.from_file(decode_text(path.read_bytes()))
@@ -279,11 +254,7 @@ class DataFolder:
         write_once(self.path / "join.json", msgspec.json.encode(join), mode=0o600)
 
     def granted(self) -> GrantedJoin | None:
-        """Return the granted join that is not finished yet, or None.
-
-        Raises:
-            StartupError: It cannot be read.
-        """
+        """Return the granted join that is not finished yet, or None."""
         path = self.path / "join.json"
         try:
             granted = msgspec.json.decode(path.read_bytes(), type=GrantedJoin)
@@ -305,11 +276,7 @@ class DataFolder:
 
 
 def read_identity(path: Path) -> Identity | None:
-    """Return the keys in an identity file; None when there is no such file.
-
-    Raises:
-        StartupError: The file holds something else.
-    """
+    """Return the keys in an identity file; None when there is no such file."""
     if not path.exists():
         return None
     try:
@@ -333,11 +300,7 @@ def missing_identity(path: Path) -> NotYetError:
 
 
 def replace_identity(path: Path, identity: Identity) -> None:
-    """Write an identity file over the one that is there; durable on return.
-
-    Raises:
-        StartupError: The disk refused.
-    """
+    """Write an identity file over the one that is there; durable on return."""
     try:
         write_once(path, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
     except OSError as error:
@@ -347,11 +310,7 @@ def replace_identity(path: Path, identity: Identity) -> None:
 def write_identity(path: Path, identity: Identity) -> Identity:
     """Write a new identity file, readable by its owner only; durable on return.
 
-    Returns:
-        What the file holds: if nodes that share it start at once, that of the first.
-
-    Raises:
-        StartupError: The disk refused, or the file holds something else.
+    Returns what the file holds: if nodes that share it start at once, that of the first.
     """
     staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.new")
     try:
@@ -382,13 +341,8 @@ def open_repository(
 ) -> Repository:
     """Open the repository in an existing folder; make one when there is none.
 
-    Args:
-        folder: The data folder.
-        node_id: Id for a new node; ignored when the folder has a repository.
-        keep_versions_s: See `Repository`.
-
-    Raises:
-        StartupError: Another process uses it, or it cannot be read.
+    ``node_id`` is for a new one. Raises `StartupError` if another process uses it, or it cannot be
+    read.
     """
     try:
         return _open(folder, node_id, keep_versions_s)

@@ -28,12 +28,7 @@ T = TypeVar("T")
 
 
 class PlainRepository:
-    """What records are read from and written to; `storage.repository.Repository` is all of it.
-
-    Attributes:
-        database_id: Random, made with the database; a copy of the database keeps it.
-        borrowed: The chunks of the store, and those of other nodes that somebody reads.
-    """
+    """What records are read from and written to; `storage.repository.Repository` is all of it."""
 
     def __init__(
         self,
@@ -44,19 +39,18 @@ class PlainRepository:
     ) -> None:
         """Open the repository in a store.
 
-        Args:
-            store: The store.
-            wall: The clock.
-            placement: Returns which content belongs on this node, from the first commit on.
-            keeps_versions_s: Returns for how many seconds replaced versions of a path are kept.
+        ``placement`` is asked from the first commit on. ``keeps_versions_s`` returns for how many
+        seconds replaced versions of a path are kept.
         """
         self._store = store
         self._wall = wall
         # These two fail if the store is damaged or read-only, so they come before any thread.
+        # Random, made with the database; a copy of the database keeps it.
         self.database_id = database_id(store)
         store.begin_run()
         refuse_moved(store)  # only now: from here on, nobody moves what other processes use
         self._cache = NodeCache(store)
+        # The chunks of the store, and those of other nodes that somebody reads.
         self.borrowed = BorrowedChunks(store)
         self._reader = FileReader(self.borrowed, lambda: placement().is_limited)
         self._knowledge = KnowledgeBook(store)
@@ -100,11 +94,9 @@ class PlainRepository:
 
         The future carries what the operation returned, once that is durable, or what it raised.
 
-        Args:
-            operation: Reads and edits the draft. It must have no other effect, since the writer
-                runs it again if the head has moved.
-            by: Who makes the change, and what else goes with it.
-            alone: Give it a commit of its own, so that ``draft.view`` is the state it changes.
+        The operation must have no other effect than on the draft, since the writer runs it again
+        if the head has moved. With ``alone`` it gets a commit of its own, so that ``draft.view``
+        is the state it changes.
         """
         return self._writer.submit(operation, by, alone=alone)
 

@@ -39,48 +39,33 @@ Shown: TypeAlias = Callable[[TreePath, Visible], Visible]
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """A path with concurrent versions that a person has to decide between.
-
-    Attributes:
-        path: The path in conflict.
-        entry: All its versions.
-        sight: Its visible versions: the winner, which readers see, and the losers.
-        is_file_and_folder: Two nodes made a file and a folder of one name. Both are kept until
-            one of them is renamed or deleted.
-    """
+    """A path with concurrent versions that a person has to decide between."""
 
     path: TreePath
     entry: Entry
     sight: Visible
+    # Two nodes made a file and a folder of one name. Both are kept until one of them is renamed or
+    # deleted.
     is_file_and_folder: bool
 
 
 class Repository(PlainRepository):
-    """One node's files, their history, and the feed of their changes.
-
-    Attributes:
-        trees: Reads and adds tree nodes.
-        damage: Lists the chunks that were damaged or lost on this node.
-        proven: The clock that decides whether something is old enough to be removed.
-        policies: What people say of folders.
-        placement: Which content belongs on this node.
-    """
+    """One node's files, their history, and the feed of their changes."""
 
     def __init__(
         self, store: Store, wall: WallClock, keep_versions_s: int = KEEP_VERSIONS_S
     ) -> None:
         """Open the repository in a store; `close` closes the store, too.
 
-        Args:
-            store: The store.
-            wall: The clock.
-            keep_versions_s: How long replaced versions are kept in folders that do not say.
+        Replaced versions are kept for ``keep_versions_s`` in folders that do not say.
         """
         self._keep_versions_s = keep_versions_s
         super().__init__(store, wall, lambda: self.placement, self.keeps_versions_s)
         try:
             self.trees = Trees(store, self._cache)
+            # The clock that decides whether something is old enough to be removed.
             self.proven = ProvenTime(store, wall)
+            # Lists the chunks that were damaged or lost on this node.
             self.damage = LostChunks(store, self.proven)
             self.policies = Policies(self)
             self.placement = Placement(self, self.policies)
@@ -168,7 +153,7 @@ class Repository(PlainRepository):
     # Trees of snapshots and forks
 
     def keep_everything(self) -> None:
-        """Keep all tree nodes until `settle_trees` is done."""
+        """Keep all tree nodes until `recheck_trees` is done."""
         self._retention.keep_everything()
 
     def recheck_trees(self) -> "Future[None]":
@@ -227,8 +212,7 @@ class Repository(PlainRepository):
     ) -> Taken:
         """Check and store chunks, and count the new ones; see `store_chunks`.
 
-        Raises:
-            CorruptError: One does not match its name; none was stored.
+        Raises `CorruptError` if one does not match its name; none was stored.
         """
         plain = [unpack(chunk) for chunk in chunks]
         take = self._taker(is_ours=is_ours)
@@ -237,8 +221,7 @@ class Repository(PlainRepository):
     def compose(self, plans: Sequence[Plan], known: Known) -> list[Content]:
         """Make files of stored chunks; see `storage.content.assembly`.
 
-        Raises:
-            BadRequestError: One cannot be made; ``path`` says which.
+        Raises `BadRequestError` if one cannot be made; ``path`` says which.
         """
         ended = self._writer.sweep_guard.prove()
         contents = compose(self._store, plans, known)
@@ -249,12 +232,9 @@ class Repository(PlainRepository):
     def lacking(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
         """Return the chunks that must be fetched before these files can be read here.
 
-        Returns:
-            The size of each missing chunk by its id, and whether these are manifest pieces: then
-            call this again once they are stored. Empty when nothing is missing.
-
-        Raises:
-            CorruptError: A reference list breaks a rule of `core.chunks.manifest`.
+        Returns the size of each by its id, and whether these are manifest pieces: then call this
+        again once they are stored. Raises `CorruptError` if a reference list breaks a rule of
+        `core.chunks.manifest`.
         """
         return lacking(self._store.missing, self._reader, contents)
 
@@ -271,9 +251,7 @@ class Repository(PlainRepository):
 
         The caller has stored every chunk of every version that is not a deletion.
 
-        Args:
-            items: Checked (key, entry) pairs.
-            via: Node id of the peer.
+        The entries are checked; ``via`` is the node id of the peer.
         """
         return self._writer.submit(lambda draft: join_all(draft, items, via, self.shown))
 
@@ -312,17 +290,11 @@ class Repository(PlainRepository):
 
 
 class Applied(msgspec.Struct, frozen=True):
-    """Counts what joining a peer's entries changed.
-
-    Attributes:
-        changed: Entries that changed.
-        conflicts: Changed entries that are in conflict now.
-        files: Changed entries whose winner is a file, deleted ones included.
-    """
+    """Counts what joining a peer's entries changed."""
 
     changed: int
-    conflicts: int
-    files: int = 0
+    conflicts: int  # changed entries that are in conflict now
+    files: int = 0  # changed entries whose winner is a file, deleted ones included
 
 
 def join_all(

@@ -40,8 +40,7 @@ _MAX_NAMES: Final = 8
 def kept_or_new(folder: DataFolder, repository: Repository) -> SigningKey:
     """Return the signing key in the data folder; make one if the data is new.
 
-    Raises:
-        StartupError: The key is missing, damaged, or another one than the data had.
+    Raises `StartupError` if the key is missing, damaged, or another one than the data had.
     """
     if not folder.has_key:
         if has_run(repository):
@@ -65,13 +64,8 @@ def go_on_with(repository: Repository, key: SigningKey, file: Path) -> None:
 
     Where several processes begin at once with new data, that of the first counts.
 
-    Args:
-        repository: The data.
-        key: The key.
-        file: Where it was found, for people.
-
-    Raises:
-        StartupError: The data had another key; nothing was changed.
+    ``file`` is where it was found, for people. Raises `StartupError` if the data had another key;
+    nothing was changed.
     """
 
     def remember(_: Draft) -> None:

@@ -99,13 +99,10 @@ class Rules:
 
     A listing asks several things about each path, one path after the other, and each of up to 100
     globs takes microseconds. So the last answer is kept.
-
-    Attributes:
-        rules: The rules.
-        known: All answers, where they are kept (`Access.remembering`).
     """
 
     rules: tuple[_Rule, ...]
+    # All answers, where they are kept (`Access.remembering`).
     known: dict[str, frozenset[Op]] | None = field(default=None, repr=False, compare=False)
     _last: list[tuple[str, frozenset[Op]]] = field(
         default_factory=lambda: [("", frozenset())], init=False, repr=False, compare=False
@@ -113,11 +110,7 @@ class Rules:
 
     @classmethod
     def parse(cls, pairs: Iterable[tuple[str, str]]) -> "Rules":
-        """Return the rules that pairs of a glob and its flags spell.
-
-        Raises:
-            BadRequestError: There are too many, or one cannot be read.
-        """
+        """Return the rules that pairs of a glob and its flags spell."""
         rules = tuple(_Rule.parse(glob, permitted) for glob, permitted in pairs)
         if len(rules) > MAX_RULES:
             raise BadRequestError(f"there are more than {MAX_RULES} rules")
@@ -147,35 +140,22 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The access of one caller: several lists of rules together.
+    """The access of one caller: several lists of rules together."""
 
-    Attributes:
-        layers: Lists of rules, all of which have to allow; without any, everything is allowed.
-        is_nobody: Whether nothing is allowed, because the user was granted nothing.
-    """
-
+    # Lists of rules, all of which have to allow; without any, everything is allowed.
     layers: tuple[Rules, ...] = ()
-    is_nobody: bool = False
+    is_nobody: bool = False  # whether nothing is allowed, because the user was granted nothing
 
     @classmethod
     def of(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
-        """Return the access that lists of (glob, flags) allow together; empty lists do not bind.
-
-        Raises:
-            BadRequestError: A rule cannot be read.
-        """
+        """Return the access that lists of (glob, flags) allow together; empty ones do not bind."""
         return cls(tuple(Rules.parse(layer) for layer in layers if layer))
 
     @classmethod
     def reading(cls, included: Sequence[str], excluded: Sequence[str]) -> "Access":
         """Return an access that only allows reading, of paths chosen by globs.
 
-        Args:
-            included: Globs of readable paths; empty for all paths.
-            excluded: Globs of paths that are not readable, even if ``included`` matches them.
-
-        Raises:
-            BadRequestError: A glob cannot be read.
+        No ``included`` means all paths; ``excluded`` wins over it.
         """
         pairs = [(glob, "-" * len(LETTERS)) for glob in excluded]
         pairs += [(glob, _READING) for glob in included or (_ALL,)]
@@ -269,8 +249,7 @@ def missing(path: str) -> NotFoundError:
 def parse_flags(text: str) -> frozenset[Op]:
     """Return what eight flags allow.
 
-    Raises:
-        BadRequestError: They are not eight, or one is neither its letter nor a dash.
+    Raises `BadRequestError` if they are not eight, or one is neither its letter nor a dash.
     """
     ok = len(text) == len(LETTERS) and all(
         flag in {letter, "-"} for flag, letter in zip(text, LETTERS, strict=True)
@@ -290,9 +269,7 @@ def print_flags(ops: Collection[Op]) -> str:
 def rules_inside(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
     """Return the rules for a file or folder and everything in it.
 
-    Args:
-        names: The names on the way there from the root.
-        flags: What is allowed.
+    ``names`` are those on the way there from the root.
     """
     glob = "".join(f"/{_plain(name)}" for name in names)
     return [(glob, flags), (f"{glob}/**", flags)] if glob else [(_ALL, flags)]

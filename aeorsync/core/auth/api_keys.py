@@ -44,22 +44,16 @@ Digest = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 
 class ApiKey(msgspec.Struct, frozen=True):
-    """A key as its holder has it.
+    """A key as its holder has it."""
 
-    Attributes:
-        half: First 16 hex digits of the key's UUID; two keys may share them.
-        text: All of it; a secret.
-    """
-
-    half: str
-    text: str
+    half: str  # first 16 hex digits of the key's UUID; two keys may share them
+    text: str  # all of it; a secret
 
     @classmethod
     def parse(cls, text: str) -> "ApiKey":
         """Return the key with this text.
 
-        Raises:
-            UnauthorizedError: The text is malformed; the same error as for a wrong key.
+        Raises `UnauthorizedError` if the text is malformed; the same error as for a wrong key.
         """
         if not (form := _FORM.match(text)):
             raise refusal()
@@ -72,9 +66,7 @@ class ApiKey(msgspec.Struct, frozen=True):
 def make(key_id: UUID, secret: bytes) -> str:
     """Return the text of a new key.
 
-    Args:
-        key_id: A random UUID.
-        secret: 32 random bytes.
+    ``key_id`` is random, and so are the 32 bytes of ``secret``.
     """
     return f"{PREFIX}{key_id.hex[:16]}_{secret.hex()}"
 
@@ -102,37 +94,26 @@ class KeyRule(msgspec.Struct, frozen=True):
 
 
 class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """The record of a key, which the cluster keeps in the system namespace.
-
-    Attributes:
-        key_id: Id of the key.
-        key_hash: Digest of its text, in hex.
-        user_id: The user the key belongs to; the nil UUID is root.
-        created_at: Milliseconds since the Unix epoch.
-        expires_at: Milliseconds since the Unix epoch.
-        is_revoked: Whether the key was revoked, which cannot be undone.
-        label: For people.
-        rules: Rules in order, of which the first match decides; empty for no restriction.
-        bounds: Further lists of rules, all of which have to allow, too. They come from the keys
-            it was made with.
-        made_by: The key it was made with; None when that is not known, or there was none.
-        leans_on_user: Whether only the rules of its user limited the key it was made with. Such a
-            key may do nothing once the user has no rules.
-        public_link: What makes it a public link; None for other keys.
-    """
+    """The record of a key, which the cluster keeps in the system namespace."""
 
     key_id: UUID
-    key_hash: Digest
-    user_id: UUID
-    created_at: int
-    expires_at: int
-    is_revoked: bool = False
+    key_hash: Digest  # digest of its text, in hex
+    user_id: UUID  # the user the key belongs to; the nil UUID is root
+    created_at: int  # milliseconds since the Unix epoch
+    expires_at: int  # milliseconds since the Unix epoch
+    is_revoked: bool = False  # whether the key was revoked, which cannot be undone
     label: str | None = None
+    # Rules in order, of which the first match decides; empty for no restriction.
     rules: tuple[KeyRule, ...] = ()
+    # Further lists of rules, all of which have to allow, too. They come from the keys it was made
+    # with.
     bounds: tuple[tuple[KeyRule, ...], ...] = ()
+    # The key it was made with; None when that is not known, or there was none.
     made_by: UUID | None = None
+    # Whether only the rules of its user limited the key it was made with. Such a key may do
+    # nothing once the user has no rules.
     leans_on_user: bool = False
-    public_link: PublicLink | None = None
+    public_link: PublicLink | None = None  # what makes it a public link; None for other keys
 
     @property
     def is_limited(self) -> bool:
@@ -141,11 +122,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_json(cls, body: bytes) -> "KeyRecord":
-        """Return the record ``body`` holds.
-
-        Raises:
-            BadRequestError: It holds none.
-        """
+        """Return the record ``body`` holds."""
         if len(body) > MAX_RECORD:
             raise BadRequestError("A key record is too long.")
         try:
@@ -168,8 +145,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     def linking(self, link: PublicLink) -> "KeyRecord":
         """Return the record of a public link, whose rules always follow from what it shows.
 
-        Raises:
-            BadRequestError: The path is too long for a rule.
+        Raises `BadRequestError` if the path is too long for a rule.
         """
         rules = read_rules([dict([rule]) for rule in link.rules])
         return msgspec.structs.replace(self, public_link=link, rules=rules)
@@ -181,12 +157,7 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
     If neither the key nor its user has rules, the key allows everything for root and nothing for
     any other user.
 
-    Args:
-        record: The record of the key.
-        user: `UserRecord.limits` of its user: first the rules that were granted, then others.
-
-    Raises:
-        BadRequestError: A rule cannot be read.
+    ``user`` is `UserRecord.limits` of its user: first the rules that were granted, then others.
     """
     lists = [*user, record.rules, *record.bounds]
     access = Access.of([(rule.glob, rule.permitted) for rule in rules] for rules in lists)
@@ -232,9 +203,8 @@ _MAX_SHOWN = 100
 def read_rules(stated: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
     """Return the rules that a request states, in order.
 
-    Raises:
-        BadRequestError: There are too many, one cannot be read, or they are too slow to match; the
-            text says which.
+    Raises `BadRequestError` if there are too many, one cannot be read, or they are too slow to
+    match; the text says which.
     """
     if len(stated) > MAX_RULES:
         raise BadRequestError(f"there are more than {MAX_RULES} rules")

@@ -51,21 +51,14 @@ _DAY_S: Final = 86_400
 
 @dataclass(frozen=True, slots=True)
 class NodeCertificate:
-    """What a node shows to clients and peers.
+    """What a node shows to clients and peers."""
 
-    Attributes:
-        pem: Its private key, its certificate and that of the authority; a secret.
-        serial: See `core.auth.serials`.
-        names: Host names and addresses it is valid for.
-        valid_from: The first moment at which it is valid.
-        valid_until: The last one.
-    """
-
+    # Its private key, its certificate and that of the authority; a secret.
     pem: bytes = field(repr=False)
-    serial: Serial
-    names: frozenset[str]
-    valid_from: datetime
-    valid_until: datetime
+    serial: Serial  # see `core.auth.serials`
+    names: frozenset[str]  # host names and addresses it is valid for
+    valid_from: datetime  # the first moment at which it is valid
+    valid_until: datetime  # the last one
 
     def has(self, names: Iterable[str]) -> bool:
         """Whether it is valid for all names and addresses that a certificate can have."""
@@ -78,18 +71,12 @@ class NodeCertificate:
 
 
 class Authority:
-    """The certificate authority of one cluster.
-
-    Attributes:
-        certificate: Its certificate in PEM form; public.
-        fingerprint: By which people tell it from others.
-    """
+    """The certificate authority of one cluster."""
 
     def __init__(self, key: SigningKey) -> None:
         """Derive it from the signing key of the cluster.
 
-        Raises:
-            BadRequestError: The installed OpenSSL cannot sign without random numbers.
+        Raises `BadRequestError` if the installed OpenSSL cannot sign without random numbers.
         """
         context = "aeorsync 2026 certificate authority"
         self._key = _key(blake3(key.seed, derive_key_context=context).digest(48))
@@ -106,8 +93,9 @@ class Authority:
             .add_extension(_usage(signs_certificates=True), critical=True)
         )
         self._certificate = self._sign(draft)
+        # Its certificate in PEM form; public.
         self.certificate = self._certificate.public_bytes(Encoding.PEM).decode()
-        self.fingerprint = fingerprint(self.certificate)
+        self.fingerprint = fingerprint(self.certificate)  # by which people tell it from others
 
     def issue(
         self,
@@ -119,14 +107,10 @@ class Authority:
     ) -> NodeCertificate:
         """Sign the first certificate of a node.
 
-        Args:
-            secret: `KEY_SIZE` random bytes, from which its key is made.
-            node_id: The node.
-            names: Host names and addresses that clients reach it by; those that no certificate
-                can have are left out.
-            now: The present time, when ``secret`` was drawn.
-            revoked_until: Keys of this node are revoked up to that second, so the new one counts
-                as made after it, whichever clock is wrong.
+        Its key is made of ``secret``, `KEY_SIZE` random bytes that were drawn ``now``. Clients
+        reach it by ``names``; those that no certificate can have are left out. Keys of this node
+        are revoked up to the second ``revoked_until``, so the new one counts as made after it,
+        whichever clock is wrong.
         """
         at = _seconds(now)
         return self._issued(
@@ -151,8 +135,7 @@ class Authority:
     def read(self, pem: bytes) -> NodeCertificate:
         """Return a certificate that this authority signed, with its key.
 
-        Raises:
-            ValueError: Another authority signed it, or the bytes are something else.
+        Raises `ValueError` if another authority signed it, or the bytes are something else.
         """
         certificate = x509.load_pem_x509_certificate(pem)
         try:

@@ -47,19 +47,12 @@ class Secret:
 
 
 class Exchange:
-    """One side of an exchange; it is used once.
-
-    Attributes:
-        message: For the other side.
-    """
+    """One side of an exchange; it is used once."""
 
     def __init__(self, code: Code, *, is_host: bool, random: Randomness) -> None:
         """Begin.
 
-        Args:
-            code: The code, as this side knows it.
-            is_host: Whether this side made it.
-            random: Draws so many random bytes.
+        ``is_host`` says whether this side made the code; ``random`` draws so many random bytes.
         """
         # Imported here: it computes tables for 170 ms, and is needed for codes alone.
         from spake2 import SPAKE2_A, SPAKE2_B  # type: ignore[import-untyped]  # noqa: PLC0415
@@ -68,13 +61,12 @@ class Exchange:
         self._side = side(str(code).encode(), idA=_GUEST, idB=_HOST, entropy_f=random)
         self._is_host = is_host
         self._random = random
-        self.message: bytes = self._side.start()
+        self.message: bytes = self._side.start()  # for the other side
 
     def agree(self, message: bytes) -> Secret:
         """Return the secret that follows from the message of the other side.
 
-        Raises:
-            BadRequestError: It is no such message.
+        Raises `BadRequestError` if it is no such message.
         """
         if len(message) != MESSAGE_SIZE:
             raise BadRequestError(f"the message of an exchange has {MESSAGE_SIZE} bytes")

@@ -23,22 +23,16 @@ _FORM: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]
 
 
 class Code(msgspec.Struct, frozen=True):
-    """A code; its words are not in the ``repr``.
+    """A code; its words are not in the ``repr``."""
 
-    Attributes:
-        number: Names it at its node.
-        words: The secret, as it is written.
-    """
-
-    number: int
-    words: str
+    number: int  # names it at its node
+    words: str  # the secret, as it is written
 
     @classmethod
     def parse(cls, text: str) -> "Code":
         """Return the code that a person typed, in any case, with hyphens or blanks.
 
-        Raises:
-            BadRequestError: It is none; the text says which word was probably meant.
+        Raises `BadRequestError` if it is none; the text says which word was probably meant.
         """
         found = _FORM.fullmatch(text)
         if found is None:

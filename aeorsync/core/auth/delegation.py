@@ -36,12 +36,8 @@ _DAY_MINUTES = 1440
 def inherit(record: KeyRecord, maker: KeyRecord | None) -> KeyRecord:
     """Return the record of a new key, within the limits of the key it is made with.
 
-    Args:
-        record: The new key as it was requested.
-        maker: The key of the request; None for root without a key.
-
-    Raises:
-        DeniedError: The new key would inherit more than `MAX_BOUNDS` lists of rules.
+    ``maker`` is None for root without a key. Raises `DeniedError` if the new key would inherit
+    more than `MAX_BOUNDS` lists of rules.
     """
     if maker is None:
         return record
@@ -59,11 +55,7 @@ def inherit(record: KeyRecord, maker: KeyRecord | None) -> KeyRecord:
 
 
 def require_light_with(record: KeyRecord, maker: KeyRecord) -> None:
-    """Refuse new rules that take too long to match, together with those that they inherit.
-
-    Raises:
-        BadRequestError: They do.
-    """
+    """Refuse new rules that take too long to match, together with those that they inherit."""
     own = [Glob.parse(rule.glob) for rule in record.rules]
     if any(glob.weight for glob in own):
         inherited = dict.fromkeys(rule for rules in (*maker.bounds, maker.rules) for rule in rules)
@@ -94,8 +86,8 @@ def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     Counts from `EARLIEST_MS` at the earliest, so that a key made while the clock of this machine
     was not set yet is valid for as long.
 
-    Raises:
-        BadRequestError: ``minutes``, which stand for days, are given beside them or out of range.
+    Raises `BadRequestError` if ``minutes``, which stand for days, are given beside them or out of
+    range.
     """
     most = MOST_DAYS * _DAY_MINUTES
     if minutes is None:
@@ -119,11 +111,7 @@ def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
 
 
 def check_label(label: str | None) -> str | None:
-    """Return a label that a person can read, on one line.
-
-    Raises:
-        BadRequestError: It is too long, or has a character that cannot be seen.
-    """
+    """Return a label that a person can read, on one line."""
     if label is not None and (len(label) > MAX_LABEL or not label.isprintable()):
         raise BadRequestError(f"a label has at most {MAX_LABEL} characters that can be seen")
     return label

@@ -53,8 +53,7 @@ def sign(payload: bytes, private_key: bytes) -> str:
 def check(token: str, public_key: bytes) -> bytes:
     """Return the payload of a token after checking its signature.
 
-    Raises:
-        ValueError: The token is malformed, or signed by another key or algorithm.
+    Raises `ValueError` if the token is malformed, or signed by another key or algorithm.
     """
     try:
         payload: bytes = _JWS.decode(token, public_key, [ALGORITHM])

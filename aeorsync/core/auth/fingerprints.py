@@ -19,11 +19,7 @@ def fingerprint(certificate: str) -> str:
 
 
 def parse_fingerprint(text: str) -> str:
-    """Return a fingerprint that a person copied, perhaps with colons or in capitals.
-
-    Raises:
-        BadRequestError: It is none.
-    """
+    """Return a fingerprint that a person copied, perhaps with colons or in capitals."""
     digits = text.strip().lower().removeprefix("sha256:").replace(":", "").replace(" ", "")
     if len(digits) != _DIGITS or set(digits) - set("0123456789abcdef"):
         raise BadRequestError(

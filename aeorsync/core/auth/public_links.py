@@ -43,44 +43,29 @@ _HAND_IN: Final = "c-------"
 
 
 class SetAside(msgspec.Struct, frozen=True):
-    """How a WebDAV program gave a shared file another name, perhaps only to save it.
+    """How a WebDAV program gave a shared file another name, perhaps only to save it."""
 
-    Attributes:
-        path: Where it was.
-        client: Tells the program from others.
-        at: When, in ms since the Unix epoch.
-    """
-
-    path: str
-    client: str
-    at: int
+    path: str  # where it was
+    client: str  # tells the program from others
+    at: int  # when, in ms since the Unix epoch
 
 
 class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
-    """What makes a key a public link.
+    """What makes a key a public link."""
 
-    Attributes:
-        secret_hash: Digest of the secret in its address, in hex.
-        path: What it shows, or the folder that takes what is handed in.
-        thing_created: When what is at the path came to be, in ms since the Unix epoch; 0 for a
-            folder without an entry of its own, such as the root.
-        title: What its page is called.
-        hand_in: Whether people hand in files, and see none.
-        password_hash: Hash of the password (`runtime.passwords`); None if there is none.
-        downloads: After how many downloads it ends; None for never.
-        space: Most bytes that may be handed in.
-        set_aside: Its last move, if that may be a part of saving.
-    """
-
+    # Digest of the secret in its address, in hex.
     secret_hash: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
-    path: str
+    path: str  # what it shows, or the folder that takes what is handed in
+    # When what is at the path came to be, in ms since the Unix epoch; 0 for a folder without an
+    # entry of its own, such as the root.
     thing_created: int
     title: str
-    hand_in: bool = False
+    hand_in: bool = False  # whether people hand in files, and see none
+    # Hash of the password (`runtime.passwords`); None if there is none.
     password_hash: str | None = None
-    downloads: int | None = None
-    space: int = USUAL_SPACE
-    set_aside: SetAside | None = None
+    downloads: int | None = None  # after how many downloads it ends; None for never
+    space: int = USUAL_SPACE  # most bytes that may be handed in
+    set_aside: SetAside | None = None  # its last move, if that may be a part of saving
 
     @property
     def most_names(self) -> int:
@@ -101,9 +86,7 @@ def secret_of(key_id: UUID, seal: bytes) -> str:
 
     So it is stored nowhere, and can still be shown again to the one who made the link.
 
-    Args:
-        key_id: The key that is the link.
-        seal: `Node.seal_secret`.
+    ``seal`` is `Node.seal_secret`.
     """
     hasher = blake3(seal + key_id.bytes, derive_key_context=_TEXT_CONTEXT)
     number = int.from_bytes(hasher.digest(_SIZE))

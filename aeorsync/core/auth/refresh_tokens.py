@@ -58,24 +58,17 @@ _MARK_CONTEXT = "aeorsync 2026 refresh chain mark v1"
 
 
 class RefreshToken(msgspec.Struct, frozen=True):
-    """A token as its holder has it.
+    """A token as its holder has it."""
 
-    Attributes:
-        half: First 16 hex digits of the UUID of the key.
-        chain: Names the login session, together with ``half``; 16 hex digits.
-        text: All of it; a secret.
-    """
-
-    half: str
-    chain: str
-    text: str
+    half: str  # first 16 hex digits of the UUID of the key
+    chain: str  # names the login session, together with `half`; 16 hex digits
+    text: str  # all of it; a secret
 
     @classmethod
     def parse(cls, text: str) -> "RefreshToken":
         """Return the token that ``text`` spells.
 
-        Raises:
-            UnauthorizedError: It is malformed; the same error as for every invalid token.
+        Raises `UnauthorizedError` if it is malformed; the same error as for every invalid token.
         """
         if not (form := _FORM.match(text)):
             raise refusal()
@@ -117,34 +110,22 @@ def refusal() -> UnauthorizedError:
 
 
 class LoginSession(msgspec.Struct, frozen=True, kw_only=True):
-    """The record of a login session: of refresh tokens that replaced one another.
+    """The record of a login session: of refresh tokens that replaced one another."""
 
-    Attributes:
-        key_id: The API key of the login; its rules and its expiry apply to the session.
-        current: Digest of the current token.
-        rotated_at: When the previous token was first used; milliseconds since the Unix epoch.
-        expires_at: When the current token expires; milliseconds since the Unix epoch.
-        previous: Digest of the previous token; None while the first one is current.
-        is_revoked: Whether the session was revoked, which cannot be undone.
-        in_browser: Whether a browser keeps the token; absent in records of other sessions, which
-            are so the same bytes on nodes that know no such field.
-    """
-
-    key_id: UUID
-    current: Digest
-    rotated_at: int
-    expires_at: int
+    key_id: UUID  # the API key of the login; its rules and its expiry apply to the session
+    current: Digest  # digest of the current token
+    rotated_at: int  # when the previous token was first used; milliseconds since the Unix epoch
+    expires_at: int  # when the current token expires; milliseconds since the Unix epoch
+    # Digest of the previous token; None while the first one is current.
     previous: Digest | None = None
-    is_revoked: bool = False
+    is_revoked: bool = False  # whether the session was revoked, which cannot be undone
+    # Whether a browser keeps the token; absent in records of other sessions, which are so the same
+    # bytes on nodes that know no such field.
     in_browser: bool | UnsetType = UNSET
 
     @classmethod
     def from_json(cls, body: bytes) -> "LoginSession":
-        """Return the record ``body`` holds.
-
-        Raises:
-            BadRequestError: It holds none.
-        """
+        """Return the record ``body`` holds."""
         try:
             return _DECODER.decode(body)
         except UNREADABLE as error:

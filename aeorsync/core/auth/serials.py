@@ -21,17 +21,11 @@ _MASK: Final = (1 << _TIME) - 1
 
 
 class Serial(NamedTuple):
-    """The serial of a certificate that a node made for itself.
-
-    Attributes:
-        node_id: The node.
-        key_made: When its key was made, in seconds since the Unix epoch.
-        signed: When it was signed, in seconds since the Unix epoch.
-    """
+    """The serial of a certificate that a node made for itself."""
 
     node_id: int
-    key_made: int
-    signed: int
+    key_made: int  # when its key was made, in seconds since the Unix epoch
+    signed: int  # when it was signed, in seconds since the Unix epoch
 
     def __int__(self) -> int:
         return self.node_id << 2 * _TIME | (self.key_made & _MASK) << _TIME | (self.signed & _MASK)
@@ -50,11 +44,7 @@ def revokes(revoked: int, shown: int) -> bool:
 
 
 def parse_serial(text: str) -> int:
-    """Return the serial that a person or a program copied: hex digits, perhaps with colons.
-
-    Raises:
-        BadRequestError: It is no serial number.
-    """
+    """Return the serial that a person or a program copied: hex digits, perhaps with colons."""
     digits = text.strip().lower().removeprefix("0x").replace(":", "").replace(" ", "")
     if 0 < len(digits) <= _MAX_DIGITS and digits.isascii() and digits.isalnum():
         try:

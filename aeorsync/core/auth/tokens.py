@@ -40,13 +40,9 @@ _FORM = re.compile(r"[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\Z")
 
 @dataclass(frozen=True, slots=True)
 class SigningKey:
-    """The cluster's signing key. Its seed is enough to sign tokens for any user and node.
+    """The cluster's signing key. Its seed is enough to sign tokens for any user and node."""
 
-    Attributes:
-        seed: 32 secret bytes, never printed.
-    """
-
-    seed: bytes = field(repr=False)
+    seed: bytes = field(repr=False)  # 32 secret bytes, never printed
     _private: bytes = field(init=False, repr=False, compare=False)
     _public: bytes = field(init=False, repr=False, compare=False)
 
@@ -59,11 +55,7 @@ class SigningKey:
 
     @classmethod
     def from_text(cls, text: str) -> "SigningKey":
-        """Return the key whose seed ``text`` spells in standard base64.
-
-        Raises:
-            BadRequestError: It is no base64 of 32 bytes.
-        """
+        """Return the key whose seed ``text`` spells in standard base64."""
         try:
             seed = base64.b64decode(text.strip(), validate=True)
         except (binascii.Error, ValueError) as error:
@@ -74,8 +66,8 @@ class SigningKey:
     def from_file(cls, text: str) -> "SigningKey":
         """Return the key in a file: a line for `from_text`, and perhaps a line with a fingerprint.
 
-        Raises:
-            BadRequestError: The file holds no key, or the fingerprint is that of another key.
+        Raises `BadRequestError` if the file holds no key, or the fingerprint is that of another
+        key.
         """
         seed, _, rest = text.strip().partition("\n")
         key = cls.from_text(seed)
@@ -107,8 +99,7 @@ class SigningKey:
     def open(self, token: str) -> "Claims":
         """Return the claims of a token that this key signed; their times are not checked.
 
-        Raises:
-            ValueError: This key did not sign it, or it carries other claims than ours.
+        Raises `ValueError` if this key did not sign it, or it carries other claims than ours.
         """
         from aeorsync.core.auth import eddsa  # noqa: PLC0415
 
@@ -116,26 +107,17 @@ class SigningKey:
 
 
 class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The claims of a token.
+    """The claims of a token."""
 
-    Attributes:
-        subject: The user; `ROOT` is root.
-        issuer: Always ``aeordb``.
-        issued: Seconds since the Unix epoch.
-        expires: Seconds since the Unix epoch.
-        scope: ``sync`` for a peer, or absent; other values mean nothing.
-        key_id: The API key whose rules limit the bearer.
-        chain: Mark of the login session it belongs to; revoking the session ends the token.
-        audience: Always absent: a token that is meant for another service is refused.
-    """
-
-    subject: UUID = msgspec.field(name="sub")
-    issuer: Literal["aeordb"] = msgspec.field(name="iss")
-    issued: int = msgspec.field(name="iat")
-    expires: int = msgspec.field(name="exp")
-    scope: str | None = None
-    key_id: UUID | None = None
+    subject: UUID = msgspec.field(name="sub")  # the user; `ROOT` is root
+    issuer: Literal["aeordb"] = msgspec.field(name="iss")  # always `aeordb`
+    issued: int = msgspec.field(name="iat")  # seconds since the Unix epoch
+    expires: int = msgspec.field(name="exp")  # seconds since the Unix epoch
+    scope: str | None = None  # `sync` for a peer, or absent; other values mean nothing
+    key_id: UUID | None = None  # the API key whose rules limit the bearer
+    # Mark of the login session it belongs to; revoking the session ends the token.
     chain: str | None = None
+    # Always absent: a token that is meant for another service is refused.
     audience: None = msgspec.field(name="aud", default=None)
 
     @property
@@ -178,13 +160,9 @@ def mint(  # one parameter a claim
 def verify(key: SigningKey, token: str, now: int) -> Claims:
     """Return the claims of ``token``, if ``key`` signed it and it has not expired.
 
-    Args:
-        key: The cluster's key.
-        token: As sent, without ``Bearer``.
-        now: Seconds since the Unix epoch; a token is valid for `LEEWAY` seconds after it expires.
-
-    Raises:
-        UnauthorizedError: For every other token, always with the same text.
+    ``token`` comes without ``Bearer``, and is valid for `LEEWAY` seconds after it expires; ``now``
+    is in seconds since the Unix epoch. Every other token gets an `UnauthorizedError` with the same
+    text.
     """
     # Length and form are checked first: a crafted token could make the decoding below slow.
     if len(token) > MAX_TOKEN or not _FORM.match(token):

@@ -21,39 +21,25 @@ MAX_RECORD = 1 << 20  # bytes of JSON
 
 
 class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """The record of a user, which the cluster keeps in the system namespace.
+    """The record of a user, which the cluster keeps in the system namespace."""
 
-    Attributes:
-        user_id: Id of the user, which never changes; never nil, which is root.
-        username: For people; two nodes may have given one name to two users.
-        created_at: Milliseconds since the Unix epoch.
-        updated_at: Milliseconds since the Unix epoch.
-        email: For people; nothing is ever sent to it.
-        tags: For people and programs.
-        rules: The most that any key of the user may do. If empty, only the rules of each key
-            count, and a key without rules may do nothing.
-        bounds: Further lists of rules that have to allow, too; they grant nothing. They come from
-            changes that were made on several nodes at once.
-        is_active: Whether any key of the user works.
-    """
-
-    user_id: UUID
-    username: str
-    created_at: int
-    updated_at: int
-    email: str | None = None
+    user_id: UUID  # id of the user, which never changes; never nil, which is root
+    username: str  # for people; two nodes may have given one name to two users
+    created_at: int  # milliseconds since the Unix epoch
+    updated_at: int  # milliseconds since the Unix epoch
+    email: str | None = None  # for people; nothing is ever sent to it
     tags: tuple[str, ...] = ()
+    # The most that any key of the user may do. If empty, only the rules of each key count, and a
+    # key without rules may do nothing.
     rules: tuple[KeyRule, ...] = ()
+    # Further lists of rules that have to allow, too; they grant nothing. They come from changes
+    # that were made on several nodes at once.
     bounds: tuple[tuple[KeyRule, ...], ...] = ()
-    is_active: bool = True
+    is_active: bool = True  # whether any key of the user works
 
     @classmethod
     def from_json(cls, body: bytes) -> "UserRecord":
-        """Return the record ``body`` holds.
-
-        Raises:
-            BadRequestError: It holds none.
-        """
+        """Return the record ``body`` holds."""
         if len(body) > MAX_RECORD:
             raise BadRequestError("A user record is too long.")
         try:
@@ -98,9 +84,8 @@ def join_records(versions: Sequence[UserRecord]) -> UserRecord:
 def check_username(name: str) -> str:
     """Return a name in its one spelling (NFC).
 
-    Raises:
-        BadRequestError: It is empty, over 64 characters, reserved, could be taken for an id, or
-            has anything but letters, digits and ``.-_+@`` in it.
+    Raises `BadRequestError` if it is empty, over 64 characters, reserved, could be taken for an
+    id, or has anything but letters, digits and ``.-_+@`` in it.
     """
     name = unicodedata.normalize("NFC", name)
     if not name or len(name) > MAX_NAME:
@@ -133,11 +118,7 @@ def duplicates(users: Iterable[UserRecord]) -> set[UUID]:
 
 
 def check_email(email: str) -> str:
-    """Return an email address after checking its form.
-
-    Raises:
-        BadRequestError: It does not have the form of an email address.
-    """
+    """Return an email address after checking its form."""
     local, at, domain = email.rpartition("@")
     is_plain = email.isprintable() and not any(letter.isspace() for letter in email)
     if not (local and at and domain) or not is_plain or len(email) > MAX_EMAIL:
@@ -146,11 +127,7 @@ def check_email(email: str) -> str:
 
 
 def check_tags(tags: Sequence[str]) -> tuple[str, ...]:
-    """Return tags without repetitions, in their order.
-
-    Raises:
-        BadRequestError: There are too many, or one is empty, too long or not printable.
-    """
+    """Return tags without repetitions, in their order."""
     if len(tags) > MAX_TAGS:
         raise BadRequestError(f"there are more than {MAX_TAGS} tags")
     for tag in tags:

@@ -65,9 +65,8 @@ class Chunker:
 
         Read all of them before the next call. Keeps less than `MAX_CHUNK` bytes back.
 
-        Raises:
-            RuntimeError: The chunks do not add up to the data. This is a defect of this module,
-                and the file must not be stored.
+        Raises `RuntimeError` if the chunks do not add up to the data. This is a defect of this
+        module, and the file must not be stored.
         """
         self._due += len(data)
         for chunk in self._cut(data):

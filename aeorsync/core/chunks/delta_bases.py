@@ -33,13 +33,8 @@ def find_replaced(
 ) -> dict[bytes, tuple[bytes, ...]]:
     """Return the old chunks that some new chunks replaced.
 
-    Args:
-        old: References of the file before the change.
-        new: References of the file after the change.
-        wanted: Ids of the new chunks to find bases for.
-
-    Returns:
-        At most `MAX_BASES` old ids by new id. A new chunk that replaced nothing is left out.
+    ``old`` and ``new`` are the references of the file, ``wanted`` the ids to find bases for. Each
+    gets at most `MAX_BASES`; one that replaced nothing is left out.
     """
     places = {name: at for at, (name, _) in enumerate(old)}
     kept = {name for name, _ in new} & places.keys()

@@ -52,11 +52,7 @@ class ReferenceList:
     """
 
     def __init__(self, store: Callable[[bytes, bytes], None]) -> None:
-        """Make an empty list.
-
-        Args:
-            store: Takes the id and the bytes of a finished piece.
-        """
+        """Make an empty list. ``store`` takes the id and the bytes of a finished piece."""
         self._store = store
         self._levels = [_Level()]
 
@@ -105,19 +101,15 @@ class ReferenceList:
 
 @dataclass(slots=True)
 class _Level:
-    """One level of a list under construction.
+    """One level of a list under construction."""
 
-    Attributes:
-        head: All references while the level is short; meaningless once it is long.
-        open: The references of the piece being filled.
-        closed: Full pieces, kept back while the level might stay short.
-        is_long: Whether the level has outgrown `INLINE`.
-    """
-
+    # All references while the level is short; meaningless once it is long.
     head: list[tuple[bytes, int]] = field(default_factory=list)
+    # The references of the piece being filled.
     open: list[tuple[bytes, int]] = field(default_factory=list)
+    # Full pieces, kept back while the level might stay short.
     closed: list[list[tuple[bytes, int]]] = field(default_factory=list)
-    is_long: bool = False
+    is_long: bool = False  # whether the level has outgrown `INLINE`
 
 
 def data_references(
@@ -125,11 +117,8 @@ def data_references(
 ) -> Iterator[tuple[int, bytes, int]]:
     """Find the data chunks that hold bytes ``start`` to ``stop`` of a file.
 
-    Yields:
-        (offset of the chunk in the file, chunk id, chunk size), in file order.
-
-    Raises:
-        CorruptError: The list breaks a rule of this module.
+    Yields the offset of each in the file, its id and its size, in file order. Raises
+    `CorruptError` if the list breaks a rule of this module.
     """
     end = content.size if stop is None else stop
     first = None
@@ -146,8 +135,7 @@ def pieces(content: Content, read: ReadChunk) -> Iterator[bytes]:
 
     A piece that a level names several times is yielded once for that level.
 
-    Raises:
-        CorruptError: The list breaks a rule of this module.
+    Raises `CorruptError` if the list breaks a rule of this module.
     """
     if content.depth:
         yield from _piece_ids(content.refs, content.depth, read, set())
@@ -184,8 +172,7 @@ def _descend(
 def check_piece(body: bytes, size: int) -> bytes:
     """Return ``body`` if it is a piece that covers exactly ``size`` file bytes.
 
-    Raises:
-        CorruptError: It is not.
+    Raises `CorruptError` if it is not.
     """
     if not body or len(body) % REF_SIZE or len(body) > _PIECE_MAX * REF_SIZE:
         raise CorruptError("a manifest piece is torn or too long")
@@ -197,8 +184,7 @@ def check_piece(body: bytes, size: int) -> bytes:
 def check_references(refs: bytes) -> list[tuple[bytes, int]]:
     """Return the (chunk id, bytes below it) pairs of a reference list, in file order.
 
-    Raises:
-        CorruptError: A reference covers zero bytes.
+    Raises `CorruptError` if a reference covers zero bytes.
     """
     if len(refs) == REF_SIZE and any(refs[HASH_SIZE:]):
         return [(refs[:HASH_SIZE], int.from_bytes(refs[HASH_SIZE:]))]  # most files

@@ -45,11 +45,7 @@ def describe(plain: bytes | memoryview) -> bytes:
 
 
 def check_parts(described: bytes) -> bytes:
-    """Return the parts of a chunk as another node or client sent them.
-
-    Raises:
-        BadRequestError: The last part is cut off.
-    """
+    """Return the parts of a chunk as another node or client sent them."""
     if len(described) % _PART.size:
         raise BadRequestError("the parts of a chunk are cut off")
     return described
@@ -58,9 +54,7 @@ def check_parts(described: bytes) -> bytes:
 def write_steps(plain: bytes, described: Sequence[bytes]) -> bytes:
     """Return the steps that make a chunk from the joined old ones.
 
-    Args:
-        plain: The new chunk.
-        described: The parts of each old chunk, as `describe` returns them.
+    ``described`` has the parts of each old chunk, as `describe` returns them.
     """
     places: dict[tuple[int, bytes], int] = {}
     offset = 0
@@ -88,9 +82,8 @@ def follow_steps(steps: bytes, old: bytes, size: int) -> bytes:
 
     Stops as soon as the result is longer than ``size`` bytes.
 
-    Raises:
-        BadRequestError: The steps are cut off, copy from outside the old chunks, or do not make
-            exactly ``size`` bytes.
+    Raises `BadRequestError` if the steps are cut off, copy from outside the old chunks, or do not
+    make exactly ``size`` bytes.
     """
     made = bytearray()
     at = 0

@@ -24,11 +24,7 @@ MAX_NODES: Final = 1000
 
 
 def parse_level(text: str) -> Level:
-    """Return the level that a text names; upper and lower case are the same.
-
-    Raises:
-        BadRequestError: It names none.
-    """
+    """Return the level that a text names; upper and lower case are the same."""
     match text.strip().lower():
         case "eventual" | "0" | "":
             return "eventual"
@@ -59,11 +55,8 @@ def count_needed(level: Level, voters: int) -> int:
 def is_enough(level: Level, holders: AbstractSet[int], voters: AbstractSet[int], own: int) -> bool:
     """Return whether these nodes are enough.
 
-    Args:
-        level: What the client asked for.
-        holders: The nodes that hold the write; only those that vote count.
-        voters: The nodes that vote on it.
-        own: This node, which does not count for a number of *other* nodes.
+    Of the ``holders`` of the write only ``voters`` count, and ``own``, this node, does not count
+    for a number of *other* nodes.
     """
     present = holders & voters
     if isinstance(level, int):

@@ -51,19 +51,12 @@ _Key = Annotated[bytes, msgspec.Meta(max_length=MAX_PATH)]
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
-    """The position of a reader.
+    """The position of a reader."""
 
-    Attributes:
-        epoch: Run of the database that gave `seq` out (`Repository.epoch`).
-        seq: A row of its feed.
-        phase: Whether it is in the feed or in a listing.
-        key: Last tree key that was listed; empty in the feed, and where a listing begins.
-    """
-
-    epoch: _U64
-    seq: _U64
+    epoch: _U64  # run of the database that gave `seq` out (`Repository.epoch`)
+    seq: _U64  # a row of its feed
     phase: Phase = Phase.FEED
-    key: _Key = b""
+    key: _Key = b""  # last tree key that was listed; empty in the feed, and where a listing begins
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -35,11 +35,8 @@ class Fate(Enum):
 def fate_of(file: Entry, deletion: Entry | None, known: Knowledge, *, apart: bool) -> Fate:
     """Decide what becomes of a file that another node does not have.
 
-    Args:
-        file: The entry of the file.
-        deletion: What the other node has in its place; None for nothing.
-        known: What that node knows.
-        apart: Whether the two were in different clusters until now.
+    ``deletion`` is what that node has in its place, None for nothing, and ``known`` what it knows.
+    ``apart`` says whether the two were in different clusters until now.
     """
     if deletion is None:
         return Fate.ASKED if knows(known, file) else Fate.STAYS

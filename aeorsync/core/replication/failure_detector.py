@@ -40,39 +40,25 @@ class Presence(Enum):
 
 
 class DetectorSettings(msgspec.Struct, frozen=True):
-    """The numbers by which nodes are judged.
+    """The numbers by which nodes are judged."""
 
-    Attributes:
-        heartbeat_s: How often peers are asked to send a sign of life.
-        phi_threshold: A node of this phi is suspected.
-        suspicion_s: A node that is silent for so long is suspected, whatever phi says.
-        confirmation_s: A node that has been suspected for so long has failed.
-        samples: How many pauses phi rests on.
-        min_deviation_ms: Pauses are taken to vary by this much at least.
-    """
-
-    heartbeat_s: int = 1
-    phi_threshold: int = 8
-    suspicion_s: int = 5
-    confirmation_s: int = 10
-    samples: int = 200
-    min_deviation_ms: int = 100
+    heartbeat_s: int = 1  # how often peers are asked to send a sign of life
+    phi_threshold: int = 8  # a node of this phi is suspected
+    suspicion_s: int = 5  # a node that is silent for so long is suspected, whatever phi says
+    confirmation_s: int = 10  # a node that has been suspected for so long has failed
+    samples: int = 200  # how many pauses phi rests on
+    min_deviation_ms: int = 100  # pauses are taken to vary by this much at least
 
 
 class FailureDetector:
-    """Judges one node. All times are seconds of one monotonic clock.
-
-    Attributes:
-        presence: Whether the node is there; suspected until it is heard.
-        phi: How unlikely its silence was when `look` was last called.
-        heard_at: When it was last heard; None if it never was.
-    """
+    """Judges one node. All times are seconds of one monotonic clock."""
 
     def __init__(self, settings: DetectorSettings, now: float) -> None:
         """Begin with a node that has not been heard yet."""
+        # Whether the node is there; suspected until it is heard.
         self.presence = Presence.SUSPECTED
-        self.phi = 0.0
-        self.heard_at: float | None = None
+        self.phi = 0.0  # how unlikely its silence was when `look` was last called
+        self.heard_at: float | None = None  # when it was last heard; None if it never was
         self._settings = settings
         self._pauses: deque[float] = deque(maxlen=settings.samples)
         self._due_s = 0.0
@@ -81,9 +67,7 @@ class FailureDetector:
     def heard(self, now: float, due_s: float) -> None:
         """Record a sign of life.
 
-        Args:
-            now: When it came; one that is not newer than all that is known means nothing.
-            due_s: Seconds until the next one is due.
+        One that is not newer than all that is known means nothing. The next is due in ``due_s``.
         """
         if now <= max(self._heard, self._lost):
             return

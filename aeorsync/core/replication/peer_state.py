@@ -94,19 +94,12 @@ def meanings() -> str:
 
 @dataclass(frozen=True, slots=True)
 class ClockSample:
-    """One exchange with a peer's clock, in milliseconds since the Unix epoch.
+    """One exchange with a peer's clock, in milliseconds since the Unix epoch."""
 
-    Attributes:
-        sent: Our clock when the request left.
-        received: The peer's clock when the request arrived.
-        answered: The peer's clock when the answer left.
-        returned: Our clock when the answer arrived.
-    """
-
-    sent: float
-    received: float
-    answered: float
-    returned: float
+    sent: float  # our clock when the request left
+    received: float  # the peer's clock when the request arrived
+    answered: float  # the peer's clock when the answer left
+    returned: float  # our clock when the answer arrived
 
     @property
     def round_trip_ms(self) -> float:
@@ -121,19 +114,12 @@ class ClockSample:
 
 @dataclass(frozen=True, slots=True)
 class ClockEstimate:
-    """An estimate of a peer's clock, made from several samples.
+    """An estimate of a peer's clock, made from several samples."""
 
-    Attributes:
-        offset_ms: Lead of the peer's clock over ours.
-        round_trip_ms: The shortest round trip.
-        jitter_ms: Mean change from one round trip to the next.
-        samples: How many exchanges this rests on; 0 when nothing is known.
-    """
-
-    offset_ms: float = 0.0
-    round_trip_ms: float = 0.0
-    jitter_ms: float = 0.0
-    samples: int = 0
+    offset_ms: float = 0.0  # lead of the peer's clock over ours
+    round_trip_ms: float = 0.0  # the shortest round trip
+    jitter_ms: float = 0.0  # mean change from one round trip to the next
+    samples: int = 0  # how many exchanges this rests on; 0 when nothing is known
 
 
 MIN_SAMPLES = 3

@@ -11,23 +11,14 @@ _REF_SIZE = 40
 
 @dataclass(frozen=True, slots=True)
 class TreePosition:
-    """The id of a tree node, and what the tree nodes above it state about it.
+    """The id of a tree node, and what the tree nodes above it state about it."""
 
-    Attributes:
-        name: Its id.
-        level: Its level; None for a root, which may have any.
-        after: All its keys are greater; None for the first node of its level.
-        last: Its last key; None for a root.
-        count: Items below it; None for a root.
-        is_rightmost: Whether nothing of its level comes after it.
-    """
-
-    name: bytes
-    level: int | None = None
-    after: bytes | None = None
-    last: bytes | None = None
-    count: int | None = None
-    is_rightmost: bool = True
+    name: bytes  # its id
+    level: int | None = None  # its level; None for a root, which may have any
+    after: bytes | None = None  # all its keys are greater; None for the first node of its level
+    last: bytes | None = None  # its last key; None for a root
+    count: int | None = None  # items below it; None for a root
+    is_rightmost: bool = True  # whether nothing of its level comes after it
 
 
 def children(place: TreePosition, node: Node) -> list[TreePosition]:

@@ -145,23 +145,14 @@ class _Walk:
 
 @dataclass(frozen=True, slots=True)
 class TreePosition:
-    """The position of a tree node, and the properties that follow from it.
+    """The position of a tree node, and the properties that follow from it."""
 
-    Attributes:
-        name: Its id.
-        level: Its level; None for a root, whose level is not known beforehand.
-        after: All its keys are greater; None at the left edge of the tree.
-        last: Its last key; None for a root.
-        count: How many items lie below; None for a root.
-        is_edge: Whether nothing of its tree is to the right of it.
-    """
-
-    name: bytes
-    level: int | None = None
-    after: bytes | None = None
-    last: bytes | None = None
-    count: int | None = None
-    is_edge: bool = True
+    name: bytes  # its id
+    level: int | None = None  # its level; None for a root, whose level is not known beforehand
+    after: bytes | None = None  # all its keys are greater; None at the left edge of the tree
+    last: bytes | None = None  # its last key; None for a root
+    count: int | None = None  # how many items lie below; None for a root
+    is_edge: bool = True  # whether nothing of its tree is to the right of it
 
     @property
     def start(self) -> bytes:
@@ -171,12 +162,7 @@ class TreePosition:
 
 @dataclass(frozen=True, slots=True)
 class Ours:
-    """Our own tree, as it is now.
-
-    Attributes:
-        root: Its root.
-        read: Fetches its nodes.
-    """
+    """Our own tree, as it is now."""
 
     root: bytes
     read: Reader
@@ -245,19 +231,15 @@ class Descent:
     def check(self, name: bytes, body: bytes) -> None:
         """Check a needed node against its name, its position and the rules of the tree.
 
-        Raises:
-            BadRequestError: It fails one of the checks.
+        Raises `BadRequestError` if it fails one of the checks.
         """
         check_node(body, self._wanted[self._level_of[name]][name])
 
     def take(self, name: bytes, body: bytes, ours: Ours) -> Iterator[Difference]:
         """Check a needed node, and compare it with our tree.
 
-        Returns:
-            The differences that this node reveals, ascending. Read them before the next step.
-
-        Raises:
-            BadRequestError: The node fails one of the checks of `check_node`.
+        Returns the differences that this node reveals, ascending. Read them before the next step.
+        Raises `BadRequestError` if the node fails one of the checks of `check_node`.
         """
         place = self._wanted[self._level_of.pop(name)].pop(name)
         node = check_node(body, place)
@@ -282,8 +264,7 @@ class Descent:
 def check_node(body: bytes, place: TreePosition) -> Node:
     """Decode a node and check that it fits its position.
 
-    Raises:
-        BadRequestError: It does not fit; the text says why.
+    Raises `BadRequestError` if it does not fit; the text says why.
     """
     if node_id(body) != place.name:
         raise BadRequestError("a tree node does not match its name")

@@ -52,34 +52,20 @@ def is_boundary(level: int, key: bytes) -> bool:
 
 
 class Edited(msgspec.Struct, frozen=True):
-    """The result of an edit.
-
-    Attributes:
-        root: Id of the new root.
-        made: New nodes by id, to be stored before the root is published.
-        dropped: Ids of nodes of the old tree that the new tree does not use.
-        nodes: The new nodes once more, decoded.
-    """
+    """The result of an edit."""
 
     root: bytes
-    made: dict[bytes, bytes]
-    dropped: set[bytes]
-    nodes: dict[bytes, Node]
+    made: dict[bytes, bytes]  # new nodes by id, to be stored before the root is published
+    dropped: set[bytes]  # ids of nodes of the old tree that the new tree does not use
+    nodes: dict[bytes, Node]  # the new nodes once more, decoded
 
 
 class Leaf(msgspec.Struct, frozen=True, gc=False):
-    """A leaf that was cut ahead: its items give this leaf wherever they follow a cut.
+    """A leaf that was cut ahead: its items give this leaf wherever they follow a cut."""
 
-    Attributes:
-        items: Its keys, each with its value.
-        node: The leaf.
-        body: The same, encoded.
-        name: Its id.
-    """
-
-    items: list[tuple[bytes, bytes]]
+    items: list[tuple[bytes, bytes]]  # its keys, each with its value
     node: Node
-    body: bytes
+    body: bytes  # the same, encoded
     name: bytes
 
 
@@ -170,11 +156,8 @@ def _edit_within(
 ) -> tuple[bytes, int]:
     """Make the few edits that move no cut, as most single ones do.
 
-    Returns:
-        The id of the new node, and how many more items there are below it.
-
-    Raises:
-        _NewCutsError: They may move one, so `_edit_level` has to make them.
+    Returns the id of the new node, and how many more items there are below it. Raises
+    `_NewCutsError` if they may move one, so `_edit_level` has to make them.
     """
     node = work.node(name)
     work.dropped.add(name)

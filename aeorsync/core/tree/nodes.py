@@ -19,17 +19,11 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 class Node(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One tree node: two parallel lists, with keys strictly ascending.
+    """One tree node: two parallel lists, with keys strictly ascending."""
 
-    Attributes:
-        level: 0 for a leaf.
-        keys: Keys; above level 0 the last key of each child.
-        values: Entry bytes; above level 0 child references (`child_id`, `child_count`).
-    """
-
-    level: int
-    keys: list[bytes]
-    values: list[bytes]
+    level: int  # 0 for a leaf
+    keys: list[bytes]  # keys; above level 0 the last key of each child
+    values: list[bytes]  # entry bytes; above level 0 child references (`child_id`, `child_count`)
 
 
 _decoder = msgspec.msgpack.Decoder(Node)
@@ -41,11 +35,7 @@ def encode_node(node: Node) -> bytes:
 
 
 def decode_node(body: bytes) -> Node:
-    """Read a node and check its form.
-
-    Raises:
-        CorruptError: The bytes are not a node.
-    """
+    """Read a node and check its form."""
     try:
         node = _decoder.decode(body)
     except UNREADABLE as error:
@@ -81,12 +71,7 @@ class Finder:
     __slots__ = ("_high", "_keys", "_low", "_read", "_root", "_values")
 
     def __init__(self, root: bytes, read: Reader) -> None:
-        """Prepare to search a tree; reads nothing yet.
-
-        Args:
-            root: Id of the root.
-            read: Fetches nodes.
-        """
+        """Prepare to search a tree; reads nothing yet."""
         self._root = root
         self._read = read
         # A leaf that decides about no key: all keys k with low < k <= high, high None for no end.

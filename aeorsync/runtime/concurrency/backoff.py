@@ -7,11 +7,7 @@ def backoff(failures: int, base: float, cap: float, jitter: float) -> float:
     The pause doubles with each failure up to ``cap``. Half of it is random, so that nodes which
     failed together do not all try again at the same time.
 
-    Args:
-        failures: Failures in a row before this pause, from 1.
-        base: Seconds after the first failure, without the random part.
-        cap: The longest pause in seconds.
-        jitter: Random, from 0 to 1.
+    ``failures`` in a row count from 1, and the first pause is ``base``; ``jitter`` is 0 to 1.
     """
     # Beyond 64 doublings any base has met its cap, and a float would overflow.
     longest = min(cap, base * 2.0 ** min(max(failures - 1, 0), 64))

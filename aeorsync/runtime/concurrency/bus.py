@@ -24,15 +24,10 @@ MAX_QUEUE = 1024  # events that wait for one listener
 
 @dataclass(frozen=True, slots=True)
 class Batch(Generic[T]):
-    """Events that a listener has not received yet.
-
-    Attributes:
-        events: In the order they were published.
-        lagged: Whether others were dropped before these.
-    """
+    """Events that a listener has not received yet."""
 
     events: list[T]
-    lagged: bool
+    lagged: bool  # whether others were dropped before these
 
 
 class Listener(Generic[T]):
@@ -111,8 +106,7 @@ class Bus(Generic[T]):
     def listen(self, limit: int = MAX_QUEUE) -> Iterator[Listener[T]]:
         """Yield a listener for what is published from now on.
 
-        Args:
-            limit: Events that may wait before the listener counts as lagged, at least 1.
+        When more than ``limit`` events wait, at least 1, the listener counts as lagged.
         """
         listener: Listener[T] = Listener(limit)
         if self._closed:

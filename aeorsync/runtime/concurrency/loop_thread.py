@@ -48,13 +48,9 @@ class Portal:
         If the caller is interrupted while waiting (Ctrl-C), the coroutine is cancelled, and the
         interrupt is raised after it has ended.
 
-        Args:
-            work: The coroutine.
-            calls: Functions that this thread calls, one after the other, while the coroutine runs.
-
-        Raises:
-            RuntimeError: The call comes from a forked process or from the portal's own thread, and
-                would wait for ever.
+        Meanwhile this thread calls the functions in ``calls``, one after the other. Raises
+        `RuntimeError` in a forked process or in the portal's own thread, where it would wait for
+        ever.
         """
         if self.is_elsewhere or threading.current_thread() is self._thread:
             work.close()
@@ -79,11 +75,9 @@ class Portal:
     ) -> None:
         """Close something that a coroutine of this portal opened, unless it went with its loop.
 
-        Args:
-            closing: Closes it; harmless when repeated.
-            users: What uses it: kept for ever in a forked process, where nothing may be closed.
-            waits: False where the caller may be any thread at any moment, such as one that
-                collects garbage.
+        ``closing`` has to be harmless when repeated. In a forked process nothing may be closed, so
+        ``users`` are kept for ever there. ``waits`` is False where the caller may be any thread at
+        any moment, such as one that collects garbage.
         """
         if self.is_elsewhere:
             self.leave(*users)
@@ -124,14 +118,10 @@ class Portal:
 
 
 class _UnderWay(Generic[T]):
-    """A coroutine that another thread waits for.
-
-    Attributes:
-        result: Done when the coroutine has ended, never before.
-    """
+    """A coroutine that another thread waits for."""
 
     def __init__(self, work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> None:
-        self.result: Future[T] = Future()
+        self.result: Future[T] = Future()  # done when the coroutine has ended, never before
         self._loop = loop
         self._task: asyncio.Task[T] | None = None
         loop.call_soon_threadsafe(self._begin, work)

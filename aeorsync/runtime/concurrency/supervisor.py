@@ -28,10 +28,8 @@ _log = get_logger(__name__)
 class Supervisor:
     """Owns named background loops; made and used in one event loop.
 
-    Args:
-        jitter: Returns a random number from 0 to 1.
-        base: Seconds of the first pause after a failure.
-        cap: Seconds of the longest pause; a loop that ran longer starts counting again.
+    Pauses grow from ``base`` to ``cap`` seconds; a loop that ran longer than that starts counting
+    again.
     """
 
     def __init__(
@@ -59,8 +57,7 @@ class Supervisor:
     def start(self, name: str, loop: Callable[[], Awaitable[None]]) -> None:
         """Call ``loop`` in the background.
 
-        Raises:
-            ValueError: A loop of this name is running.
+        Raises `ValueError` if a loop of this name is running.
         """
         if name in self._tasks:
             message = f"{name} is running"

@@ -58,11 +58,9 @@ class WorkerPool(Protocol):
     ) -> QueueWorker:
         """Serve a queue by calling ``serve`` again and again.
 
-        Args:
-            name: Name of the thread, for people.
-            serve: Waits until the queue has items, and processes them. Returns False at the end of
-                the queue.
-            is_waited_for: Whether the queue has items; for a worker pool that must not wait.
+        ``serve`` waits until the queue has items, and processes them; it returns False at the end
+        of the queue. ``is_waited_for`` tells a pool that must not wait whether the queue has
+        items.
         """
 
 

@@ -32,9 +32,7 @@ class Throttle:
     async def pay(self, size: int, timer: asyncio.Timeout | None = None) -> None:
         """Wait as long as ``size`` bytes take at this rate; call this after they have passed.
 
-        Args:
-            size: Bytes.
-            timer: A deadline for the peer, which is extended by the time waited here.
+        ``timer`` is a deadline for the peer, which is extended by the time waited here.
         """
         self._bucket.take(size, _now())
         while (wait := self._bucket.wait_s(_now())) > 0:
@@ -55,9 +53,8 @@ BURST_S = 0.25
 class Bucket:
     """Computes how long to wait so that amounts pass at a limited rate.
 
-    Args:
-        rate: Most per second on average; 0 for no limit.
-        now: Seconds, by any clock that never goes back; the same as in every other call.
+    ``rate`` is the most per second on average; 0 for no limit. ``now`` is in seconds, always by
+    the same clock, which never goes back.
     """
 
     def __init__(self, rate: float, now: float) -> None:

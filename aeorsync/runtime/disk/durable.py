@@ -46,11 +46,6 @@ def start_writing(descriptor: int, start: int, size: int) -> None:
     The disk then writes while more data is coming, and `sync_file` has less to wait for. This call
     does not wait for the disk, so write errors are still reported by `sync_file`. It does nothing
     on systems without such a call.
-
-    Args:
-        descriptor: The open file.
-        start: Offset of the part in bytes.
-        size: Size of the part in bytes.
     """
     sync_file_range = _call("sync_file_range")
     if sync_file_range is not None:
@@ -73,9 +68,7 @@ def sync_folder(path: Path) -> None:
 def make_folders(path: Path, mode: int = 0o777) -> None:
     """Create a folder and all missing folders above it; durable.
 
-    Args:
-        path: The folder; nothing happens if it exists.
-        mode: Permission bits of the folder itself, reduced by the umask.
+    Nothing happens if it exists. ``mode`` is for the folder itself, and reduced by the umask.
     """
     if path.is_dir():
         return
@@ -98,8 +91,7 @@ def sync_system(descriptor: int) -> None:
 
     For many small files this is much faster than `sync_file` for each.
 
-    Raises:
-        OSError: The disk failed. Reported only where `sync_system_tells` is true.
+    Raises `OSError` if the disk failed. Reported only where `sync_system_tells` is true.
     """
     if _syncfs(descriptor):
         number = ctypes.get_errno()
@@ -133,10 +125,7 @@ def write_once(path: Path, data: bytes, mode: int = 0o600) -> None:
     A reader finds the old file or the new one, never a part of it, even after a crash. A crash may
     leave a temporary file, ``.<name>.<random>.tmp``.
 
-    Args:
-        path: The file; its folder exists.
-        data: The whole contents.
-        mode: Permission bits, which are not reduced by the umask.
+    Its folder has to exist. ``mode`` is not reduced by the umask.
     """
     staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.tmp")
     try:
@@ -152,9 +141,7 @@ def write_once(path: Path, data: bytes, mode: int = 0o600) -> None:
 def publish(staged: Path, path: Path) -> None:
     """Rename a finished, synced file to ``path``, and replace any file there; durable.
 
-    Args:
-        staged: The finished file, in the folder of ``path``.
-        path: The final name.
+    Both are in the same folder.
     """
     staged.replace(path)
     sync_folder(path.parent)

@@ -35,17 +35,11 @@ class Mask(IntFlag):
 
 
 class Event(NamedTuple):
-    """A change in a watched folder.
+    """A change in a watched folder."""
 
-    Attributes:
-        watch: Number of the watched folder, from `watch`; -1 for an overflow.
-        mask: Kinds of the change.
-        name: The entry of the folder that changed; empty for the folder itself.
-    """
-
-    watch: int
+    watch: int  # number of the watched folder, from `watch`; -1 for an overflow
     mask: Mask
-    name: str
+    name: str  # the entry of the folder that changed; empty for the folder itself
 
 
 def _find() -> ctypes.CDLL | None:
@@ -64,8 +58,7 @@ def available() -> bool:
 def open_queue() -> int:
     """Open a non-blocking queue of events; the caller closes it.
 
-    Raises:
-        OSError: The user has too many queues.
+    Raises `OSError` if the user has too many queues.
     """
     return _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
 
@@ -73,8 +66,7 @@ def open_queue() -> int:
 def watch(queue: int, folder: int, mask: Mask) -> int:
     """Watch a folder that is held open, and return its number; the same one when repeated.
 
-    Raises:
-        OSError: ENOSPC when the user watches as many folders as the system allows.
+    Raises `OSError` (ENOSPC) when the user watches as many folders as the system allows.
     """
     return _call("inotify_add_watch", queue, f"/proc/self/fd/{folder}".encode(), int(mask))
 
@@ -88,8 +80,7 @@ def unwatch(queue: int, number: int) -> None:
 def read(queue: int) -> Iterator[Event]:
     """Yield events that were not read yet, perhaps not all of them.
 
-    Raises:
-        BlockingIOError: There are none.
+    Raises `BlockingIOError` if there are none.
     """
     data = os.read(queue, _BUFFER)
     at = 0

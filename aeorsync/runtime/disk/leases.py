@@ -30,8 +30,7 @@ def is_open_for_writing(handle: int) -> bool:
     It is unknown for files of other users, and where the system or the disk has no leases. On NFS
     and SMB it may also be unknown for programs of other users and of other machines.
 
-    Args:
-        handle: The file, open for reading only.
+    ``handle`` has to be open for reading only.
     """
     if not _is_refused(handle):
         return False
@@ -44,8 +43,7 @@ def date_next_write(handle: int) -> None:
     A program that has mapped a file dates it by its first write to a page, and not by later ones,
     until that page was written to the disk.
 
-    Args:
-        handle: The file, open for reading only.
+    ``handle`` has to be open for reading only.
     """
     if _is_refused(handle):
         with suppress(OSError):

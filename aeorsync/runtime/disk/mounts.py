@@ -34,11 +34,7 @@ _ESCAPED: Final = re.compile(rb"\\([0-7]{3})")
 def kind(handle: int) -> str:
     """Return the type of the file system as ``mount`` shows it, like ``ext4`` or ``fuse.sshfs``.
 
-    Args:
-        handle: An open file or folder.
-
-    Returns:
-        An empty string where the system does not provide the type.
+    It is empty where the system does not provide it.
     """
     mount = number(handle)
     with suppress(OSError, IndexError):
@@ -88,8 +84,7 @@ def place_on_disk(folder: str) -> tuple[str, str] | None:
 def inside(folder: str) -> frozenset[str]:
     """Return the paths below a folder at which something is mounted, relative to the folder.
 
-    Args:
-        folder: Its absolute path, without symlinks.
+    The folder is given by its absolute path, without symlinks.
     """
     head = os.path.join(folder, "")  # noqa: PTH118 - the root has its slash already
     with suppress(OSError, IndexError):

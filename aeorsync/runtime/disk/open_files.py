@@ -12,12 +12,7 @@ _QUIET: Final = getattr(os, "O_NOATIME", 0)
 def open_to_read(name: str, folder: int) -> int:
     """Open a file or folder, without changing its access time if the system lets us.
 
-    Args:
-        name: A single component.
-        folder: Handle of the folder that contains it.
-
-    Raises:
-        OSError: The system refused, or it is a symlink.
+    ``name`` is a single component in the open ``folder``. A symlink is refused with an `OSError`.
     """
     try:
         return os.open(name, _READ | _QUIET, dir_fd=folder)
@@ -31,9 +26,6 @@ def entries(folder: int) -> Iterator[os.DirEntry[str]]:
 
     The folder is opened again for this, because some disks list an open folder only once: on sshfs
     it is empty the second time.
-
-    Raises:
-        OSError: The system refused.
     """
     handle = os.open(".", _LIST, dir_fd=folder)
     try:

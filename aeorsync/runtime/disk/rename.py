@@ -62,13 +62,10 @@ _renameat2: Callable[..., int] | None = _late
 def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
     """Give an entry another name, which must be free.
 
-    Returns:
-        The inode number of the entry under the new name if it changed, else 0. It changes on some
-        FUSE file systems (sshfs), which number names instead of files.
-
-    Raises:
-        FileExistsError: The name is taken; nothing happened.
-        OSError: The system refused; nothing happened.
+    Returns the inode number of the entry under the new name if it changed, else 0. It changes on
+    some FUSE file systems (sshfs), which number names instead of files. Raises `FileExistsError`
+    if the name is taken; nothing happened. Raises `OSError` if the system refused; nothing
+    happened.
     """
     if _rename(folder, name, to_folder, to_name, _NOREPLACE):
         return 0
@@ -91,9 +88,8 @@ def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
 def exchange(folder: int, name: str, to_folder: int, to_name: str) -> None:
     """Swap the files or folders of two names.
 
-    Raises:
-        NoExchangeError: The file system cannot do this; nothing happened.
-        OSError: The system refused, or a name does not exist; nothing happened.
+    Raises `NoExchangeError` if the file system cannot do this; nothing happened. Raises `OSError`
+    if the system refused, or a name does not exist; nothing happened.
     """
     if not _rename(folder, name, to_folder, to_name, _EXCHANGE):
         raise NoExchangeError(errno.EOPNOTSUPP, "this file system cannot swap two names")

@@ -49,71 +49,46 @@ class Put(msgspec.Struct, frozen=True, gc=False):
 
 
 class Folder(msgspec.Struct, frozen=True, gc=False):
-    """A folder to make.
-
-    Attributes:
-        path: Path of the folder.
-        mtime: Nanoseconds since the Unix epoch; None for now.
-        closed: Read permissions to remove; see `core.modes`.
-    """
+    """A folder to make."""
 
     path: TreePath
-    mtime: int | None = None
-    closed: int = 0
+    mtime: int | None = None  # nanoseconds since the Unix epoch; None for now
+    closed: int = 0  # read permissions to remove; see `core.modes`
 
 
 class Delete(msgspec.Struct, frozen=True, gc=False):
-    """A path to delete.
-
-    Attributes:
-        path: The path.
-        base: The versions that the client had seen; None for all.
-        is_folder: The client had seen a folder; anything else at the path stays.
-    """
+    """A path to delete."""
 
     path: TreePath
-    base: Vector | None = None
-    is_folder: bool = False
+    base: Vector | None = None  # the versions that the client had seen; None for all
+    is_folder: bool = False  # the client had seen a folder; anything else at the path stays
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The changes that one client asks for.
-
-    Attributes:
-        access: Permissions of the client.
-        deletes: Paths to delete, deepest first.
-        folders: Folders to make.
-        puts: Files to write, then symlinks.
-        refuses: Refuse the whole batch if a path has a version that its base does not cover;
-            otherwise that version stays, as a conflict.
-        known: The versions this node knew before. With it, deleting a file that has not arrived
-            here yet is refused: the tombstone could not cover it, so it would reappear when it
-            arrives. None to refuse no deletion for that reason.
-    """
+    """The changes that one client asks for."""
 
     access: Access
-    deletes: Sequence[Delete] = ()
+    deletes: Sequence[Delete] = ()  # paths to delete, deepest first
     folders: Sequence[Folder] = ()
-    puts: Sequence[Put] = ()
+    puts: Sequence[Put] = ()  # files to write, then symlinks
+    # Refuse the whole batch if a path has a version that its base does not cover; otherwise that
+    # version stays, as a conflict.
     refuses: bool = False
+    # The versions this node knew before. With it, deleting a file that has not arrived here yet is
+    # refused: the tombstone could not cover it, so it would reappear when it arrives. None to
+    # refuse no deletion for that reason.
     known: Knowledge | None = None
 
 
 class Done(msgspec.Struct, frozen=True, gc=False):
-    """The result for one path.
-
-    Attributes:
-        path: The path.
-        version: The version that has the change, new or already there; None if there was nothing
-            to do.
-        is_conflict: Whether the path is in conflict now.
-        is_alone: Whether a file or symlink is the only version at its path, deleted ones included.
-    """
+    """The result for one path."""
 
     path: TreePath
+    # The version that has the change, new or already there; None if there was nothing to do.
     version: Version | None = None
     is_conflict: bool = False
+    # Whether a file or symlink is the only version at its path, deleted ones included.
     is_alone: bool = False
 
 
@@ -129,8 +104,7 @@ class Outcome:
 def run(draft: Draft, batch: Batch) -> Outcome:
     """Make the changes of a batch.
 
-    Raises:
-        AeorError: A change cannot be made; ``path`` says which.
+    Raises `AeorError` if a change cannot be made; ``path`` says which.
     """
     return Outcome(
         [_delete(draft, batch, change) for change in batch.deletes],

@@ -21,21 +21,16 @@ Tags: TypeAlias = tuple[Vector | None, ...] | Literal["*"] | None
 
 
 class Conditions(msgspec.Struct, frozen=True, gc=False):
-    """The conditions of a client, and the versions it has seen.
+    """The conditions of a client, and the versions it has seen."""
 
-    Attributes:
-        if_match: Refuse with 412 unless the current entry is one of these ("*": any).
-        if_none_match: Refuse with 412 if the current entry is one of these ("*": any).
-        base: The versions that the client had seen; a version it had not seen stays as a
-            conflict. None: it has seen all current versions.
-        states_again: Write a new version even if the current one has the same state already.
-        unchanged_since: Refuse with 412 if the path changed after this second (`Entry.changed`).
-    """
-
-    if_match: Tags = None
-    if_none_match: Tags = None
+    if_match: Tags = None  # refuse with 412 unless the current entry is one of these ("*": any)
+    if_none_match: Tags = None  # refuse with 412 if the current entry is one of these ("*": any)
+    # The versions that the client had seen; a version it had not seen stays as a conflict. None:
+    # it has seen all current versions.
     base: Vector | None = None
+    # Write a new version even if the current one has the same state already.
     states_again: bool = False
+    # Refuse with 412 if the path changed after this second (`Entry.changed`).
     unchanged_since: int | None = None
 
 
@@ -45,9 +40,7 @@ NO_CONDITIONS = Conditions()
 def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
     """Return the entry at a path, if the conditions hold.
 
-    Raises:
-        BadRequestError: The path is the root, which cannot be changed.
-        PreconditionError: A condition does not hold.
+    Raises `PreconditionError` if a condition does not hold. The root cannot be changed.
     """
     if path == ROOT:
         raise BadRequestError("the root is not a file")
@@ -74,11 +67,7 @@ def stated(
     A client that got no answer sends its edit again, with the same base. By then, its first try
     has replaced the versions that the base covers, and its own version is there.
 
-    Args:
-        entry: The current entry.
-        old: Its visible versions.
-        base: The base of the edit.
-        says: Whether a version has the state that the client writes.
+    ``says`` tells whether a version has the state that the client writes.
     """
     if entry is None or old is None:
         return None

@@ -34,11 +34,8 @@ def known_by_now(
 ) -> Vector | None:
     """Return a base with the versions that its client knows by a former name.
 
-    Args:
-        draft: The draft.
-        path: The path.
-        base: The versions that the client had seen; None for all.
-        deletes: Whether it deletes them. Then only what the same author has written anew counts.
+    ``base`` is what the client had seen; None for all. If it ``deletes`` them, only what the same
+    author has written anew counts.
     """
     key = to_key(path)
     entry = draft.entry(key) if base else None

@@ -67,17 +67,11 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
 
 
 class LinkState(msgspec.Struct, frozen=True, gc=False):
-    """A symlink as a client sends it; None takes a default.
-
-    Attributes:
-        target: The path it points to.
-        content: Hash and size of the target's text.
-        mtime: Nanoseconds since the Unix epoch.
-    """
+    """A symlink as a client sends it; None takes a default."""
 
     target: str
-    content: Content
-    mtime: int | None = None
+    content: Content  # hash and size of the target's text
+    mtime: int | None = None  # nanoseconds since the Unix epoch
 
     def is_stated_by(self, version: Version) -> bool:
         """Whether a version says all of this already."""
@@ -276,10 +270,8 @@ def _give_way(draft: Draft, path: TreePath, kind: Kind, access: Access, *, repla
     is written over, so it stays until then: versions that the client had not seen can stay beside
     the new one.
 
-    Raises:
-        ConflictError: Something is there, and is not to be replaced; or what is hidden from the
-            client stays.
-        NotFoundError: The client may not replace it.
+    Raises `ConflictError` if something is there, and is not to be replaced; or what is hidden from
+    the client stays. Raises `NotFoundError` if the client may not replace it.
     """
     if not is_taken(draft, path, access, kind):
         return
@@ -408,13 +400,8 @@ def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed
 def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
     """Delete the live entry at a path, and nothing inside it.
 
-    Args:
-        draft: The draft to edit.
-        path: The path.
-        base: The versions that the client had seen; others stay (`keep_rest`). None for all.
-
-    Returns:
-        The deletion; None if something else stays in the place of what was deleted.
+    Versions that the client had not seen (``base``; None for all) stay; see `keep_rest`. Returns
+    the deletion; None if something else stays in the place of what was deleted.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     if entry is None or sight is None:

@@ -23,8 +23,8 @@ from aeorsync.storage.commit.draft import Draft
 def require_put(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may write to a path; see the table.
 
-    Raises:
-        NotFoundError: It may not, or a file that is hidden from it is in place of a parent folder.
+    Raises `NotFoundError` if it may not, or a file that is hidden from it is in place of a parent
+    folder.
     """
     if not access.is_everything:
         op = Op.CREATE if draft.live(path) is None else Op.UPDATE
@@ -34,8 +34,8 @@ def require_put(draft: Draft, path: TreePath, access: Access) -> None:
 def require_new(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may create a path; see the table.
 
-    Raises:
-        NotFoundError: It may not, or a file that is hidden from it is in place of a parent folder.
+    Raises `NotFoundError` if it may not, or a file that is hidden from it is in place of a parent
+    folder.
     """
     if not access.is_everything:
         _require(draft, path, access, Op.CREATE)
@@ -73,8 +73,7 @@ def has_known(draft: Draft, path: TreePath, access: Access) -> bool:
 def within(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
     """Return the paths at which the client may do ``op``, without those hidden from it.
 
-    Raises:
-        NotFoundError: The client may know of a path, but may not do ``op`` there.
+    Raises `NotFoundError` if the client may know of a path, but may not do ``op`` there.
     """
     chosen = []
     for path in map(from_key, keys):
@@ -88,8 +87,7 @@ def within(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
 def require_move(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
     """Check that the client may create the target, and cannot read more after the move.
 
-    Raises:
-        NotFoundError: It may not, or it could read the target but not the source.
+    Raises `NotFoundError` if it may not, or it could read the target but not the source.
     """
     if access.may(target, Op.READ) and not access.may(source, Op.READ):
         raise missing(source)
@@ -99,8 +97,7 @@ def require_move(draft: Draft, source: TreePath, target: TreePath, access: Acces
 def require_copy(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
     """Check that the client may write to the target; an existing folder is only filled.
 
-    Raises:
-        NotFoundError: It may not.
+    Raises `NotFoundError` if it may not.
     """
     copied, there = draft.live(source), draft.live(target)
     if copied is not None and there is not None:

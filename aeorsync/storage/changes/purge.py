@@ -40,13 +40,8 @@ _ID: Final = re.compile(rb"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     """Replace all that the present trees have at a path and in it by deletions without content.
 
-    Args:
-        draft: A draft with a commit of its own (`PlainRepository.commit`).
-        path: A file, a symlink, or a folder with all that is in it.
-        seen: The versions that were seen in the past of the path.
-
-    Returns:
-        All versions that were seen.
+    The draft needs a commit of its own (`PlainRepository.commit`). ``seen`` has the versions that
+    were seen in the past of the path; all that were seen are returned.
     """
     nothing = State(
         kind=Kind.DIRECTORY,
@@ -89,10 +84,7 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
 
     The last name of what is kept of the past ends with the id of the version whose state it is.
 
-    Args:
-        root: Root of the tree, of live entries or of tombstones.
-        read: Reads its nodes.
-        path: The path.
+    The tree may be that of live entries, or that of tombstones.
     """
     own = to_key(path)
     for place in (own, *(folder + b"\0" + own for folder in _folders(root, read, to_key(FORKS)))):

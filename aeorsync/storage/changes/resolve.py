@@ -32,14 +32,8 @@ from aeorsync.storage.commit.path_state import State, state_of
 def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING) -> Version:
     """Resolve a conflict on all nodes: one version replaces all others.
 
-    Args:
-        draft: The draft to edit.
-        path: The path in conflict.
-        pick: ``winner``, ``loser`` (the highest-ranked one), or the id of a version.
-        access: Permissions of the client.
-
-    Raises:
-        NotFoundError: There is no conflict, or no such version.
+    ``pick`` is ``winner``, ``loser`` (the highest-ranked one), or the id of a version. Raises
+    `NotFoundError` if there is no conflict, or no such version.
     """
     entry = draft.entry(to_key(path))
     sight = draft.live(path)
@@ -55,8 +49,7 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
 def choose(path: TreePath, entry: Entry, pick: str) -> Version:
     """Return the version of an entry that ``pick`` means; see `resolve`.
 
-    Raises:
-        NotFoundError: It means none.
+    Raises `NotFoundError` if it means none.
     """
     sight = visible_versions(entry)
     words = {"winner": sight.winner, "loser": next(iter(sight.losers), None)}
@@ -69,12 +62,9 @@ def choose(path: TreePath, entry: Entry, pick: str) -> Version:
 def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
     """Give up one losing version; other losers stay in conflict.
 
-    Returns:
-        A new version with the state of the winner, which covers the version given up.
-
-    Raises:
-        ConflictError: It is what readers see.
-        NotFoundError: There is no conflict, or no such version in it.
+    Returns a new version with the state of the winner, which covers the version given up. Raises
+    `ConflictError` if it is what readers see, and `NotFoundError` if there is no conflict, or no
+    such version in it.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     if entry is None or sight is None or not sight.losers:
@@ -119,21 +109,12 @@ def keep_both(
 
     No bytes are copied: the new files refer to the same chunks.
 
-    Args:
-        draft: The draft to edit.
-        path: The path in conflict.
-        name: Name of the first copy; further ones are numbered. Empty for the names that synced
-            folders give to conflict copies.
-        pick: What stays, see `resolve`; None for the folder if there is one, else the winner.
-        access: Permissions of the client.
-
-    Returns:
-        The version that readers see at the path from now on, and the copies, best first.
-
-    Raises:
-        NotFoundError: There is no conflict, or no such version, or the client may not create the
-            copies.
-        ConflictError: A name is taken, or a file was picked where a folder has content.
+    ``name`` is that of the first copy; further ones are numbered. Empty for the names that synced
+    folders give to conflict copies. ``pick`` is what stays, see `resolve`; None for the folder if
+    there is one, else the winner. Returns the version that readers see at the path from now on,
+    and the copies, best first. Raises `NotFoundError` if there is no conflict, or no such version,
+    or the client may not create the copies, and `ConflictError` if a name is taken, or a file was
+    picked where a folder has content.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     has_content = sight is not None and has_known(draft, path, access)
@@ -203,8 +184,7 @@ class _Taken:
 def _beside(path: TreePath, name: str) -> TreePath:
     """Return the path of a name beside a path.
 
-    Raises:
-        BadRequestError: It is no name, or one that some disks take for that of the path.
+    Raises `BadRequestError` if it is no name, or one that some disks take for that of the path.
     """
     target = paths.parse(paths.join(paths.parent(path), name))
     if paths.name(target) != name:
@@ -237,12 +217,8 @@ def undo(
 
     The sides have new ids. All else that readers see of them is as it was: times, nodes, bases.
 
-    Returns:
-        The version that readers see now, and the copies that stay, as somebody changed them, or
-        the client may not create such a file.
-
-    Raises:
-        ConflictError: The version was replaced.
+    Returns the version that readers see now, and the copies that stay, as somebody changed them,
+    or the client may not create such a file. Raises `ConflictError` if the version was replaced.
     """
     key = to_key(path)
     entry = draft.entry(key)

@@ -43,59 +43,34 @@ _MAX_READ = 20_000
 
 
 class Edit(msgspec.Struct, frozen=True, gc=False):
-    """What a commit has to know of one edit.
-
-    Attributes:
-        entry: What is written.
-        data: The same, encoded.
-        was: Kind before, see `Change`.
-        now: Kind after.
-        is_live: Whether it is live now.
-        has_turned: Whether it was there and not live before, or the other way round.
-    """
+    """What a commit has to know of one edit."""
 
     entry: Entry
-    data: bytes
-    was: int
-    now: int
+    data: bytes  # the same, encoded
+    was: int  # kind before, see `Change`
+    now: int  # kind after
     is_live: bool
-    has_turned: bool
+    has_turned: bool  # whether it was there and not live before, or the other way round
 
 
 class EditsApart(msgspec.Struct, frozen=True):
-    """What one long operation has done on a draft of its own.
-
-    Attributes:
-        entries: What it writes, by key.
-        via: Who told of each; see `Change.via`.
-        replaced: What was there.
-        asked: The keys that it read.
-        walked: The keys below which it read, or looked whether anything is there.
-        merged: The keys that may now be both a file and a folder.
-        aside: See `Draft.set_aside`.
-        node: Id of this node.
-        stamp: The latest stamp that it gave.
-        ended: The last dots of its incarnations.
-        edits: What the commit has to know of each entry.
-        conflicts: The conflict marks that it changes.
-        live_leaves: Leaves of its live entries, so that the commit need not cut them.
-        dead_leaves: The same for its tombstones.
-    """
+    """What one long operation has done on a draft of its own."""
 
     entries: dict[bytes, Entry]
-    via: dict[bytes, int]
-    replaced: dict[bytes, Entry | None]
-    asked: set[bytes]
-    walked: set[bytes]
-    merged: set[bytes]
-    aside: list[bytes]
+    via: dict[bytes, int]  # who told of each; see `Change.via`
+    replaced: dict[bytes, Entry | None]  # what was there
+    asked: set[bytes]  # the keys that it read
+    walked: set[bytes]  # the keys below which it read, or looked whether anything is there
+    merged: set[bytes]  # the keys that may now be both a file and a folder
+    aside: list[bytes]  # see `Draft.set_aside`
     node: int
-    stamp: int
-    ended: tuple[Dot, ...]
+    stamp: int  # the latest stamp that it gave
+    ended: tuple[Dot, ...]  # the last dots of its incarnations
     edits: dict[bytes, Edit]
-    conflicts: dict[bytes, bool]
+    conflicts: dict[bytes, bool]  # the conflict marks that it changes
+    # Leaves of its live entries, so that the commit need not cut them.
     live_leaves: dict[bytes, merkle.Leaf]
-    dead_leaves: dict[bytes, merkle.Leaf]
+    dead_leaves: dict[bytes, merkle.Leaf]  # the same for its tombstones
 
     def relied_on(self, key: bytes) -> bool:
         """Whether the operation might have done something else, had this key been changed."""
@@ -130,12 +105,10 @@ class ConflictMarks:
 
     A peer may add entries inside a file, and any client may delete them. So each added or deleted
     path makes the files above it be checked, too.
-
-    Attributes:
-        found: Whether each path is in conflict from now on, by its key.
     """
 
     def __init__(self, draft: Sought) -> None:
+        # Whether each path is in conflict from now on, by its key.
         self.found: dict[bytes, bool] = {}
         self._draft = draft
         self._above_new: set[bytes] = set()
@@ -144,11 +117,7 @@ class ConflictMarks:
     def note(self, key: bytes, was: Visible | None, now: Visible, *, is_merged: bool) -> None:
         """Check a path that the commit changes, and the files above it where needed.
 
-        Args:
-            key: Key of the path.
-            was: The visible versions before.
-            now: The visible versions after.
-            is_merged: Whether a peer sent the change; it may not have seen our other entries.
+        ``is_merged`` says that a peer sent the change; it may not have seen our other entries.
         """
         had_losers = was is not None and bool(was.losers)
         is_other = was is not None and was.winner.kind != now.winner.kind
@@ -181,27 +150,14 @@ class ConflictMarks:
 
 
 class Draft:
-    """Edits on top of one view. Only the writer thread uses it.
-
-    Attributes:
-        now_ms: Milliseconds since the Unix epoch.
-        owns_incarnation: Whether this process began the current incarnation.
-        ended: Last dots of the incarnations that ended in this draft.
-        operations: Number of operations kept.
-        made: The commit that `commit` returned; None before that, and when nothing changed.
-        free: Last dots of incarnations in which other long operations may go on after this commit.
-    """
+    """Edits on top of one view. Only the writer thread uses it."""
 
     def __init__(
         self, view: View, now_ms: int, new_incarnation: Callable[[], int], session: int | None
     ) -> None:
         """Start with no edits.
 
-        Args:
-            view: The head to build on.
-            now_ms: The wall clock, in milliseconds since the Unix epoch.
-            new_incarnation: Returns a new id for the first half of dots.
-            session: The incarnation that this process has begun; None if it has not begun one.
+        ``session`` is the incarnation that this process has begun; None if it has not begun one.
         """
         self._view = view
         self._live = Finder(view.head.root, view.cache.read)
@@ -209,6 +165,7 @@ class Draft:
         self.now_ms = now_ms
         self._new_incarnation = new_incarnation
         self._incarnation = view.head.incarnation
+        # Whether this process began the current incarnation.
         self.owns_incarnation = self._incarnation == session
         self._n = view.head.n
         self._stamp = view.head.stamp
@@ -222,7 +179,8 @@ class Draft:
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # what the edited keys had before any edit
         self._mark = (self._incarnation, self._n, self.owns_incarnation, 0)
-        self.ended: list[Dot] = []
+        self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
+        # Last dots of incarnations in which other long operations may go on after this commit.
         self.free: list[Dot] = []
         self._open_free: list[Dot] = []
         self._aside: list[bytes] = []
@@ -236,7 +194,8 @@ class Draft:
         self._unsorted: list[bytes] = []  # further ones, since the last question about their order
         self._merged: set[bytes] = set()
         self.told: set[bytes] = set()
-        self._author, self.operations = dots.NOBODY, 0
+        self._author, self.operations = dots.NOBODY, 0  # operations that were kept
+        # The commit that `commit` returned; None before that, and when nothing changed.
         self.made: Commit | None = None
 
     def begin(self, author: int = dots.NOBODY) -> None:
@@ -382,8 +341,7 @@ class Draft:
     def edits(self, taken: int | None = None) -> Iterator[tuple[bytes, Entry | None, Entry]]:
         """Yield what the current operation writes: each key, and its entry before and after.
 
-        Args:
-            taken: How many of the edits that were taken over, the last ones; None for all.
+        Of the edits that were taken over, only the last ``taken``; None for all.
         """
         rest, fresh = iter(self._open.items()), []
         if taken is not None and self._taken is not None:
@@ -419,15 +377,10 @@ class Draft:
     ) -> Version:
         """Add a new version of a path.
 
-        Args:
-            path: The path to write.
-            state: Its new state.
-            context: What the author had seen; None for all. Other versions stay, in conflict.
-            again: The old version, if its state is only written again: stamp and node stay.
-
-        Raises:
-            BadRequestError: The path is too long; this may happen when a folder is moved.
-            ConflictError: The path holds too many unresolved versions already.
+        ``context`` is what the author had seen; None for all. Other versions stay, in conflict.
+        ``again`` is the old version, if its state is only written again: stamp and node stay. A
+        path may get too long when a folder is moved (`BadRequestError`), or hold too many
+        unresolved versions already (`ConflictError`).
         """
         key = to_key(path)
         if len(key) >= MAX_PATH:
@@ -574,10 +527,8 @@ class Draft:
     def begin_apart(self, author: int, last: Dot | None) -> None:
         """Start the only operation of this draft, whose edits another draft takes over.
 
-        Args:
-            author: See `begin`.
-            last: The last dot of an incarnation that only this operation goes on with; None to
-                begin a new one. Each one more would stay in the vectors of all that it changes.
+        ``last`` is the last dot of an incarnation that only this operation goes on with; None to
+        begin a new one. Each one more would stay in the vectors of all that it changes.
         """
         self._incarnation, self._n = last or (self._new_incarnation(), 0)
         self.owns_incarnation = True
@@ -610,12 +561,8 @@ class Draft:
     def take_over(self, apart: "EditsApart", changed: Collection[bytes]) -> bool:
         """Make the edits of an operation that ran on another draft, on an earlier head.
 
-        Args:
-            apart: Its edits.
-            changed: The keys that commits have changed since that head.
-
-        Returns:
-            False if the operation has to run again, since it relied on some of them.
+        ``changed`` are the keys that commits have changed since. Returns False if the operation
+        has to run again, since it relied on some of them.
         """
         if apart.node != self._node or any(map(apart.relied_on, (*changed, *self._kept))):
             return False

@@ -52,20 +52,14 @@ _SIDE: Final = re.compile(
 
 
 class PastVersion(msgspec.Struct, frozen=True):
-    """A version of a path that was, and can be had again.
+    """A version of a path that was, and can be had again."""
 
-    Attributes:
-        version: Its state, with the id, time and node that it had; after a deletion, and where it
-            was given up, the time and node of that.
-        until: When it ceased to be seen, in milliseconds since the Unix epoch.
-        end: What became of it.
-        since: When the one before it ceased to be seen, if that is known.
-    """
-
+    # Its state, with the id, time and node that it had; after a deletion, and where it was given
+    # up, the time and node of that.
     version: Version
-    until: int
+    until: int  # when it ceased to be seen, in milliseconds since the Unix epoch
     end: Literal["replaced", "deleted", "given up"]
-    since: int = 0
+    since: int = 0  # when the one before it ceased to be seen, if that is known
 
     @property
     def written(self) -> int:
@@ -79,14 +73,11 @@ class PastVersion(msgspec.Struct, frozen=True):
 
 
 class Settlement(msgspec.Struct, frozen=True):
-    """A conflict as it was before a version resolved it.
+    """A conflict as it was before a version resolved it."""
 
-    Attributes:
-        sides: Its visible versions, with their times, nodes and bases, but with ids of no use.
-        copies: Path and id of each version that was saved beside the path.
-    """
-
+    # Its visible versions, with their times, nodes and bases, but with ids of no use.
     sides: list[Version]
+    # Path and id of each version that was saved beside the path.
     copies: list[tuple[TreePath, str]]
 
 

@@ -42,22 +42,18 @@ class KeptAnswer(NamedTuple):
     """The answer to a request, committed together with the change that the request makes.
 
     A client that got no answer, since the node was killed, sends the request again and gets it.
-
-    Attributes:
-        name: The name to find it by (`Store.answers`).
-        record: Makes the answer from the operation's result; the writer thread calls it.
-        holds: Tells whether an answer that was kept under this name still counts.
     """
 
-    name: bytes
+    name: bytes  # the name to find it by (`Store.answers`)
+    # Makes the answer from the operation's result; the writer thread calls it.
     record: Callable[[Any], bytes]
+    # Tells whether an answer that was kept under this name still counts.
     holds: Callable[[bytes], bool]
 
     def refuse_repeat(self, kept: Mapping[bytes, bytes]) -> None:
         """Refuse a request that another process has carried out since it was looked up.
 
-        Raises:
-            StaleError: Its answer is among those kept; sent again, the request gets it.
+        Raises `StaleError` if its answer is among those kept; sent again, the request gets it.
         """
         before = kept.get(self.name)
         if before is not None and self.holds(before):
@@ -65,20 +61,13 @@ class KeptAnswer(NamedTuple):
 
 
 class Intent(msgspec.Struct, frozen=True, gc=False):
-    """What goes with a change.
+    """What goes with a change."""
 
-    Attributes:
-        author: Who makes it, see `core.dots`.
-        refusal: Why they may not change a file.
-        witness: Sees the change, and may refuse it in the last moment.
-        answer: Is kept with it.
-        is_alike: Tells whether ``refusal`` says the same of all files now, so that one will do.
-    """
-
-    author: int = NOBODY
-    refusal: Refusal = takes_all
-    witness: Witness | None = None
-    answer: KeptAnswer | None = None
+    author: int = NOBODY  # who makes it, see `core.dots`
+    refusal: Refusal = takes_all  # why they may not change a file
+    witness: Witness | None = None  # sees the change, and may refuse it in the last moment
+    answer: KeptAnswer | None = None  # is kept with it
+    # Tells whether `refusal` says the same of all files now, so that one will do.
     is_alike: Callable[[], bool] | None = None
 
     def check(self, draft: Draft) -> None:
@@ -87,8 +76,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
         Records of the system, forks among them, are no files. What holds now counts, not what held
         when the client began to send a long file.
 
-        Raises:
-            ReadOnlyError: A file may not be changed; ``path`` is the first such.
+        Raises `ReadOnlyError` if a file may not be changed; ``path`` is the first such.
         """
         if self.refusal is not takes_all:
             files = (from_key(key) for key in draft.edited if not is_system_key(key))

@@ -60,9 +60,7 @@ def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
 
     What a long operation replaces was kept before its edits were taken over.
 
-    Args:
-        draft: The draft.
-        keeps_s: Returns for how many seconds replaced versions of a path are kept.
+    ``keeps_s`` returns for how many seconds replaced versions of a path are kept.
     """
     for key, before, after in draft.edits(0):
         if before is None or is_system_key(key) or is_purged(before, after):

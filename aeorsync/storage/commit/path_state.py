@@ -7,11 +7,7 @@ from aeorsync.core.versions import NO_CONTENT, Content, Entry, Kind, Version
 
 
 class State(msgspec.Struct, frozen=True):
-    """The new state of a path; a `Version` without its history.
-
-    Attributes:
-        author: Who wrote it, see `core.dots`; None for who makes the present operation.
-    """
+    """The new state of a path; a `Version` without its history."""
 
     kind: Kind
     deleted: bool = False
@@ -22,6 +18,7 @@ class State(msgspec.Struct, frozen=True):
     mtime: int = 0
     created: int = 0
     base: bytes = b""
+    # Who wrote it, see `core.dots`; None for who makes the present operation.
     author: int | None = None
 
 

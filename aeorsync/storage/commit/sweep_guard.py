@@ -72,12 +72,8 @@ class SweepGuard:
     def check(self, draft: Draft, may_lack: Callable[[bytes], bool]) -> None:
         """Check that all chunks of the current operation's new files are held.
 
-        Args:
-            draft: The draft.
-            may_lack: Whether a peer may tell of a file at a key that is not here.
-
-        Raises:
-            UnavailableError: Some were swept since they were stored or said to be held.
+        ``may_lack`` says whether a peer may tell of a file at a key that is not here. Raises
+        `UnavailableError` if some were swept since they were stored or said to be held.
         """
         if not self._looks_twice:
             return
@@ -117,12 +113,7 @@ class PlacedFiles:
         touch: Callable[[Collection[Content]], bool],
         placement: Callable[[], Keeping],
     ) -> None:
-        """Prepare.
-
-        Args:
-            touch: See `SweepGuard.touch`.
-            placement: Returns what belongs on this node.
-        """
+        """Prepare."""
         self._touch = touch
         self._placement = placement
         self._was_limited = False

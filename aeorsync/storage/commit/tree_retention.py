@@ -36,18 +36,14 @@ LOST = Notes("lost trees", FLAG)
 
 
 class TreeRetention:
-    """Sets which tree nodes a repository keeps. The writer thread calls `heard` and `settle`."""
+    """Sets which tree nodes a repository keeps. The writer thread calls `heard` and `update`."""
 
     def __init__(
         self, store: Store, cache: NodeCache, reader: FileReader, again: Callable[[], object]
     ) -> None:
-        """Start without a limit; the repository calls `settle` to set it.
+        """Start without a limit; the repository calls `update` to set it.
 
-        Args:
-            store: Holds the tree nodes.
-            cache: Reads the tree nodes.
-            reader: Reads the records of snapshots and forks.
-            again: Makes the writer thread call `settle` soon.
+        ``again`` makes the writer thread call `update` soon.
         """
         self._store = store
         self._cache = cache
@@ -56,11 +52,11 @@ class TreeRetention:
         self._named: frozenset[bytes] = frozenset()
 
     def keep_everything(self) -> None:
-        """Keep every tree node until `settle` has set the limit again."""
+        """Keep every tree node until `update` has set the limit again."""
         self._store.keep_until(EVERYTHING)
 
     def heard(self, rows: list[Change]) -> None:
-        """Keep everything and `settle` again, if a commit changed which trees records name."""
+        """Keep everything and `update` again, if a commit changed which trees records name."""
         if any(is_record_key(row.key) and self._names_others(row) for row in rows):
             try:
                 self.keep_everything()

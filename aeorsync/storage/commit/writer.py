@@ -48,17 +48,12 @@ _log = get_logger(__name__)
 
 
 class Committed(msgspec.Struct, frozen=True):
-    """One durable commit, as passed to listeners.
-
-    Attributes:
-        head: The head it published.
-        changes: Its feed rows, ascending; empty only where listeners are merely woken.
-        seconds: Time from taking its operations out of the queue until it was durable.
-    """
+    """One durable commit, as passed to listeners."""
 
     head: Head
+    # Its feed rows, ascending; empty only where listeners are merely woken.
     changes: tuple[Change, ...]
-    seconds: float = 0.0
+    seconds: float = 0.0  # time from taking its operations out of the queue until it was durable
 
 
 class _Operation(msgspec.Struct, frozen=True):
@@ -124,10 +119,7 @@ class Writer:
     ) -> "Future[T]":
         """Queue an operation. It may run more than once; only its last run is committed.
 
-        Args:
-            run: The operation.
-            by: What goes with it.
-            alone: Give it a commit of its own.
+        With ``alone``, it gets a commit of its own.
         """
         future: Future[T] = self._worker.promise()
         with self._close_lock:
@@ -145,10 +137,6 @@ class Writer:
         one runs it again. It does so as well if the operation is refused here: another process may
         have carried out the same request, which only the commit finds out. Blocking; safe from any
         thread.
-
-        Args:
-            run: The operation.
-            by: What goes with it.
         """
         last: Dot | None = None
         with suppress(IndexError):
@@ -187,12 +175,7 @@ class Writer:
         return {row.key for row in rows}
 
     def dry_run(self, run: Callable[[Draft], object], by: Intent) -> None:
-        """Raise what an operation would raise now, and change nothing. Blocking.
-
-        Args:
-            run: The operation.
-            by: What goes with it.
-        """
+        """Raise what an operation would raise now, and change nothing. Blocking."""
         self.catch_up()
         pins = self._store.pins
         with View(pins.take(self._store.head), self._cache, pins.release) as view:
@@ -204,8 +187,7 @@ class Writer:
     def catch_up(self) -> None:
         """Learn what other processes have committed; return when all listeners know it. Blocking.
 
-        Raises:
-            UnavailableError: The store does not answer.
+        Raises `UnavailableError` if the store does not answer.
         """
         self._store.learn()
         if not self._knows_all():
@@ -321,11 +303,8 @@ class Writer:
     def _attempt(self, group: list[_Operation]) -> list[tuple[Any, Exception | None]]:
         """Run a group on a new draft, commit it and tell the listeners.
 
-        Returns:
-            A value or an error for each operation.
-
-        Raises:
-            StaleError: The head has moved; nothing was changed.
+        Returns a value or an error for each operation. Raises `StaleError` if the head has moved;
+        nothing was changed.
         """
         began = self._wall.monotonic()
         pins = self._store.pins

@@ -33,54 +33,38 @@ _MAX_NAMED = 500
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """Chunks that were checked and stored.
+    """Chunks that were checked and stored."""
 
-    Attributes:
-        plain: The plain bytes of each, in the order given.
-        created: Number of chunks that the store did not hold before.
-    """
-
-    plain: list[bytes | memoryview]
-    created: int
+    plain: list[bytes | memoryview]  # the plain bytes of each, in the order given
+    created: int  # number of chunks that the store did not hold before
 
 
 class Plan(msgspec.Struct, frozen=True, gc=False):
-    """A file that is to be made of chunks.
+    """A file that is to be made of chunks."""
 
-    Attributes:
-        path: Path of the file, for errors.
-        chunks: Ids of its chunks, in file order.
-        content_hash: The hash that the client claims; None when it claims none.
-        size: The size in bytes that the client claims; None when it claims none.
-    """
-
-    path: str
+    path: str  # path of the file, for errors
     chunks: Sequence[bytes]
-    content_hash: bytes | None = None
-    size: int | None = None
+    content_hash: bytes | None = None  # the hash that the client claims; None when it claims none
+    size: int | None = None  # the size in bytes that the client claims; None when it claims none
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """Hashes that are known already, so that no bytes are read for them.
+    """Hashes that are known already, so that no bytes are read for them."""
 
-    Attributes:
-        singles: Content hash of a file that has just this one chunk, by the id of the chunk.
-        twins: Contents of files in the tree, by their depth and references.
-        denied: Chunks that this client may not use; they count as missing.
-    """
-
+    # Content hash of a file that has just this one chunk, by the id of the chunk.
     singles: Mapping[bytes, bytes] = field(default_factory=dict)
+    # Contents of files in the tree, by their depth and references.
     twins: Mapping[tuple[int, bytes], Content] = field(default_factory=dict)
+    # Chunks that this client may not use; they count as missing.
     denied: Collection[bytes] = frozenset()
 
 
 def compose(store: Store, plans: Sequence[Plan], known: Known) -> list[Content]:
     """Return the contents of files, made of stored chunks. Blocking.
 
-    Raises:
-        BadRequestError: Chunks are missing or damaged here, or a claim of the client is wrong.
-            ``path`` names the file, ``details`` the missing chunks.
+    Raises `BadRequestError` if chunks are missing or damaged here, or a claim of the client is
+    wrong. ``path`` names the file, ``details`` the missing chunks.
     """
     names = {name for plan in plans for name in plan.chunks}
     sizes = store.chunk_sizes(names.difference(known.denied))

@@ -21,31 +21,26 @@ _MAX_DAMAGED: Final = 1000
 
 
 class Keeping(Protocol):
-    """Which content belongs on this node; `storage.records.placement` knows it.
-
-    Attributes:
-        is_limited: Whether any folder limits its copies. If not, all content belongs here.
-        digest: Short text that is another one whenever it has changed which node keeps what.
-        owes: Whether content was missing when an entry was taken, or the last limit was lifted,
-            and may be missing still.
-        has_lost: Whether this node was started without some of its packs, and may lack anything.
-    """
+    """Which content belongs on this node; `storage.records.placement` knows it."""
 
     @property
     def is_limited(self) -> bool:
-        """See above."""
+        """Whether any folder limits its copies. If not, all content belongs here."""
 
     @property
     def digest(self) -> str:
-        """See above."""
+        """Short text that is another one whenever it has changed which node keeps what."""
 
     @property
     def owes(self) -> bool:
-        """See above."""
+        """Whether content may be missing still.
+
+        It was missing when an entry was taken, or the last limit was lifted.
+        """
 
     @property
     def has_lost(self) -> bool:
-        """See above."""
+        """Whether this node was started without some of its packs, and may lack anything."""
 
     def keeps(self, key: bytes) -> bool:
         """Whether the content of the file with this tree key belongs here."""

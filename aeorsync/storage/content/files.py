@@ -42,16 +42,12 @@ KEEP_MS: Final = 7 * 24 * 3_600_000
 
 
 class LostChunkError(CorruptError):
-    """Chunks that a file needs are damaged or not here; a peer may hold them.
-
-    Attributes:
-        chunks: Their ids.
-        ahead: Ids of the chunks that the reader needs next, in order; they may be here.
-    """
+    """Chunks that a file needs are damaged or not here; a peer may hold them."""
 
     def __init__(self, message: str, chunks: Collection[bytes]) -> None:
         super().__init__(message)
         self.chunks = frozenset(chunks)
+        # Ids of the chunks that the reader needs next, in order; they may be here.
         self.ahead: tuple[bytes, ...] = ()
 
 
@@ -66,11 +62,9 @@ class Upload:
     ) -> None:
         """Begin a file.
 
-        Args:
-            store: Where the chunks are stored.
-            ended: Called with the finished content; see `storage.commit.sweep_guard`.
-            take: Called with the size of new chunks before they are stored; raises when there is
-                no disk space for them; see `storage.store.disk_space`.
+        ``ended`` is called with the finished content; see `storage.commit.sweep_guard`. ``take``
+        is called with the size of new chunks before they are stored; raises when there is no disk
+        space for them; see `storage.store.disk_space`.
         """
         self._take = take
         self._store = store
@@ -84,9 +78,8 @@ class Upload:
     def feed(self, data: bytes) -> None:
         """Store the next bytes of the file, best a few MiB at a time.
 
-        Raises:
-            FullError: There is no disk space for them.
-            UnavailableError: The disk refused them.
+        Raises `FullError` if there is no disk space for them, and `UnavailableError` if the disk
+        refused them.
         """
         self.size += len(data)
         self._whole.update(data)
@@ -134,11 +127,8 @@ def store_chunks(
 ) -> int:
     """Store those chunks that the store does not hold, and return their number.
 
-    Args:
-        store: Where the chunks are stored.
-        chunks: Chunks whose bytes the caller has checked against their ids.
-        take: Called with the size of the new chunks; see `Upload`.
-        compresses: Compress plain chunks that shrink; otherwise each is stored as given.
+    The caller has checked their bytes against their ids. For ``take`` see `Upload`. With
+    ``compresses``, plain chunks that shrink are compressed; otherwise each is stored as given.
     """
     fresh = store.touch([chunk.id for chunk in chunks])
     # Compressing takes the most time, so only what the store lacks is compressed.
@@ -182,10 +172,8 @@ class FileReader:
     def __init__(self, store: ChunkSource, may_lack: Callable[[], bool] = lambda: False) -> None:
         """Read from a store.
 
-        Args:
-            store: Where the chunks are.
-            may_lack: Whether other nodes may have to keep a chunk that is not here. If not, it is
-                recorded as lost, so that it is fetched from a peer.
+        ``may_lack`` says whether other nodes may have to keep a chunk that is not here. If not, it
+        is recorded as lost, so that it is fetched from a peer.
         """
         self._store = store
         self._may_lack = may_lack
@@ -193,8 +181,7 @@ class FileReader:
     def chunk(self, name: bytes) -> bytes | memoryview:
         """Return the plain bytes of one chunk, checked.
 
-        Raises:
-            LostChunkError: It is missing or damaged.
+        Raises `LostChunkError` if it is missing or damaged.
         """
         found = self._store.chunks([name])
         if not found:
@@ -216,9 +203,8 @@ class FileReader:
 
         All bytes yielded before an error are correct.
 
-        Raises:
-            LostChunkError: A chunk is missing or damaged.
-            CorruptError: The file's list of chunks breaks a rule of `core.chunks.manifest`.
+        Raises `LostChunkError` if a chunk is missing or damaged, and `CorruptError` if the file's
+        list of chunks breaks a rule of `core.chunks.manifest`.
         """
         end = content.size if stop is None else stop
         batches = self._batches(content, start, end, _READ_BATCH)
@@ -234,19 +220,14 @@ class FileReader:
     def check_content(self, content: Content) -> None:
         """Read a whole file and compare it with its content hash.
 
-        Raises:
-            CorruptError: They differ, or a chunk is missing or damaged.
+        Raises `CorruptError` if they differ, or a chunk is missing or damaged.
         """
         # `hash_of` checks each chunk, so it finds and quarantines the damaged one.
         if not self.adds_up(content) and self.hash_of(content) != content.hash:
             raise CorruptError("the chunks of a file do not add up to its content hash")
 
     def hash_of(self, content: Content) -> bytes:
-        """Compute the hash of a file's bytes, checking each chunk; ``content.hash`` is ignored.
-
-        Raises:
-            CorruptError: A chunk is missing or damaged, or the list of chunks breaks a rule.
-        """
+        """Compute the hash of a file's bytes, checking each chunk; ``content.hash`` is ignored."""
         whole = hasher()
         for data in self.read(content):
             whole.update(data)
@@ -333,10 +314,7 @@ def lacking(
 ) -> tuple[dict[bytes, int], bool]:
     """Return the missing chunks of some files; see `Repository.lacking`.
 
-    Args:
-        missing: `Store.missing`, or `Store.touch` for files that somebody relies on.
-        reader: Reads the manifests.
-        contents: The files.
+    ``missing`` is `Store.missing`, or `Store.touch` for files that somebody relies on.
     """
     # Dictionaries keep the order of the files: chunks are fetched and stored in the order in which
     # they will be read.

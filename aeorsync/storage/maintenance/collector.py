@@ -78,27 +78,16 @@ _UNREAD = "a pack has chunks that cannot be read now; it stays until they are me
 
 @dataclass(frozen=True, slots=True)
 class Collected:
-    """What a collection did, or would do in a dry run.
+    """What a collection did, or would do in a dry run."""
 
-    Attributes:
-        versions: Number of versions that were marked.
-        live_entries: Number of entries in the live tree.
-        chunks: Number of unused chunks that were old enough to be swept.
-        nodes: Number of unused tree nodes.
-        chunk_bytes: Stored bytes of ``chunks``.
-        freed_bytes: Bytes given back to the file system.
-        packs: Pack files that were rewritten or removed.
-        held_back: Why some or all garbage was not swept; None when all was.
-    """
-
-    versions: int = 0
+    versions: int = 0  # number of versions that were marked
     live_entries: int = 0
-    chunks: int = 0
-    nodes: int = 0
-    chunk_bytes: int = 0
-    freed_bytes: int = 0
-    packs: int = 0
-    held_back: str | None = None
+    chunks: int = 0  # number of unused chunks that were old enough to be swept
+    nodes: int = 0  # number of unused tree nodes
+    chunk_bytes: int = 0  # stored bytes of `chunks`
+    freed_bytes: int = 0  # bytes given back to the file system
+    packs: int = 0  # pack files that were rewritten or removed
+    held_back: str | None = None  # why some or all garbage was not swept; None when all was
 
 
 class Collector:
@@ -112,10 +101,7 @@ class Collector:
     ) -> None:
         """Begin without a run.
 
-        Args:
-            repository: The repository.
-            wall: The clock.
-            give_up: Closes those views of heads before a ``seq`` that can be done without.
+        ``give_up`` closes those views of heads before a ``seq`` that can be done without.
         """
         self._give_up = give_up
         self._repository = repository
@@ -145,21 +131,15 @@ class Collector:
     ) -> Collected:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
 
-        Args:
-            dry_run: Only report the garbage, and change nothing.
-            deleted: Also sweep the chunks of deleted files, which then cannot be undeleted here.
-            at_once: Leave no trace of any garbage in the files of the store, however new it is.
-                Whoever commits a chunk that was touched a moment ago has to send it again.
-            progress: Called with the progress.
-            check: Called regularly; an error that it raises ends the collection.
-            released: Files that may go, since other nodes keep them.
-            backup_days: See `Store.compact`.
+        With ``deleted`` it also sweeps the chunks of deleted files, which then cannot be undeleted
+        here. With ``at_once`` it leaves no trace of any garbage in the files of the store, however
+        new it is: whoever commits a chunk that was touched a moment ago has to send it again. For
+        ``backup_days`` see `Store.compact`.
 
-        Raises:
-            BusyError: Another collection is running.
-            CorruptError: The current trees are damaged; nothing was swept.
-            UnavailableError: The node is stopping, or the disk refused. Everything swept before
-                was garbage.
+        ``check`` is called regularly; an error that it raises ends the collection. So do
+        `BusyError` (another one is running), `CorruptError` (the current trees are damaged;
+        nothing was swept) and `UnavailableError` (the node is stopping, or the disk refused; all
+        that was swept was garbage).
         """
         if not self._turn.acquire(blocking=False):
             raise BusyError("a garbage collection is under way; wait until it has ended")
@@ -202,38 +182,21 @@ class Collector:
 
 @dataclass(frozen=True, slots=True)
 class _Terms:
-    """What counts as garbage in one collection.
+    """What counts as garbage in one collection."""
 
-    Attributes:
-        before: Chunks touched at or after this time stay; milliseconds since the Unix epoch.
-        garbage: Smallest part of a pack that must be garbage for it to be rewritten; 0 to leave no
-            trace of any.
-        deleted_since: The chunks of files that were deleted before this time are garbage.
-        replaced_since: Those of versions that were replaced before this time, too.
-        released: Files that may go, since other nodes keep them.
-        backup_days: See `Store.compact`.
-    """
-
-    before: int
+    before: int  # chunks touched at or after this time stay; milliseconds since the Unix epoch
+    # Smallest part of a pack that must be garbage for it to be rewritten; 0 to leave no trace of
+    # any.
     garbage: float
-    deleted_since: int
-    replaced_since: int
+    deleted_since: int  # the chunks of files that were deleted before this time are garbage
+    replaced_since: int  # those of versions that were replaced before this time, too
     released: Released
-    backup_days: int
+    backup_days: int  # see `Store.compact`
 
 
 @dataclass(slots=True)
 class _Run:
-    """One collection.
-
-    Attributes:
-        repository: The repository.
-        terms: What counts as garbage.
-        stopped: Set when the collection must end.
-        progress: Called with the progress.
-        check: Called regularly; an error that it raises ends the collection.
-        give_up: See `Collector`.
-    """
+    """One collection. It ends when ``stopped`` is set, or ``check`` raises."""
 
     repository: Repository
     terms: _Terms

@@ -40,10 +40,8 @@ def rewrite_future_versions(
 ) -> int:
     """Replace all versions from the future; return their number. Blocking, durable on return.
 
-    Args:
-        repository: The repository.
-        wall: A clock that other nodes agree with; a wrong one would replace correct versions.
-        node: Replace only the versions that this node wrote; None for those of all nodes.
+    Other nodes have to agree with ``wall``: a wrong clock would replace correct versions. With
+    ``node``, only the versions that this node wrote are replaced.
     """
     now_ms = wall.now_ms()
     count = 0

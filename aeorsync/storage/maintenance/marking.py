@@ -33,16 +33,7 @@ _words = struct.Struct(">4Q").unpack
 
 
 class Marking:
-    """The nodes and chunks marked so far. One thread at a time may use it.
-
-    Attributes:
-        nodes: Ids of marked tree nodes.
-        chunks: Ids of marked chunks, manifest pieces included.
-        versions: Number of versions read.
-        damage: Why some chunks could not be marked; None when all were. Chunks below a damaged
-            node are unknown, so no chunk may be swept then.
-        released: Chunks of released files; a marked file may need them, too.
-    """
+    """The nodes and chunks marked so far. One thread at a time may use it."""
 
     def __init__(
         self,
@@ -57,15 +48,9 @@ class Marking:
     ) -> None:
         """Start without marks.
 
-        Args:
-            store: The store to read from.
-            salt: See `storage.maintenance.marking.BloomFilter`.
-            check: Called regularly; an error that it raises ends the marking.
-            deleted_since: The chunks of files that were deleted before this time are not marked;
-                milliseconds since the Unix epoch.
-            replaced_since: Nor are those of versions that were replaced before this time.
-            placement: Which content belongs on this node.
-            released: Files of other nodes that need not stay here.
+        The chunks of files that were deleted before ``deleted_since`` (milliseconds since the Unix
+        epoch) are not marked, nor those of versions that were replaced before ``replaced_since``.
+        ``check`` is called regularly; an error that it raises ends the marking.
         """
         self._check = check
         self._deleted_since = deleted_since
@@ -77,16 +62,18 @@ class Marking:
         self._pieces: set[tuple[int, bytes, int]] = set()
         self.nodes: set[bytes] = set()
         held = store.sizes().chunks
-        self.chunks = BloomFilter(held, salt)
+        self.chunks = BloomFilter(held, salt)  # ids of marked chunks, manifest pieces included
+        # Chunks of released files; a marked file may need them, too.
         self.released = BloomFilter(held if released else 0, salt)
-        self.versions = 0
+        self.versions = 0  # number of versions read
+        # Why some chunks could not be marked; None when all were. Chunks below a damaged node are
+        # unknown, so no chunk may be swept then.
         self.damage: str | None = None
 
     def add_head_tree(self, root: bytes) -> None:
         """Mark a current tree, which must be complete.
 
-        Raises:
-            CorruptError: A node is missing or damaged.
+        Raises `CorruptError` if a node is missing or damaged.
         """
         self._add_tree(root, None)
 
@@ -194,9 +181,8 @@ class BloomFilter:
     def __init__(self, expected: int, salt: int) -> None:
         """Start empty.
 
-        Args:
-            expected: Approximate number of ids to be added; more cause more false positives.
-            salt: 0 to 2**64 - 1; decides which ids are false positives.
+        More ids than ``expected`` cause more false positives; ``salt`` (0 to 2**64 - 1) decides
+        which.
         """
         # With an odd size, the salt changes every remainder.
         self._size = max(_MIN_BITS, expected * _BITS_EACH) | 1

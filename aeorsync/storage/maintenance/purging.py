@@ -39,17 +39,11 @@ Record: TypeAlias = Snapshot | Fork
 
 
 class _Found(NamedTuple):
-    """What is still here of something that was purged.
+    """What is still here of something that was purged."""
 
-    Attributes:
-        past: What is kept of its past.
-        records: Snapshots and forks that have it.
-        awaited: What this node has to wait for; empty for nothing.
-    """
-
-    past: Sequence[Trace]
-    records: Sequence[Record]
-    awaited: str
+    past: Sequence[Trace]  # what is kept of its past
+    records: Sequence[Record]  # snapshots and forks that have it
+    awaited: str  # what this node has to wait for; empty for nothing
 
 
 class Purging:
@@ -64,11 +58,7 @@ class Purging:
     ) -> None:
         """Read what there is to do.
 
-        Args:
-            repository: The files.
-            collector: Collects their garbage.
-            wall: The clock.
-            forget_texts: Removes the index of the search, which may have texts of purged files.
+        ``forget_texts`` removes the index of the search, which may have texts of purged files.
         """
         self._repository = repository
         self._collector = collector
@@ -85,8 +75,7 @@ class Purging:
     def carry_out(self) -> bool:
         """Do what can be done now; return whether there is nothing left for this node.
 
-        Raises:
-            UnavailableError: The bytes cannot go now; try again after a while.
+        Raises `UnavailableError` if the bytes cannot go now; try again after a while.
         """
         purges = self._open.now()
         if not purges:

@@ -25,11 +25,7 @@ def mark_of(key: bytes, whole: bytes) -> bytes:
 
 
 class Released:
-    """The files that one garbage collection may drop. Safe from any thread.
-
-    Attributes:
-        permit: What the store has as `PERMIT` while this release is valid; empty if it needs none.
-    """
+    """The files that one garbage collection may drop. Safe from any thread."""
 
     def __init__(
         self,
@@ -40,12 +36,10 @@ class Released:
     ) -> None:
         """Begin with the files that may be released; see `mark_of`.
 
-        Args:
-            marks: The files.
-            placement: `Keeping.digest` when it was found out which nodes keep them.
-            is_fresh: Whether what those nodes said may still be relied on.
-            permit: See `permit`.
+        ``placement`` is `Keeping.digest` of when it was found out which nodes keep them;
+        ``is_fresh`` says whether what those nodes said may still be relied on.
         """
+        # What the store has as `PERMIT` while this release is valid; empty if it needs none.
         self.permit = permit
         self._marks = frozenset(marks)
         self._placement = placement

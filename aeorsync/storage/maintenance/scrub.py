@@ -27,23 +27,16 @@ _PLACES = 100_000
 
 @dataclass(slots=True)
 class Scrubbed:
-    """What was checked, and the damage found.
-
-    Attributes:
-        chunks: Number of chunks read.
-        chunk_bytes: Stored bytes of these chunks.
-        nodes: Number of tree nodes read.
-        damaged_chunks: Ids of damaged chunks, which are quarantined now, and of those that files
-            need and that are not here.
-        damaged_nodes: Number of tree nodes that do not match their id.
-        files: The first `MAX_FILES` files that cannot be read, with their chunks among these.
-    """
+    """What was checked, and the damage found."""
 
     chunks: int = 0
-    chunk_bytes: int = 0
+    chunk_bytes: int = 0  # stored bytes of these chunks
     nodes: int = 0
+    # Ids of damaged chunks, which are quarantined now, and of those that files need and that are
+    # not here.
     damaged_chunks: list[bytes] = field(default_factory=list)
-    damaged_nodes: int = 0
+    damaged_nodes: int = 0  # number of tree nodes that do not match their id
+    # The first `MAX_FILES` files that cannot be read, with their chunks among these.
     files: dict[str, set[bytes]] = field(default_factory=dict)
 
 
@@ -54,10 +47,7 @@ def scrub(
 ) -> Scrubbed:
     """Read and check everything. Blocking; takes as long as reading all data once.
 
-    Args:
-        repository: The repository; the node may go on serving.
-        progress: Called with the progress.
-        check: Called regularly; an error that it raises ends the scrubbing.
+    ``check`` is called regularly; an error that it raises ends the scrubbing.
     """
     found = Scrubbed()
     total = repository.store.sizes().chunks

@@ -75,14 +75,10 @@ class KeptSince(NamedTuple):
     """Since when something has to be in the past for a node to keep its bytes.
 
     In milliseconds since the Unix epoch; 0 if all of it stays.
-
-    Attributes:
-        deleted: Since when a file has to be deleted.
-        replaced: Since when a version has to be replaced.
     """
 
-    deleted: int
-    replaced: int
+    deleted: int  # since when a file has to be deleted
+    replaced: int  # since when a version has to be replaced
 
 
 def kept_since(repository: Repository) -> KeptSince:
@@ -105,8 +101,7 @@ def replaced_since(repository: Repository, check: Callable[[], None]) -> int:
     In milliseconds since the Unix epoch. Blocking; reads all tree nodes, but only where it may
     matter.
 
-    Raises:
-        CorruptError: The current tree is damaged.
+    Raises `CorruptError` if the current tree is damaged.
     """
     room = repository.store.room
     total, held = room.total(), repository.store.sizes().chunk_bytes

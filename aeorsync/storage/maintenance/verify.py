@@ -61,53 +61,33 @@ MAX_FINDINGS = 10_000
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """One problem.
+    """One problem."""
 
-    Attributes:
-        kind: ``file``, ``entry``, ``node``, ``chunk``, ``snapshot``, ``feed``, ``conflict`` or
-            ``database``.
-        path: The path that has the problem; None when it belongs to no path.
-        text: The problem in one sentence.
-        tree: `CURRENT`, `DELETED`, or the name of a snapshot's or fork's tree
-            (``snapshot monday``).
-    """
-
-    kind: str
-    path: str | None
-    text: str
+    kind: str  # `file`, `entry`, `node`, `chunk`, `snapshot`, `feed`, `conflict` or `database`
+    path: str | None  # the path that has the problem; None when it belongs to no path
+    text: str  # the problem in one sentence
+    # `CURRENT`, `DELETED`, or the name of a snapshot's or fork's tree (`snapshot monday`).
     tree: str = CURRENT
 
 
 @dataclass(slots=True)
 class Verified:
-    """What was checked, and the problems found.
-
-    Attributes:
-        chunks: Number of chunks read.
-        chunk_bytes: Stored bytes of these chunks.
-        nodes: Number of tree nodes read.
-        entries: Number of entries in all trees; entries that snapshots share count once.
-        files: Number of files read.
-        findings: The first `MAX_FINDINGS` problems, those of the current tree first.
-        count: Number of all problems; after a repair, of those that are left.
-        quarantined: Number of damaged chunks that were quarantined.
-        recovered: Number of chunks that were found again in the packs.
-        awaited: Names of trees (``snapshot monday``) that another node made and that are still
-            incomplete here; peers have the rest.
-        elsewhere: Number of files whose content other nodes keep; it was not checked.
-    """
+    """What was checked, and the problems found."""
 
     chunks: int = 0
-    chunk_bytes: int = 0
+    chunk_bytes: int = 0  # stored bytes of these chunks
     nodes: int = 0
-    entries: int = 0
+    entries: int = 0  # number of entries in all trees; entries that snapshots share count once
     files: int = 0
+    # The first `MAX_FINDINGS` problems, those of the current tree first.
     findings: list[Finding] = field(default_factory=list)
-    count: int = 0
-    quarantined: int = 0
-    recovered: int = 0
+    count: int = 0  # number of all problems; after a repair, of those that are left
+    quarantined: int = 0  # number of damaged chunks that were quarantined
+    recovered: int = 0  # number of chunks that were found again in the packs
+    # Names of trees (`snapshot monday`) that another node made and that are still incomplete here;
+    # peers have the rest.
     awaited: list[str] = field(default_factory=list)
-    elsewhere: int = 0
+    elsewhere: int = 0  # number of files whose content other nodes keep; it was not checked
 
     def add(self, kind: str, path: str | None, text: str, tree: str = CURRENT) -> None:
         """Add a problem."""
@@ -121,13 +101,8 @@ def verify(
 ) -> Verified:
     """Check everything. Blocking; takes as long as reading all data twice.
 
-    Args:
-        repository: The repository; nothing else may write to it.
-        progress: Called with the progress.
-        repair: Repair what can be repaired on this node.
-
-    Raises:
-        CorruptError: The database itself cannot be read any further.
+    Nothing else may write to the repository. Raises `CorruptError` if the database itself cannot
+    be read any further.
     """
     with repository.view() as view:
         run = _Run(repository, view, progress)

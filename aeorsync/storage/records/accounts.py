@@ -56,25 +56,18 @@ SESSION_KEPT_MS = 86_400_000
 
 
 class Accounts:
-    """The API keys in the present tree, and those of this node's identity file.
-
-    Attributes:
-        users: The users that own keys.
-        chains: The login sessions that were begun with keys.
-        public_links: Those keys that are public links.
-    """
+    """The API keys in the present tree, and those of this node's identity file."""
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """Prepare access to the records.
 
-        Args:
-            repository: Its system namespace holds the records.
-            given: Records of the identity file, valid on this node only.
+        ``given`` are those of the identity file, valid on this node only.
         """
         self._keys = Register(repository, SHAPE)
         self._given = given
         self.users = Users(repository)
-        self.chains = LoginSessions(repository)
+        self.chains = LoginSessions(repository)  # the login sessions that were begun with keys
+        # Those keys that are public links.
         self.public_links = PublicLinks(repository, self._keys, KEYS)
 
     def save(self, record: KeyRecord) -> "Future[None]":
@@ -84,8 +77,7 @@ class Accounts:
     def find(self, text: str) -> KeyRecord | None:
         """Return the record of an API key, also if it has expired or was revoked, or None.
 
-        Raises:
-            UnauthorizedError: The text does not have the form of a key.
+        Raises `UnauthorizedError` if the text does not have the form of a key.
         """
         key = ApiKey.parse(text)
         half = f"{key.half[:8]}-{key.half[8:12]}-{key.half[12:]}"
@@ -106,8 +98,7 @@ class Accounts:
     def access(self, record: KeyRecord) -> Access | None:
         """Return the permissions of a key; None when its user was deleted or deactivated.
 
-        Raises:
-            BadRequestError: A rule cannot be read.
+        Raises `BadRequestError` if a rule cannot be read.
         """
         if record.user_id == ROOT:
             return api_keys.access_of(record)
@@ -136,20 +127,10 @@ class Accounts:
     ) -> "Future[KeyRecord]":
         """Write a new key, which inherits the limits that its maker has in that commit.
 
-        Args:
-            record: The record that the client asked for.
-            maker: The key that the client makes it with; None for root without a key.
-            by: What goes with the change.
-
-        Returns:
-            By the future: the record as it was written.
-
-        Raises:
-            BadRequestError: Its rules, with the inherited ones, are too slow to match; by the
-                future: too long.
-            ConflictError: The user has too many keys.
-            DeniedError: By the future: there are too many makers between root and this key.
-            NotFoundError: By the future: the user or the maker does not exist any more.
+        ``maker`` is None for root without a key. Refuses rules that are too slow to match with the
+        inherited ones (`BadRequestError`), and a user who has too many keys (`ConflictError`). The
+        future has the record as it was written, or tells that the rules are too long, that there
+        are too many makers between root and this key, or that the user or the maker is gone.
         """
         maker_record = None if maker is None else self.by_id(maker)
         if record.user_id != ROOT or (maker_record is not None and maker_record.is_limited):
@@ -173,9 +154,8 @@ class Accounts:
     def change(self, key_id: UUID, change: Change, by: Intent = OURS) -> "Future[KeyRecord]":
         """Replace the record of a key by what ``change`` makes of the current one.
 
-        Raises:
-            ConflictError: The key is in the identity file of this node.
-            NotFoundError: By the future: there is no such key.
+        Raises `ConflictError` if the key is in the identity file of this node. The future raises
+        `NotFoundError` if there is no such key.
         """
         self._require_stored(key_id)
 
@@ -192,11 +172,8 @@ class Accounts:
     def revoke(self, key_ids: Sequence[UUID], by: Intent = OURS) -> "Future[int]":
         """Revoke keys, and end their login sessions, in one commit.
 
-        Returns:
-            By the future: the number of keys that were not revoked before.
-
-        Raises:
-            ConflictError: A key is in the identity file of this node.
+        The future has the number of keys that were not revoked before. Raises `ConflictError` if a
+        key is in the identity file of this node.
         """
         for key_id in key_ids:
             self._require_stored(key_id)
@@ -205,8 +182,7 @@ class Accounts:
     def remove_user(self, user_id: UUID, by: Intent = OURS) -> "Future[None]":
         """Delete a user and revoke all the user's keys, in one commit.
 
-        Raises:
-            NotFoundError: By the future: there is no such user.
+        The future raises `NotFoundError` if there is no such user.
         """
 
         def operation(keys: Edit[KeyRecord]) -> None:
@@ -218,8 +194,7 @@ class Accounts:
     def reset_root(self, now_ms: int) -> tuple[str, int]:
         """Revoke every root key and make a new one, in one commit; durable on return. Blocking.
 
-        Returns:
-            The text of the new key, which is stored nowhere, and the number of revoked keys.
+        Returns the text of the new key, which is stored nowhere, and the number of revoked keys.
         """
         text, record = new_root_key(now_ms)
 
@@ -237,8 +212,7 @@ class Accounts:
     def sweep(self, now_ms: int) -> "Future[tuple[int, int]]":
         """Delete expired login sessions, and keys that expired or were revoked `KEPT_MS` ago.
 
-        Returns:
-            By the future: the numbers of deleted login sessions and keys.
+        The future has the numbers of deleted login sessions and keys.
         """
         over = self.chains.over(now_ms)
         useless = [name for name, record in self._keys.all() if not record.usable(now_ms)]
@@ -316,11 +290,7 @@ def no_key() -> NotFoundError:
 def new_key(record: KeyRecord) -> tuple[str, KeyRecord]:
     """Make a key.
 
-    Args:
-        record: The record without its id and digest, which are set here.
-
-    Returns:
-        The text of the key, which is stored nowhere, and its record.
+    Its id and digest are set here. Returns its text, which is stored nowhere, and its record.
     """
     key_id = randomness.uuid()
     text = api_keys.make(key_id, randomness.token_bytes(32))
@@ -359,11 +329,7 @@ class Users:
         return sorted(found, key=lambda record: (record.created_at, record.user_id))
 
     def add(self, record: UserRecord, by: Intent = OURS) -> "Future[UserRecord]":
-        """Write a new user.
-
-        Raises:
-            ConflictError: By the future: another user has the name.
-        """
+        """Write a new user. The future raises `ConflictError` if another user has the name."""
 
         def operation(found: Edit[UserRecord]) -> UserRecord:
             _require_free_name(found, record)
@@ -375,9 +341,8 @@ class Users:
     def change(self, user_id: UUID, change: UserChange, by: Intent = OURS) -> "Future[UserRecord]":
         """Replace the record of a user by what ``change`` makes of the current one.
 
-        Raises:
-            ConflictError: By the future: another user has the name.
-            NotFoundError: By the future: there is no such user.
+        The future raises `ConflictError` if another user has the name. The future raises
+        `NotFoundError` if there is no such user.
         """
 
         def operation(found: Edit[UserRecord]) -> UserRecord:
@@ -408,11 +373,7 @@ class UsersEdit:
         return self._found.get(str(user_id))
 
     def remove(self, user_id: UUID) -> None:
-        """Delete a user for ever.
-
-        Raises:
-            NotFoundError: There is no such user.
-        """
+        """Delete a user for ever. Raises `NotFoundError` if there is no such user."""
         if self.get(user_id) is None:
             raise no_user()
         self._found.remove(str(user_id))
@@ -448,13 +409,7 @@ class LoginSessions:
     ) -> "Future[RefreshToken]":
         """Begin a login session; if the key has too many, delete the one refreshed longest ago.
 
-        Args:
-            key_id: The key that the client logs in with.
-            until_ms: When the key expires; milliseconds since the Unix epoch.
-            in_browser: Whether a browser keeps the token in a cookie.
-
-        Returns:
-            By the future: the first refresh token.
+        ``until_ms`` is when the key expires. The future has the first refresh token.
         """
         token = refresh_tokens.first(key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE))
 
@@ -473,13 +428,8 @@ class LoginSessions:
     ) -> "Future[RefreshToken | None]":
         """Exchange a refresh token for the next one; revoke the login session if it was reused.
 
-        Args:
-            token: The token that the client sent.
-            following: The next token; see `core.auth.refresh_tokens.successor`.
-            until_ms: When the key expires; milliseconds since the Unix epoch.
-
-        Returns:
-            By the future: the next token; None when the token is not valid.
+        For ``following`` see `core.auth.refresh_tokens.successor`; ``until_ms`` is when the key
+        expires. The future has the next token; None when the token is not valid.
         """
 
         def operation(chains: Edit[LoginSession]) -> RefreshToken | None:
@@ -502,9 +452,7 @@ class LoginSessions:
     def renew(self, token: RefreshToken, until_ms: int) -> "Future[None]":
         """Prolong a login session that a browser uses, if that is due.
 
-        Args:
-            token: The valid token that the browser sent.
-            until_ms: When the key expires; milliseconds since the Unix epoch.
+        The token has to be valid; ``until_ms`` is when the key expires.
         """
 
         def operation(chains: Edit[LoginSession]) -> None:

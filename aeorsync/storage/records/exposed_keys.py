@@ -63,11 +63,7 @@ _SEEN: Final = Note("exposed keys", "position", packed(_Position))
 
 
 class ExposedKeys:
-    """The exposed keys of one node. Blocking; one thread at a time calls `step`.
-
-    Attributes:
-        found: Those found so far.
-    """
+    """The exposed keys of one node. Blocking; one thread at a time calls `step`."""
 
     def __init__(self, repository: PlainRepository, accounts: Accounts, key: SigningKey) -> None:
         """Look at nothing yet."""

@@ -28,12 +28,8 @@ class FollowedRecords(Generic[T]):
     ) -> None:
         """Read the records, and follow their changes.
 
-        Args:
-            repository: It holds the records.
-            folder: Their folder in the system namespace.
-            read: Reads all of them.
-            none: What they say while there is none, or the tree is damaged.
-            also: Other folders that ``read`` looks into.
+        ``read`` reads all of them, and may look into the folders ``also``. ``none`` is what they
+        say while there is none, or the tree is damaged.
         """
         self._read = read
         self._age = 1

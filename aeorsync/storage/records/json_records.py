@@ -40,19 +40,13 @@ R = TypeVar("R", bound=_Record)
 
 @dataclass(frozen=True, slots=True)
 class Shape(Generic[R]):
-    """Describes the records of one folder.
-
-    Attributes:
-        folder: Name of the folder.
-        read: Decodes a record.
-        join: Makes one record of several concurrent versions; the winner comes first.
-        limit: Most bytes of a record.
-    """
+    """Describes the records of one folder."""
 
     folder: str
     read: Callable[[bytes], R]
+    # Makes one record of several concurrent versions; the winner comes first.
     join: Callable[[Sequence[R]], R]
-    limit: int
+    limit: int  # most bytes of a record
 
     @property
     def path(self) -> TreePath:
@@ -98,10 +92,7 @@ class Register(Generic[R]):
     def commit(self, operation: Callable[["Edit[R]"], T], by: Intent = OURS) -> "Future[T]":
         """Change records in one commit; the future is done when that is durable.
 
-        Args:
-            operation: Makes the changes. It must have no other effect, since the writer thread
-                may run it again on a newer head.
-            by: Who makes them, and what else goes with them.
+        The operation must have no other effect, since the writer may run it again on a newer head.
         """
         return self._repository.commit(lambda draft: operation(self.edit(draft)), by)
 

@@ -50,17 +50,11 @@ class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Membership(msgspec.Struct, frozen=True):
-    """A member of the cluster. Times are milliseconds since the Unix epoch.
-
-    Attributes:
-        node_id: Id of the node.
-        joined_at: When its record was first written.
-        removed_at: When it was removed; None if it was not.
-    """
+    """A member of the cluster. Times are milliseconds since the Unix epoch."""
 
     node_id: int
-    joined_at: int
-    removed_at: int | None = None
+    joined_at: int  # when its record was first written
+    removed_at: int | None = None  # when it was removed; None if it was not
 
     @property
     def is_removed(self) -> bool:

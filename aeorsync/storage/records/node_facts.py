@@ -37,24 +37,15 @@ _FILE: Final = re.compile(r"([1-9][0-9]{0,18})\.json\Z", re.ASCII)
 
 
 class NodeFacts(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a node says about itself.
-
-    Attributes:
-        name: What it is called, for people.
-        addresses: Base URLs at which others reach it, the best first.
-        version: Version of its software.
-        zone: Where it stands, in a word of its owner; None if nobody said.
-        topology: Which links it has.
-        linked: Ids of nodes to which somebody has ever linked it.
-        limited: Ids of nodes to which it has a link with a filter or of one direction.
-    """
+    """What a node says about itself."""
 
     name: str
-    addresses: tuple[str, ...] = ()
+    addresses: tuple[str, ...] = ()  # base URLs at which others reach it, the best first
     version: str = ""
-    zone: str | None = None
+    zone: str | None = None  # where it stands, in a word of its owner; None if nobody said
     topology: Topology = Topology.EXPLICIT
-    linked: tuple[int, ...] = ()
+    linked: tuple[int, ...] = ()  # ids of nodes to which somebody has ever linked it
+    # Ids of nodes to which it has a link with a filter or of one direction.
     limited: tuple[int, ...] = ()
 
 
@@ -73,8 +64,7 @@ class _Record(msgspec.Struct, frozen=True):
 def parse_facts(data: bytes) -> NodeFacts:
     """Return the facts in a record, without addresses that are none.
 
-    Raises:
-        BadRequestError: It cannot be read, or holds a text that could not be shown.
+    Raises `BadRequestError` if it cannot be read, or holds a text that could not be shown.
     """
     try:
         record = msgspec.json.decode(data, type=_Record)
@@ -111,19 +101,12 @@ class _Known(NamedTuple):
 
 
 class NodeFactsBook:
-    """The facts about all nodes that were ever heard of. Blocking; safe from any thread.
-
-    Attributes:
-        own: The facts about this node; None if it says none.
-        is_told: Whether the other nodes can know them.
-    """
+    """The facts about all nodes that were ever heard of. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository, own: NodeFacts | None = None) -> None:
         """Read the facts from a repository, and follow its changes.
 
-        Args:
-            repository: It holds the records.
-            own: What this node's settings say; the rest is taken from its record.
+        ``own`` is what this node's settings say; the rest is taken from its record.
         """
         self._repository = repository
         self._node_id = repository.head.node
@@ -132,8 +115,8 @@ class NodeFactsBook:
         )
         self._known: _Known | None = None
         self._reached: set[str] = set()
-        self.own: NodeFacts | None = None
-        self.is_told = own is None
+        self.own: NodeFacts | None = None  # the facts about this node; None if it says none
+        self.is_told = own is None  # whether the other nodes can know them
         if own is not None:
             if before := self.all().get(self._node_id):
                 own = msgspec.structs.replace(

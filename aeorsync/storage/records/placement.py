@@ -39,29 +39,15 @@ EVERYWHERE: Final[Rule] = (None, ())
 
 
 class Share(NamedTuple):
-    """A part of the files that the same nodes keep.
+    """A part of the files that the same nodes keep."""
 
-    Attributes:
-        copies: How many nodes keep them; None for all that may.
-        zones: Zones in which these nodes stand; empty for any.
-        partition: Which part of the paths it is.
-    """
-
-    copies: int | None
-    zones: tuple[str, ...]
+    copies: int | None  # how many nodes keep them; None for all that may
+    zones: tuple[str, ...]  # zones in which these nodes stand; empty for any
     partition: int
 
 
 class Placement:
-    """Which nodes hold which files. Blocking; safe from any thread.
-
-    Attributes:
-        failed: Nodes that have been away for so long that others keep their copies now.
-        roles: What each node is there for.
-        has_lost: See `Keeping`.
-        whole_as: `digest` when this node last had all content that belongs on it; empty if that is
-            everything. Another text once the placement has changed and any was left out since.
-    """
+    """Which nodes hold which files. Blocking; safe from any thread."""
 
     def __init__(
         self,
@@ -75,11 +61,14 @@ class Placement:
         self._members = Members(repository)
         self._facts = NodeFactsBook(repository)
         self.roles = Roles(repository)
+        # Nodes that have been away for so long that others keep their copies now.
         self.failed = _NOBODY
         self._owed = _OWED.read(repository)
-        self.has_lost = MISSING.read(repository) is not None
+        self.has_lost = MISSING.read(repository) is not None  # see `Keeping`
         if self.has_lost:
             self.owe()
+        # `digest` when this node last had all content that belongs on it; empty if that is
+        # everything. Another text once the placement has changed and any was left out since.
         self.whole_as = _WHOLE.read(repository) or ""
         self._parted: tuple[object, object] = (None, None)
         self._known: _Known | None = None
@@ -229,12 +218,7 @@ class Placement:
 
 
 class _Known:
-    """The maps that were made of some records.
-
-    Attributes:
-        leaving: The nodes that are leaving.
-        bound: The nodes that keep only what they hold; all others keep everything.
-    """
+    """The maps that were made of some records."""
 
     def __init__(
         self,
@@ -245,6 +229,7 @@ class _Known:
     ) -> None:
         self._facts, self._failed, self._roles, self._sites = facts, failed, roles, sites
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
+        # The nodes that keep only what they hold; all others keep everything.
         self.bound = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
         self._maps: dict[Rule, PlacementMap] = {}
 

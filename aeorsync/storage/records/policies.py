@@ -61,16 +61,13 @@ class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Policies:
-    """The policies of all folders. Blocking; safe from any thread.
-
-    Attributes:
-        unreadable: Names of records that could not be read, as of the last look.
-    """
+    """The policies of all folders. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository) -> None:
         """Read the policies from a repository, and follow its changes."""
         self._repository = repository
         self._last: dict[str, Policy] = {}
+        # Names of records that could not be read, as of the last look.
         self.unreadable: tuple[str, ...] = ()
         self._table = FollowedRecords(repository, POLICIES, self._read_all, PolicyTable())
 
@@ -105,10 +102,9 @@ class Policies:
     ) -> "Future[Policy]":
         """Change what a folder says; fields that are not in ``said`` stay.
 
-        Raises:
-            BadRequestError: By the future: links could not be told who may write where.
-            ConflictError: By the future: too many folders have a policy, or nobody here knows what
-                this one says by now; nothing was changed.
+        The future raises `BadRequestError` if links could not be told who may write where. The
+        future raises `ConflictError` if too many folders have a policy, or nobody here knows what
+        this one says by now; nothing was changed.
         """
 
         def operation(draft: Draft) -> Policy:
@@ -133,8 +129,7 @@ class Policies:
     def remove(self, folder: TreePath, by: Intent = OURS) -> "Future[None]":
         """Remove the policy of a folder; what the folders above it say holds then.
 
-        Raises:
-            NotFoundError: By the future: the folder has none.
+        The future raises `NotFoundError` if the folder has none.
         """
 
         def operation(draft: Draft) -> None:
@@ -197,11 +192,7 @@ def _encode(policy: Policy) -> bytes:
 
 
 def parse_policy(data: bytes) -> Policy:
-    """Return the policy in the bytes of a record.
-
-    Raises:
-        BadRequestError: There is none.
-    """
+    """Return the policy in the bytes of a record."""
     try:
         record = msgspec.json.decode(data, type=_Record)
     except UNREADABLE as error:

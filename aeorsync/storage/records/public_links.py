@@ -31,21 +31,13 @@ _SAVING_MS: Final = 60_000
 
 
 class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
-    """How a public link was used.
-
-    Attributes:
-        downloads: Downloads that began.
-        handed_in: Files that were handed in.
-        size: Their bytes together.
-        folders: Folders that were made for them.
-        last_used_at: When it was used last, in ms since the Unix epoch; 0 for never.
-    """
+    """How a public link was used."""
 
     downloads: int = 0
     handed_in: int = 0
-    size: int = 0
+    size: int = 0  # their bytes together
     folders: int = 0
-    last_used_at: int = 0
+    last_used_at: int = 0  # when it was used last, in ms since the Unix epoch; 0 for never
 
     def __add__(self, other: "LinkUse") -> "LinkUse":
         return LinkUse(
@@ -58,11 +50,7 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_json(cls, body: bytes) -> Self:
-        """Return the record ``body`` holds.
-
-        Raises:
-            BadRequestError: It holds none.
-        """
+        """Return the record ``body`` holds."""
         try:
             return msgspec.json.decode(body, type=cls)
         except UNREADABLE as error:
@@ -93,13 +81,7 @@ class PublicLinks:
     def __init__(
         self, repository: PlainRepository, keys: Register[KeyRecord], folder: TreePath
     ) -> None:
-        """Prepare access to the records.
-
-        Args:
-            repository: Its system namespace holds them.
-            keys: The keys.
-            folder: Where the keys are.
-        """
+        """Prepare access to the records."""
         self._repository = repository
         self._keys = keys
         self._folder = folder
@@ -120,11 +102,8 @@ class PublicLinks:
     def move(self, draft: Draft, path: TreePath, to: TreePath, client: str | None = None) -> int:
         """Take the links along to what was just moved in a draft; return how many there were.
 
-        Args:
-            draft: Has it at its new place.
-            path: Where it was.
-            to: Where it is.
-            client: Names a WebDAV program that moved it; see `go_back`.
+        The draft has it at its new place. ``client`` names a WebDAV program that moved it; see
+        `go_back`.
         """
         moved, sight = 0, draft.live(to)
         is_file = sight is not None and sight.winner.kind == Kind.FILE
@@ -152,10 +131,7 @@ class PublicLinks:
     def stay(self, draft: Draft, path: TreePath, before: Visible | None) -> None:
         """Have links to a file show the one that was just moved over it: so programs save.
 
-        Args:
-            draft: Has the new file.
-            path: The path of both.
-            before: What was there.
+        The draft has the new file; ``before`` is what was there.
         """
         sight = draft.live(path)
         if before is None or sight is None:
@@ -178,10 +154,7 @@ class PublicLinks:
         Word gives the old file another name, puts the new one in its place, and deletes the old
         one. Together that is a move over the file, if one program does it all within a minute.
 
-        Args:
-            draft: In it, ``path`` was just deleted.
-            path: The old file, or a folder that it was in.
-            client: Names the program.
+        In the draft ``path`` was just deleted: the old file, or a folder that it was in.
         """
         keys = self._keys.edit(draft)
         for known in self._known.now().values():
@@ -211,9 +184,8 @@ class PublicLinks:
     def count(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUse) -> None:
         """Count a use of a link at this node, in the commit that makes a draft durable.
 
-        Raises:
-            EndedError: It had its last download.
-            TooLargeError: No more is taken in by it.
+        Raises `EndedError` if it had its last download, and `TooLargeError` if no more is taken in
+        by it.
         """
         link, uses = record.public_link, self._uses.edit(draft)
         names = uses.names(f"{record.key_id}-")
@@ -241,13 +213,8 @@ class PublicLinks:
 def require_room(link: PublicLink, use: LinkUse) -> None:
     """Refuse a use that goes beyond the limits of a link.
 
-    Args:
-        link: The link.
-        use: All its use, with the one in question.
-
-    Raises:
-        EndedError: It had its last download before.
-        TooLargeError: That is more than may be handed in.
+    ``use`` is all its use, with the one in question. Raises `EndedError` after its last download,
+    and `TooLargeError` for more than may be handed in.
     """
     if link.downloads is not None and use.downloads > link.downloads:
         raise EndedError("this link has had its last download; ask whoever sent it")
@@ -260,8 +227,6 @@ def require_room(link: PublicLink, use: LinkUse) -> None:
 def is_there(link: PublicLink, sight: Visible | None) -> bool:
     """Whether what is at the path of a link is what was shared, and nothing that was made later.
 
-    Args:
-        link: The link.
-        sight: The visible versions there; None for a folder without an entry, and for nothing.
+    ``sight`` is None for a folder without an entry, and for nothing.
     """
     return link.thing_created == (0 if sight is None else sight.winner.created)

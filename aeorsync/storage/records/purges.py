@@ -42,24 +42,16 @@ _PUT_BACK: Final = "its data may be from before that, so it looks again"
 
 
 class Purge(msgspec.Struct, frozen=True):
-    """A path that was purged.
-
-    Attributes:
-        id: Names it for ever.
-        path: A file or folder.
-        seen: The versions that are to leave no trace there.
-        written: The version of its record: who purged it, when and where.
-        left: By node id, what a node still has to do; empty if it has done all. Nodes that have
-            said nothing are not in it.
-        said_ms: By node id, when it said so; milliseconds since the Unix epoch.
-    """
+    """A path that was purged."""
 
     id: str
     path: TreePath
-    seen: Mapping[int, int]
-    written: Version
+    seen: Mapping[int, int]  # the versions that are to leave no trace there
+    written: Version  # the version of its record: who purged it, when and where
+    # By node id, what a node still has to do; empty if it has done all. Nodes that have said
+    # nothing are not in it.
     left: Mapping[int, str]
-    said_ms: Mapping[int, int]
+    said_ms: Mapping[int, int]  # by node id, when it said so; milliseconds since the Unix epoch
 
 
 def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
@@ -108,8 +100,7 @@ def purge_and_record(
 ) -> None:
     """Purge a path on a draft, and record it for all nodes; see `storage.changes.purge`.
 
-    Raises:
-        PreconditionError: With ``is_exact``: there is more by now than was seen.
+    With ``is_exact``, raises `PreconditionError` if there is more by now than was seen.
     """
     known = purge(draft, path, seen)
     if is_exact and known != seen:
@@ -155,11 +146,7 @@ def without_purged(purges: Sequence[Purge], key: bytes, entry: Entry) -> Entry |
 
 
 def parse_purge(data: bytes) -> Vector:
-    """Read the record of a purge that a peer may have written: the versions that were seen.
-
-    Raises:
-        BadRequestError: It is none.
-    """
+    """Read the record of a purge that a peer may have written: the versions that were seen."""
     try:
         seen = msgspec.msgpack.decode(data, type=Vector)
     except UNREADABLE as error:

@@ -80,12 +80,8 @@ class Revocations:
     def refuse(self, node_id: int, shown: int | None) -> None:
         """Check that a node may take part, as far as its certificate decides that.
 
-        Args:
-            node_id: The node.
-            shown: Serial of the certificate that it shows; None for the one it showed last.
-
-        Raises:
-            RevokedError: Its certificate was revoked.
+        ``shown`` is the serial of the certificate that it shows; None for the one it showed last.
+        Raises `RevokedError` if that was revoked.
         """
         if shown is None or Serial.of(shown).node_id != node_id:
             shown = self._shown.get(node_id, int(Serial(node_id, 0, 0)))

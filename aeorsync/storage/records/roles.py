@@ -31,16 +31,11 @@ _FILE: Final = re.compile(r"([1-9][0-9]{0,18})(\.given)?\.json\Z", re.ASCII)
 
 
 class Said(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What somebody says of a node; None for nothing.
+    """What somebody says of a node; None for nothing."""
 
-    Attributes:
-        replica_only: Whether it takes files and gives none.
-        reject_local_writes: Whether it refuses all changes of files by clients.
-        leaving: Whether it is about to leave the cluster; its settings never say that.
-    """
-
-    replica_only: bool | None = None
-    reject_local_writes: bool | None = None
+    replica_only: bool | None = None  # whether it takes files and gives none
+    reject_local_writes: bool | None = None  # whether it refuses all changes of files by clients
+    # Whether it is about to leave the cluster; its settings never say that.
     leaving: bool | None = None
 
 
@@ -52,20 +47,14 @@ _BY_HASH: Final = {
 
 
 class Role(msgspec.Struct, frozen=True):
-    """What a node is there for.
+    """What a node is there for."""
 
-    Attributes:
-        replica_only: Whether it takes files and gives none.
-        reject_local_writes: Whether it refuses all changes of files by clients.
-        leaving: Whether it is about to leave the cluster: it refuses them, too, and others keep
-            what it has (`cluster.placement.leaving`).
-        given: Names of the fields that the settings of the node decide.
-    """
-
-    replica_only: bool = False
-    reject_local_writes: bool = False
+    replica_only: bool = False  # whether it takes files and gives none
+    reject_local_writes: bool = False  # whether it refuses all changes of files by clients
+    # Whether it is about to leave the cluster: it refuses them, too, and others keep what it has
+    # (`cluster.placement.leaving`).
     leaving: bool = False
-    given: tuple[str, ...] = ()
+    given: tuple[str, ...] = ()  # names of the fields that the settings of the node decide
 
 
 PLAIN: Final = Role()
@@ -130,8 +119,7 @@ class Roles:
     ) -> "Future[None]":
         """Change the role of a node; fields that are not in ``said`` stay, None unsays one.
 
-        Raises:
-            ConflictError: By the future: the settings of the node decide; nothing was changed.
+        The future raises `ConflictError` if the settings of the node decide; nothing was changed.
         """
 
         def operation(draft: Draft) -> None:
@@ -192,11 +180,7 @@ class Roles:
 
 
 def parse_role(data: bytes) -> Said:
-    """Return what a record says of a node.
-
-    Raises:
-        BadRequestError: It cannot be read.
-    """
+    """Return what a record says of a node."""
     try:
         return msgspec.json.decode(data, type=Said)
     except UNREADABLE as error:

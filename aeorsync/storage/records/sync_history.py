@@ -111,21 +111,13 @@ class CycleRow(msgspec.Struct, frozen=True):
 
 
 class CycleSums(msgspec.Struct, frozen=True):
-    """Sums over the cycles with one peer in one direction that did not fail.
-
-    Attributes:
-        cycles: Their number.
-        files: Files that changed.
-        bytes: Bytes of the chunks that were transferred, as they were sent.
-        busy_ms: How long those took that transferred any.
-        last_at: When the last one began, in milliseconds since the Unix epoch.
-    """
+    """Sums over the cycles with one peer in one direction that did not fail."""
 
     cycles: int = 0
     files: int = 0
-    bytes: int = 0
-    busy_ms: int = 0
-    last_at: int = 0
+    bytes: int = 0  # bytes of the chunks that were transferred, as they were sent
+    busy_ms: int = 0  # how long those took that transferred any
+    last_at: int = 0  # when the last one began, in milliseconds since the Unix epoch
 
 
 class SyncHistory:
@@ -134,9 +126,7 @@ class SyncHistory:
     def __init__(self, path: Path | None, now_ms: int = 0) -> None:
         """Open the file, or make a new one.
 
-        Args:
-            path: The file; None to keep the rows in memory.
-            now_ms: Rows older than `KEEP_MS` before this are dropped.
+        Without a path, rows are kept in memory. Those older than `KEEP_MS` are dropped.
         """
         self._path = path
         self._lock = threading.Lock()
@@ -205,13 +195,7 @@ class SyncHistory:
     ) -> list[CycleRow]:
         """Return the newest rows that match all given filters, newest first.
 
-        Args:
-            peer: Node id of the peer.
-            direction: One of `DIRECTIONS`.
-            status: One of `STATUSES`.
-            changed: Only cycles that changed files.
-            limit: Most rows to return.
-            before: Only rows with a smaller id.
+        ``changed`` leaves only cycles that changed files, ``before`` only rows with a smaller id.
         """
         wanted: dict[str, int | str | None] = {
             "peer = ?": peer,
@@ -304,8 +288,7 @@ def _in_memory(reason: Exception) -> sqlite3.Connection:
 def _connect(path: Path | str) -> sqlite3.Connection:
     """Open or make the file, and mark the cycles that were running as failed.
 
-    Raises:
-        sqlite3.Error: It cannot be read, or has another schema version.
+    Raises `sqlite3.Error` if it cannot be read, or has another schema version.
     """
     db = sqlite3.connect(path, timeout=_BUSY_S, check_same_thread=False, cached_statements=32)
     try:

@@ -32,33 +32,20 @@ OPEN: Final[tuple[Status, ...]] = ("pending", "running")
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
-    """A background task, which runs once. Times are milliseconds since the Unix epoch.
-
-    Attributes:
-        id: Random; names it for ever.
-        task_type: The type of work, as ``gc``.
-        args: Arguments of the work.
-        status: Its status; see the top of this module.
-        created_at: When it was added.
-        started_at: When it began to run.
-        completed_at: When it ended, with or without success.
-        error: Why it failed or was interrupted.
-        checkpoint: The present step in a word or two; for an ended task, the last one.
-        result: The result of the work.
-        cron: Id of the timetable's item that added it; None if a client did.
-    """
+    """A background task, which runs once. Times are milliseconds since the Unix epoch."""
 
     id: str
-    task_type: str
+    task_type: str  # the type of work, as `gc`
     args: dict[str, Any] = {}
-    status: Status = "pending"
+    status: Status = "pending"  # its status; see the top of this module
     created_at: int
     started_at: int | None = None
-    completed_at: int | None = None
+    completed_at: int | None = None  # when it ended, with or without success
     error: str | None = None
+    # The present step in a word or two; for an ended task, the last one.
     checkpoint: str | None = None
     result: dict[str, Any] | None = None
-    cron: str | None = None
+    cron: str | None = None  # id of the timetable's item that added it; None if a client did
 
     @property
     def is_open(self) -> bool:
@@ -70,19 +57,11 @@ _TASKS: Final = Notes("tasks", as_json(Task))
 
 
 class CronItem(msgspec.Struct, frozen=True, kw_only=True):
-    """An item of the timetable, which adds a task at regular times.
-
-    Attributes:
-        id: Name of the item.
-        task_type: The type of work, as ``gc``.
-        schedule: A cron expression, in UTC.
-        args: Arguments of the work.
-        enabled: Whether it adds tasks.
-    """
+    """An item of the timetable, which adds a task at regular times."""
 
     id: str
-    task_type: str
-    schedule: str
+    task_type: str  # the type of work, as `gc`
+    schedule: str  # a cron expression, in UTC
     args: dict[str, Any] = {}
     enabled: bool = True
 
@@ -120,11 +99,7 @@ class TaskBook:
         return list(reversed(self._tasks.values()))
 
     def get(self, task_id: str) -> Task:
-        """Return a task by id.
-
-        Raises:
-            NotFoundError: There is no such task.
-        """
+        """Return a task by id. Raises `NotFoundError` if there is no such task."""
         task = self._tasks.get(task_id)
         if task is None:
             raise NotFoundError(f"there is no task {task_id[:MAX_ID]}")
@@ -135,8 +110,7 @@ class TaskBook:
     ) -> Task:
         """Add a new task; durable on return.
 
-        Raises:
-            ConflictError: Too many tasks are waiting.
+        Raises `ConflictError` if too many tasks are waiting.
         """
         if sum(task.is_open for task in self._tasks.values()) >= MAX_WAITING:
             raise ConflictError(f"{MAX_WAITING} tasks are waiting already; try again later")
@@ -177,11 +151,7 @@ class CronBook:
         return sorted(self._items.values(), key=lambda item: item.id)
 
     def get(self, item_id: str) -> CronItem:
-        """Return an item by id.
-
-        Raises:
-            NotFoundError: There is no such item.
-        """
+        """Return an item by id. Raises `NotFoundError` if there is no such item."""
         item = self._items.get(item_id)
         if item is None:
             raise NotFoundError(f"the timetable has no {item_id[:MAX_ID]}")
@@ -190,9 +160,8 @@ class CronBook:
     def add(self, item: CronItem) -> None:
         """Add an item; durable on return.
 
-        Raises:
-            BadRequestError: Its id or schedule is not valid.
-            ConflictError: The id is taken, or there are too many items.
+        Raises `BadRequestError` if its id or schedule is not valid, and `ConflictError` if the id
+        is taken, or there are too many items.
         """
         if item.id in self._items:
             raise ConflictError(f"the timetable has {item.id} already")
@@ -205,18 +174,13 @@ class CronBook:
     def change(self, item: CronItem) -> None:
         """Replace the item with the same id; durable on return.
 
-        Raises:
-            NotFoundError: There is no such item.
+        Raises `NotFoundError` if there is no such item.
         """
         self.get(item.id)
         self._save(item)
 
     def remove(self, item_id: str) -> None:
-        """Remove an item; durable on return.
-
-        Raises:
-            NotFoundError: There is no such item.
-        """
+        """Remove an item; durable on return. Raises `NotFoundError` if there is no such item."""
         self.get(item_id)
         _CRON.at(item_id).remove(self._repository)
         del self._items[item_id]

@@ -102,9 +102,8 @@ class Bucket:
     def put(self, name: str, body: bytes | bytearray) -> None:
         """Store an object; durable on return.
 
-        Raises:
-            FullError: The bucket takes no more.
-            UnavailableError: It refused, or does not answer.
+        Raises `FullError` if the bucket takes no more, and `UnavailableError` if it refused, or
+        does not answer.
         """
         with self._asking():
             if isinstance(self._objects, S3Store):
@@ -128,19 +127,14 @@ class Bucket:
     def read(self, name: str, at: int, size: int) -> bytes:
         """Return a part of an object; shorter at its end.
 
-        Raises:
-            FileNotFoundError: The bucket itself says that it has no such object.
-            UnavailableError: It does not answer, or somebody else does.
+        Raises `FileNotFoundError` if the bucket itself says that it has no such object, and
+        `UnavailableError` if it does not answer, or somebody else does.
         """
         with self._asking():
             return bytes(obstore.get_range(self._objects, name, start=at, end=at + size))
 
     def list(self, folder: str) -> "Iterator[ObjectMeta]":
-        """Yield what is told of each object in a folder.
-
-        Raises:
-            UnavailableError: The bucket does not answer.
-        """
+        """Yield what is told of each object in a folder."""
         with self._asking():
             pages = iter(obstore.list(self._objects, prefix=folder))
         while True:
@@ -151,11 +145,7 @@ class Bucket:
             yield from page
 
     def remove(self, names: Sequence[str]) -> None:
-        """Remove objects; those that are gone already are no error.
-
-        Raises:
-            UnavailableError: The bucket does not answer.
-        """
+        """Remove objects; those that are gone already are no error."""
         with suppress(FileNotFoundError), self._asking():
             obstore.delete(self._objects, list(names))
 
@@ -195,11 +185,7 @@ def _told(error: Exception) -> str:
 
 
 class AnswerError(OSError):
-    """The server answered, and did not take the object.
-
-    Attributes:
-        status: Its HTTP status.
-    """
+    """The server answered, and did not take the object."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(f"Server returned non-2xx status code: {status} {text}")
@@ -213,9 +199,8 @@ def send(url: str, body: bytes | bytearray) -> None:
     a pack through would be far too long for a server that hangs. So the library only signs the
     address, and here silence is what ends a request.
 
-    Raises:
-        AnswerError: The server refuses it.
-        OSError: It does not answer, or takes nothing for `SILENCE_S`.
+    Raises `AnswerError` if the server refuses it, and `OSError` if it does not answer, or takes
+    nothing for `SILENCE_S`.
     """
     place = urlsplit(url)
     connection, target, fields = _route(place)

@@ -205,12 +205,9 @@ class Chunks(Records):
     def _lose(self, places: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
         """Remove lost chunks from the index, and record where they were.
 
-        Args:
-            places: Where the bucket has to have them, and says that it has not.
-            others: Chunks that the database itself lacks, or has damaged.
-
-        Raises:
-            UnavailableError: It may not be the bucket where they were; nothing was changed.
+        ``places`` are where the bucket has to have them, and says that it has not; ``others`` are
+        those that the database itself lacks, or has damaged. Raises `UnavailableError`, and
+        changes nothing, if it may not be the bucket where they were.
         """
         if places and not is_lost(self._claim.look()):
             raise self._claim.doubt()
@@ -351,12 +348,7 @@ class Packing:
     ) -> None:
         """Begin.
 
-        Args:
-            postgres: The database.
-            packs: The packs in the bucket.
-            look: Returns whose the bucket is.
-            spared: Returns the packs that are never removed.
-            backup_days: See `Store.compact`.
+        ``look`` returns whose the bucket is. ``spared`` returns the packs that are never removed.
         """
         self._postgres = postgres
         self._packs = packs

@@ -14,7 +14,7 @@ not know, and from then on it removes nothing from the bucket (`core.lost_bytes`
 Who dies in between leaves a mark too many, or a row without one; both are harmless.
 
 The copy may also be younger than the last mark, while the real database is stopped. So a database
-that is not at its home (`storage.shared.claim`) knows no mark, until a process that used it all
+that is not at its home (`Home`) knows no mark, until a process that used it all
 the time, or a person who removes the marks, has said that it goes on there.
 
 Whoever begins away from home, or finds that his newest mark has gone, is a copy. He writes no
@@ -63,9 +63,7 @@ _ASK: Final = (
 def require_unused(bucket: Bucket) -> None:
     """Refuse to make a store in a folder of the bucket that another one has.
 
-    Raises:
-        CorruptError: It has packs, or names a node.
-        UnavailableError: The bucket does not answer.
+    Raises `CorruptError` if it has packs, or names a node.
     """
     if any(bucket.list(_FOLDER)) or any(sizes_in(bucket)):
         raise CorruptError(
@@ -76,13 +74,10 @@ def require_unused(bucket: Bucket) -> None:
 
 
 class Claim:
-    """What the bucket says of its owner. Safe from any thread.
-
-    Attributes:
-        held_back: What to do about another copy of the database that the last look has found.
-    """
+    """What the bucket says of its owner. Safe from any thread."""
 
     def __init__(self, store: Store, postgres: Postgres, bucket: Bucket, wall: WallClock) -> None:
+        # What to do about another copy of the database that the last look has found.
         self.held_back: str | None = None
         self._store = store
         self._postgres = postgres
@@ -136,8 +131,7 @@ class Claim:
     def confirm(self) -> None:
         """Check that what the bucket has just taken went to the folder that the node claimed.
 
-        Raises:
-            UnavailableError: It did not, or nobody knows.
+        Raises `UnavailableError` if it did not, or nobody knows.
         """
         if _CLAIMED.read(self._store) is None:
             return
@@ -160,22 +154,14 @@ class Claim:
         return is_due
 
     def mark(self) -> None:
-        """Write a new mark, and tell people if another copy of the database has one there.
-
-        Raises:
-            UnavailableError: The bucket refuses, or does not answer.
-        """
+        """Write a new mark, and tell people if another copy of the database has one there."""
         if self.renew() is Place.COPIED:
             log.warning("nothing is removed", reason=self.objection())
         else:
             self.held_back = None
 
     def renew(self) -> Place:
-        """Write a new mark, unless this database is a copy; return whose the folder is.
-
-        Raises:
-            UnavailableError: The bucket refuses, or does not answer.
-        """
+        """Write a new mark, unless this database is a copy; return whose the folder is."""
         marks = self._marks(self._names())
         known = self._known(marks)
         is_copy = not self._is_at_home() or self._was_replaced(marks)
@@ -203,8 +189,7 @@ class Claim:
 
         If the bucket does not let it look, the process begins: the others work without it, too.
 
-        Raises:
-            CorruptError: It is another folder.
+        Raises `CorruptError` if it is another folder.
         """
         refuse_moved(self._store)
         try:
@@ -221,13 +206,8 @@ class Claim:
     def is_claimed(self, packs: ObjectPacks, known_packs: Collection[int]) -> bool:
         """Return whether the folder of the bucket names the node; if not, nobody has claimed it.
 
-        Args:
-            packs: The packs in the bucket.
-            known_packs: Some that are there, if the database knows any.
-
-        Raises:
-            CorruptError: It is another folder.
-            UnavailableError: The bucket does not answer.
+        ``known_packs`` are some that are there, if the database knows any. Raises `CorruptError`
+        if it is another folder.
         """
         node, names = self._node, self._names()
         owners = {name for name in names if name.isdecimal()}

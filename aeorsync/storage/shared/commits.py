@@ -20,18 +20,11 @@ from aeorsync.storage.store.base import (
 
 
 class Published(NamedTuple):
-    """A head as the database has it.
+    """A head as the database has it."""
 
-    Attributes:
-        number: Its place among all heads.
-        begun: Number of the head that began its incarnation.
-        epoch: See `Store.epochs`.
-        head: The head.
-    """
-
-    number: int
-    begun: int
-    epoch: int
+    number: int  # its place among all heads
+    begun: int  # number of the head that began its incarnation
+    epoch: int  # see `Store.epochs`
     head: Head
 
 

@@ -158,27 +158,19 @@ CREATE TABLE marks (
 
 
 class Postgres:
-    """The connections to one database. Safe from any thread, but for `writer` and `end`.
-
-    Attributes:
-        connected: How often the writer has connected. Each time, the server may have lost commits.
-    """
+    """The connections to one database. Safe from any thread, but for `writer` and `end`."""
 
     def __init__(self, conninfo: str, wall: WallClock, require_new: Callable[[], None]) -> None:
         """Connect, and bring the tables up to date; this waits for a server that is away.
 
-        Args:
-            conninfo: A connection string of libpq; its schema is the first in ``search_path``.
-            wall: The clock for waiting.
-            require_new: See `prepare`.
-
-        Raises:
-            UnavailableError: The server does not answer, or does not let us in.
-            CorruptError: The tables belong to a newer version.
+        The schema is the first in the ``search_path`` of ``conninfo``; for ``require_new`` see
+        `prepare`. Raises `UnavailableError` if the server does not answer or let us in, and
+        `CorruptError` if the tables belong to a newer version.
         """
         self._conninfo = conninfo
         self._wall = wall
         self._writer: Db | None = None
+        # How often the writer has connected. Each time, the server may have lost commits.
         self.connected = 0
         self._pause = threading.Event()  # never set: waiting for it is a pause
         self._places = threading.BoundedSemaphore(POOL)
@@ -203,9 +195,8 @@ class Postgres:
     def rows(self, query: str, values: Values = ()) -> list[tuple[Any, ...]]:
         """Return all rows of a query, which is asked again if the database was away.
 
-        Raises:
-            UnavailableError: The database does not answer in time.
-            CorruptError: It is damaged.
+        Raises `UnavailableError` if the database does not answer in time, and `CorruptError` if it
+        is damaged.
         """
 
         def ask() -> list[tuple[Any, ...]]:
@@ -217,8 +208,7 @@ class Postgres:
     def write(self, work: Callable[[Db], object]) -> None:
         """Run ``work`` in a transaction, again if the database was away.
 
-        Raises:
-            UnavailableError: It does not answer in time.
+        Raises `UnavailableError` if it does not answer in time.
         """
 
         def attempt() -> None:
@@ -240,8 +230,7 @@ class Postgres:
     def writer(self) -> Db:
         """Return the writer's connection, without a transaction; for one thread at a time.
 
-        Raises:
-            psycopg.Error: The server does not answer.
+        Raises `psycopg.Error` if the server does not answer.
         """
         self.end()
         if self._writer is None or self._writer.closed:
@@ -262,8 +251,7 @@ class Postgres:
     def patiently(self, work: Callable[[], T]) -> T:
         """Run ``work`` again while the database does not answer, for `PATIENCE_S` at most.
 
-        Raises:
-            UnavailableError: It still does not.
+        Raises `UnavailableError` if it still does not.
         """
         until = self._wall.monotonic() + PATIENCE_S
         while True:
@@ -323,8 +311,7 @@ def among(names: Sequence[bytes]) -> tuple[str, Values]:
 def connect(conninfo: str, **options: Any) -> Db:  # noqa: ANN401 - psycopg's
     """Connect to the server that takes writes, and have it keep what it confirms.
 
-    Raises:
-        psycopg.Error: It does not answer, or does not let us in.
+    Raises `psycopg.Error` if it does not answer, or does not let us in.
     """
     db = psycopg.connect(conninfo, autocommit=True, **_LINE, **options)
     try:
@@ -359,13 +346,9 @@ def problem(error: psycopg.Error) -> AeorError:
 def prepare(db: Connection[tuple[Any, ...]], require_new: Callable[[], None]) -> None:
     """Bring the tables to `VERSION`, making them in an empty schema.
 
-    Args:
-        db: A connection to the database.
-        require_new: Raises if no store may be made. The schema then stays empty, so that a dump
-            can still be put back into it.
-
-    Raises:
-        CorruptError: They were made by a version that this one cannot work beside.
+    ``require_new`` raises if no store may be made. The schema then stays empty, so that a dump can
+    still be put back into it. Raises `CorruptError` if they were made by a version that this one
+    cannot work beside.
     """
     with db.transaction():
         # Several processes may start at once; the first makes the tables.

@@ -42,13 +42,8 @@ class _Keys(msgspec.Struct, frozen=True):
 def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
     """Open a store, making it where there is none.
 
-    Args:
-        place: The database and the bucket.
-        folder: The folder of this process; no other may use it. None if it needs none.
-
-    Raises:
-        StartupError: It cannot be opened.
-        UnavailableError: The database or the bucket does not answer; later they may.
+    No other process may use ``folder``; None if this one needs none. Raises `UnavailableError` if
+    the database or the bucket does not answer (later they may), else `StartupError`.
     """
     try:
         lock = None if folder is None else FolderLock(folder)
@@ -96,8 +91,7 @@ def _encrypted(conninfo: str) -> str:
 def connect(place: SharedPlace) -> S3Store:
     """Return the bucket; nothing is asked yet.
 
-    Raises:
-        StartupError: The file with its keys cannot be read.
+    Raises `StartupError` if the file with its keys cannot be read.
     """
     keys: dict[str, Any] = {}
     if place.keys is not None:

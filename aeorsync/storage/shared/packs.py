@@ -72,11 +72,9 @@ class ObjectPacks:
     ) -> None:
         """Begin.
 
-        Args:
-            bucket: The bucket.
-            announce: Called with the number of a pack before it is sent. What was not announced
-                here may be somebody else's, and is never removed.
-            confirm: Called once a pack was sent; fails if the bucket is not that of the node.
+        ``announce`` is called with the number of a pack before it is sent. What was not announced
+        here may be somebody else's, and is never removed. ``confirm`` is called once a pack was
+        sent; fails if the bucket is not that of the node.
         """
         self._bucket = bucket
         self._announce = announce
@@ -86,11 +84,8 @@ class ObjectPacks:
     def put(self, chunks: Sequence[StoredChunk]) -> tuple[dict[bytes, Location], int]:
         """Store a new pack; durable on return.
 
-        Returns:
-            Where each chunk is, and the size of the pack in bytes.
-
-        Raises:
-            UnavailableError: The bucket refused, does not answer, or is another one.
+        Returns where each chunk is, and the size of the pack in bytes. Raises `UnavailableError`
+        if the bucket refused, does not answer, or is another one.
         """
         number = randomness.nonzero(63)
         self._announce(number)
@@ -108,11 +103,7 @@ class ObjectPacks:
         return places, len(body)
 
     def has(self, number: int) -> bool:
-        """Whether a pack is there.
-
-        Raises:
-            UnavailableError: The bucket does not answer.
-        """
+        """Whether a pack is there."""
         try:
             return bool(self._fetch(number, 0, 1))
         except FileNotFoundError:
@@ -123,8 +114,8 @@ class ObjectPacks:
     ) -> tuple[dict[bytes, StoredChunk], set[bytes]]:
         """Return the chunks at some places, unchecked, and the ids of those that are gone.
 
-        Raises:
-            UnavailableError: The bucket does not answer; this says nothing about the chunks.
+        Raises `UnavailableError` if the bucket does not answer; this says nothing about the
+        chunks.
         """
         read: dict[bytes, StoredChunk] = {}
         gone: set[bytes] = set()
@@ -153,9 +144,7 @@ class ObjectPacks:
     def index(self, number: int, size: int) -> dict[bytes, Location]:
         """Return where the chunks of a pack are, as the pack itself says.
 
-        Raises:
-            CorruptError: It is damaged.
-            UnavailableError: The bucket does not answer.
+        Raises `CorruptError` if it is damaged.
         """
         end = self._fetch(number, max(0, size - _GUESS), min(size, _GUESS))
         if len(end) < _END.size:
@@ -175,19 +164,11 @@ class ObjectPacks:
         }
 
     def sizes(self) -> Iterator[tuple[int, int]]:
-        """Yield number and size of each pack in the bucket.
-
-        Raises:
-            UnavailableError: The bucket does not answer.
-        """
+        """Yield number and size of each pack in the bucket."""
         return sizes_in(self._bucket)
 
     def remove(self, numbers: Sequence[int]) -> None:
-        """Remove packs; those that are gone already are no error.
-
-        Raises:
-            UnavailableError: The bucket does not answer.
-        """
+        """Remove packs; those that are gone already are no error."""
         self._bucket.remove([_name(number) for number in numbers])
 
     def _fetch(self, number: int, at: int, size: int) -> bytes:

@@ -39,17 +39,11 @@ log = get_logger(__name__)
 
 
 class Synced(msgspec.Struct, frozen=True):
-    """What is to be written into the index.
+    """What is to be written into the index."""
 
-    Attributes:
-        small: Chunks whose bytes go into the database.
-        placed: Places of chunks in packs.
-        packs: Sizes of new packs, by number.
-    """
-
-    small: dict[bytes, StoredChunk]
-    placed: dict[bytes, Location]
-    packs: dict[int, int]
+    small: dict[bytes, StoredChunk]  # chunks whose bytes go into the database
+    placed: dict[bytes, Location]  # places of chunks in packs
+    packs: dict[int, int]  # sizes of new packs, by number
 
 
 class Pending:
@@ -73,15 +67,9 @@ class Pending:
     def put(self, chunks: Sequence[StoredChunk], *, uploads: bool = True) -> bool:
         """Add chunks.
 
-        Args:
-            chunks: The chunks.
-            uploads: Whether a full pack may be uploaded.
-
-        Returns:
-            Whether the bucket refuses a full pack: then the caller has them indexed.
-
-        Raises:
-            UnavailableError: It refuses, and too many chunks are pending already.
+        A full pack is uploaded only with ``uploads``. Returns whether the bucket refuses it: then
+        the caller has the chunks indexed. Raises `UnavailableError` if too many are pending by
+        then.
         """
         owned = [StoredChunk(c.id, c.codec, c.size, bytes(c.data)) for c in chunks]
         if uploads and len(self._moving) >= _AT_ONCE:
@@ -110,8 +98,8 @@ class Pending:
     def sync(self) -> Synced:
         """Make all chunks durable that were put by now, except for those for the database.
 
-        Raises:
-            UnavailableError: The bucket refuses, and the database took enough; all stay pending.
+        Raises `UnavailableError` if the bucket refuses, and the database took enough; all stay
+        pending.
         """
         with self._changed:
             others = set(self._moving)

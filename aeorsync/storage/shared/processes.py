@@ -2,7 +2,7 @@
 
 One process is the caretaker (`api.state.caretaker`). It has a lease, by the clock of the database,
 and keeps it by asking for it again. Each process also holds a lock under its own id, which the
-database frees as soon as its connection is gone (`storage.shared.processes`). So nobody waits for
+database frees as soon as its connection is gone (`News`). So nobody waits for
 the end of a lease whose holder is dead.
 
 Each process states the oldest head that it reads. Its later views show heads that are at least as
@@ -54,9 +54,8 @@ class Processes:
     def remove_nodes(self, db: Db, oldest: int | None) -> Cursor[tuple[Any, ...]]:
         """Remove the tree nodes that no process needs any more; the cursor has their names.
 
-        Args:
-            db: The transaction.
-            oldest: ``seq`` of the oldest head that this process reads; None if it reads none.
+        ``oldest`` is the ``seq`` of the oldest head that this process reads; None if it reads
+        none.
         """
         return db.execute(
             "DELETE FROM nodes WHERE born > (SELECT seq FROM kept) AND dropped <= least(%s,"  # noqa: S608
@@ -68,12 +67,8 @@ class Processes:
     def care(self, db: Db, *, is_calm: bool) -> str | None:
         """Take or keep the lease of the caretaker, if no other process has it.
 
-        Args:
-            db: The transaction.
-            is_calm: Whether a process that holds no lock is dead, and need not be waited for.
-
-        Returns:
-            The URL of the caretaker; None if it is this process.
+        ``is_calm`` says whether a process that holds no lock is dead, and need not be waited for.
+        Returns the URL of the caretaker; None if it is this process.
         """
         db.execute(
             "INSERT INTO leases (job, holder, until)"
@@ -108,22 +103,11 @@ class News:
     looks by himself now and then.
 
     It also shows the other processes that this one lives; see `Processes.care`.
-
-    Attributes:
-        is_open: Whether the connection still stood when it was last used.
     """
 
     def __init__(self, conninfo: str, process: int) -> None:
-        """Connect.
-
-        Args:
-            conninfo: A connection string of libpq.
-            process: Id of this process.
-
-        Raises:
-            psycopg.Error: The server does not answer.
-        """
-        self.is_open = True
+        """Connect. Raises `psycopg.Error` if the server does not answer."""
+        self.is_open = True  # whether the connection still stood when it was last used
         self._own = str(process).encode()
         self._connection: Db = connect(conninfo)
         try:

@@ -66,12 +66,7 @@ log = get_logger(__name__)
 
 
 class SharedStore(Moving, Chunks):
-    """See `storage.store.base.Store`.
-
-    Attributes:
-        has_lost: Whether the database has lost commits that this process knew, as after a failover
-            to a standby that was behind. What it keeps in memory is wrong then: open another one.
-    """
+    """See `storage.store.base.Store`."""
 
     is_shared = True
 
@@ -85,16 +80,8 @@ class SharedStore(Moving, Chunks):
     ) -> None:
         """Open the store, making it where there is none.
 
-        Args:
-            conninfo: A connection string of libpq.
-            bucket: Where the packs are.
-            first_head: Head of a new store; ignored when the store exists.
-            wall: The clock for the time at which chunks are touched.
-            closed: Called once the store is closed.
-
-        Raises:
-            UnavailableError: The database does not answer.
-            CorruptError: It belongs to a newer version.
+        ``first_head`` is for a new store; ``closed`` is called once it is closed. See `Postgres`
+        for errors.
         """
         self._wall = wall
         self._closed = closed
@@ -112,6 +99,8 @@ class SharedStore(Moving, Chunks):
         self._sights = Sights(self._packs, wall)
         self._pending = Pending(self._packs, wall)
         self._ahead = {}
+        # Whether the database has lost commits that this process knew, as after a failover to a
+        # standby that was behind. What it keeps in memory is wrong then: open another one.
         self.has_lost = False
         self._has_news, self._calm_at = False, 0.0
         self._learning = threading.Lock()
@@ -139,9 +128,7 @@ class SharedStore(Moving, Chunks):
     def require_own_bucket(self) -> None:
         """Check that the bucket has the packs of this node; nothing is changed.
 
-        Raises:
-            CorruptError: It has not: all chunks would look lost.
-            UnavailableError: It does not answer.
+        Raises `CorruptError` if it has not: all chunks would look lost.
         """
         self._claim.is_claimed(self._packs, self.known_packs())
 
@@ -236,11 +223,8 @@ class SharedStore(Moving, Chunks):
     def beat(self, url: str = "") -> str | None:
         """Tell the other processes that this one lives; to be called every `BEAT_S` seconds.
 
-        Args:
-            url: Where they reach it; empty while it cannot be the caretaker.
-
-        Returns:
-            The URL of the caretaker; None if that is this process.
+        ``url`` is where they reach it; empty while it cannot be the caretaker. Returns the URL of
+        the caretaker; None if that is this process.
         """
         now = self._wall.monotonic()
         if now - self._heard_at > GONE_S - BEAT_S:
@@ -279,9 +263,8 @@ class SharedStore(Moving, Chunks):
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         """See the contract.
 
-        Raises:
-            UnavailableError: The database lost it with its last commits, or the others took this
-                process for dead, and removed what only it read.
+        Raises `UnavailableError` if the database lost it with its last commits, or the others took
+        this process for dead, and removed what only it read.
         """
         try:
             return super().node(name, following)
@@ -297,8 +280,7 @@ class SharedStore(Moving, Chunks):
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         """See the contract.
 
-        Raises:
-            UnavailableError: The database lost some with its last commits.
+        Raises `UnavailableError` if the database lost some with its last commits.
         """
         found = super().chunks(ids)
         if len(found) < len(ids):
@@ -306,11 +288,7 @@ class SharedStore(Moving, Chunks):
         return found
 
     def news(self) -> News:
-        """Return what tells at once when another process has committed.
-
-        Raises:
-            UnavailableError: The database does not answer.
-        """
+        """Return what tells at once when another process has committed."""
         try:
             news = News(self._conninfo, self._processes.own)
         except psycopg.Error as error:

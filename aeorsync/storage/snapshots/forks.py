@@ -122,8 +122,7 @@ class ForkDraft(Draft):
     def __init__(self, draft: Draft, fork: Fork) -> None:
         """Start on a draft of the present tree, with the edits it has.
 
-        Raises:
-            NotFoundError: The fork was deleted.
+        Raises `NotFoundError` if the fork was deleted.
         """
         if draft.live(fork.path) is None:
             raise NotFoundError(f"there is no fork {fork.name}")
@@ -204,15 +203,10 @@ class ForkDraft(Draft):
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """What promoting a fork did.
-
-    Attributes:
-        paths: Number of paths that were changed.
-        conflicts: Number of these that are in conflict, since the tree had changed them, too.
-    """
+    """What promoting a fork did."""
 
     paths: int
-    conflicts: int
+    conflicts: int  # number of these that are in conflict, since the tree had changed them, too
 
 
 def promote(draft: Draft, fork: Fork) -> Promoted:
@@ -245,8 +239,7 @@ def discard(draft: Draft, fork: Fork) -> None:
 def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool:
     """Write one path of a fork, based on the versions in the tree that the fork began with.
 
-    Returns:
-        Whether the path was written.
+    Returns whether the path was written.
     """
     before = base.entry(to_key(path))
     context = before.context if before is not None else ()

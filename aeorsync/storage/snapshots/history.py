@@ -16,38 +16,25 @@ from aeorsync.storage.tree.views import View
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One change in the history of a path.
+    """One change in the history of a path."""
 
-    Attributes:
-        snapshot: The first snapshot with the new state; None for the present tree.
-        when: When that snapshot was made, or for the present tree, when the state was written;
-            milliseconds since the Unix epoch.
-        change: ``added``, ``modified`` or ``deleted``.
-        version: The version after the change; for a deletion, the version before it.
-        entry: The whole entry after the change; None for a deletion.
-    """
-
-    snapshot: Snapshot | None
+    snapshot: Snapshot | None  # the first snapshot with the new state; None for the present tree
+    # When that snapshot was made, or for the present tree, when the state was written;
+    # milliseconds since the Unix epoch.
     when: int
-    change: str
-    version: Version
-    entry: Entry | None
+    change: str  # `added`, `modified` or `deleted`
+    version: Version  # the version after the change; for a deletion, the version before it
+    entry: Entry | None  # the whole entry after the change; None for a deletion
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The history of a path, as far as this node knows it.
+    """The history of a path, as far as this node knows it."""
 
-    Attributes:
-        steps: All changes, newest first.
-        unseen: Snapshots that were skipped, since their trees are incomplete here.
-        head: Root of the present live tree.
-        past: Versions that were replaced, deleted or given up, and are kept; newest first.
-    """
-
-    steps: list[Step]
-    unseen: list[Snapshot]
-    head: bytes
+    steps: list[Step]  # all changes, newest first
+    unseen: list[Snapshot]  # snapshots that were skipped, since their trees are incomplete here
+    head: bytes  # root of the present live tree
+    # Versions that were replaced, deleted or given up, and are kept; newest first.
     past: list[PastVersion]
 
 

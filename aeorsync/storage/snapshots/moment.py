@@ -13,7 +13,7 @@ Past versions are thinned out with time, so it may have been a slightly older ve
 snapshot from about that time has the one that it was.
 
 If nothing was at a path then, but it has been moved since, it is what it was at its old place
-(`storage.snapshots.moment`).
+(`origins`).
 
 What a restore replaces is kept: it can be undone like any other change.
 """
@@ -56,23 +56,14 @@ _MOST: Final = 1000
 
 
 class Then(msgspec.Struct, frozen=True):
-    """What a path was at a moment, where that is not what it is.
-
-    Attributes:
-        path: The path.
-        was: Its version then; None if nothing was there.
-        now: What is there now; None if nothing is.
-        written: When ``was`` was written, in milliseconds since the Unix epoch.
-        is_known: Whether that can be told.
-        was_at: Where it was then; None if that is where it is.
-    """
+    """What a path was at a moment, where that is not what it is."""
 
     path: TreePath
-    was: Version | None
-    now: Version | None
-    written: int = 0
-    is_known: bool = True
-    was_at: TreePath | None = None
+    was: Version | None  # its version then; None if nothing was there
+    now: Version | None  # what is there now; None if nothing is
+    written: int = 0  # when `was` was written, in milliseconds since the Unix epoch
+    is_known: bool = True  # whether that can be told
+    was_at: TreePath | None = None  # where it was then; None if that is where it is
 
 
 def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
@@ -96,12 +87,7 @@ def differences(
 
     Sorted, so that each folder comes before what is in it. Blocking.
 
-    Args:
-        view: The present.
-        path: The path.
-        when_ms: The moment, in milliseconds since the Unix epoch.
-        access: What the key may do.
-        around: See `snapshots_around`.
+    For ``around`` see `snapshots_around`.
     """
     here = _look(view, path, when_ms, around)
     place, there = path, here
@@ -142,17 +128,13 @@ class _State(NamedTuple):
 
 @dataclass(slots=True)
 class _Look:
-    """What was at a path and below it at a moment.
+    """What was at a path and below it at a moment."""
 
-    Attributes:
-        states: For each key that was changed since.
-        firsts: The first version that came since, of each file that was not there.
-        was_empty: Whether nothing was there at all.
-    """
-
+    # For each key that was changed since.
     states: dict[bytes, _State] = field(default_factory=dict)
+    # The first version that came since, of each file that was not there.
     firsts: dict[bytes, PastVersion] = field(default_factory=dict)
-    was_empty: bool = True
+    was_empty: bool = True  # whether nothing was there at all
 
 
 def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _Look:
@@ -228,13 +210,8 @@ def _state(
 ) -> _State:
     """Return what was at a key that was changed since.
 
-    Args:
-        key: The key.
-        entry: What is there now.
-        past: The latest past version that was written by then.
-        ended: When the last of all past versions was replaced.
-        when_ms: The moment.
-        trees: Those of snapshots from about that time.
+    ``entry`` is there now; ``past`` is the latest past version that was written by then, and the
+    last of all was replaced at ``ended``. ``trees`` are those of snapshots from about that time.
     """
     sight = visible_versions(entry)
     last = sight.winner
@@ -290,11 +267,8 @@ def _forgotten(
 def _find_moved(view: View, look: _Look, deleted: Mapping[bytes, Version], when_ms: int) -> None:
     """Find out which files were elsewhere.
 
-    Args:
-        view: The present.
-        look: What is known without that.
-        deleted: Deleted files that seem to have been there: the last version of each.
-        when_ms: The moment.
+    ``look`` is what is known without that; ``deleted`` has the last version of each deleted file
+    that seems to have been there.
     """
     for key, came in arrivals(view, deleted).items():
         if came > when_ms:
@@ -343,8 +317,7 @@ def restore_moment(
 
     Paths with contents that nobody has any more (``absent``) stay as they are.
 
-    Raises:
-        NotFoundError: The client may not write to one of the paths; nothing was changed.
+    Raises `NotFoundError` if the client may not write to one of the paths; nothing was changed.
     """
     draft.inside(path)  # whatever changes there meanwhile matters
     found = [
@@ -402,12 +375,8 @@ def arrivals(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
 
     Blocking; reads all tombstones of files.
 
-    Args:
-        view: The present.
-        deleted: The last version of each, a deletion, by its key.
-
-    Returns:
-        Milliseconds since the Unix epoch, by key; nothing for those that it did not move.
+    ``deleted`` has the last version of each, a deletion, by its key. The result has milliseconds
+    since the Unix epoch; nothing for those that it did not move.
     """
     came = {
         (incarnation, dots.count(n) + 1): key
@@ -432,10 +401,7 @@ def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[by
     Of a file that has been deleted since, the time when it came is not kept. But if the server
     moved it, the deletion at its old place has the number after that of the version which came.
 
-    Args:
-        key: Where it came to.
-        first: The first version there.
-        deletions: Where its content was deleted.
+    ``first`` is the first version at the key, ``deletions`` are where its content was deleted.
     """
     name = key.rpartition(b"\0")[2]
     near = [
@@ -455,10 +421,8 @@ def origin_of(
 ) -> bytes | None:
     """Return the key that a folder or file had before it was moved; None if it was not.
 
-    Args:
-        folder: Its key now.
-        firsts: The first version of files in it, or of itself, by their keys.
-        deletions: Where their contents were deleted.
+    ``firsts`` has the first version of files in it, or of itself, by their keys now; ``deletions``
+    are where their contents were deleted.
     """
     for key, first in firsts.items():
         inside = key[len(folder) :]

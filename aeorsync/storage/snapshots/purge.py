@@ -32,30 +32,22 @@ MAX_COPIES: Final = 100
 
 
 class Survey(msgspec.Struct, frozen=True):
-    """What a purge of a path would concern.
+    """What a purge of a path would concern."""
 
-    Attributes:
-        files: Files and symlinks, deleted ones included.
-        contents: Different contents that they have or had.
-        snapshots: Names of the snapshots and forks with any of them.
-        copies: Other paths that have or had one of these contents, which a purge leaves alone; the
-            first ones.
-        seen: The versions that the past tells of.
-    """
-
-    files: int
-    contents: int
-    snapshots: list[str]
+    files: int  # files and symlinks, deleted ones included
+    contents: int  # different contents that they have or had
+    snapshots: list[str]  # names of the snapshots and forks with any of them
+    # Other paths that have or had one of these contents, which a purge leaves alone; the first
+    # ones.
     copies: list[TreePath]
-    seen: Knowledge
+    seen: Knowledge  # the versions that the past tells of
 
 
 def survey(repository: Repository, path: TreePath) -> Survey:
     """Look at all that is known of a path. Blocking; reads the whole live tree.
 
-    Raises:
-        NotFoundError: Nothing was ever there, or it is forgotten.
-        UnavailableError: A snapshot is not all on this node, so nobody knows what it has.
+    Raises `NotFoundError` if nothing was ever there, or it is forgotten, and `UnavailableError` if
+    a snapshot is not all on this node, so nobody knows what it has.
     """
     seen: dict[int, int] = {}
     known: set[tuple[bytes, bytes]] = set()

@@ -31,17 +31,12 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What a restore did.
-
-    Attributes:
-        changed: Number of paths that changed.
-        before: Snapshot of the state before; None when nothing changed or snapshots are off.
-        replaced: Replaced versions that are kept without a snapshot.
-    """
+    """What a restore did."""
 
     changed: int
+    # Snapshot of the state before; None when nothing changed or snapshots are off.
     before: Snapshot | None = None
-    replaced: Sequence[Version] = ()
+    replaced: Sequence[Version] = ()  # replaced versions that are kept without a snapshot
 
 
 def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
@@ -76,9 +71,8 @@ def restore_path(
 ) -> Restored:
     """Restore a path, and everything below it, from older trees. Needs a commit of its own.
 
-    Raises:
-        NotFoundError: The path did not exist in these trees.
-        ConflictError: A file is in place of a parent folder.
+    Raises `NotFoundError` if the path did not exist in these trees, and `ConflictError` if a file
+    is in place of a parent folder.
     """
     then = draft.view.at(*trees)
     key = to_key(path)
@@ -100,8 +94,7 @@ def restore_version(
 ) -> Restored:
     """Restore one version of a path. Needs a commit of its own.
 
-    Raises:
-        ConflictError: A folder is at the path, or a file is in place of a parent folder.
+    Raises `ConflictError` if a folder is at the path, or a file is in place of a parent folder.
     """
     if path == ROOT:
         raise BadRequestError("the root has no versions")
@@ -115,13 +108,9 @@ def bring_back(
 ) -> list[Version] | None:
     """Restore a version that was given up in a conflict.
 
-    Returns:
-        The replaced versions, which are kept in the same way; None when the path already has the
-        state of the version.
-
-    Raises:
-        NotFoundError: The client may not write to the path.
-        ConflictError: A folder is at the path, or a file is in place of a parent folder.
+    Returns the replaced versions, which are kept in the same way; None when the path already has
+    the state of the version. Raises `NotFoundError` if the client may not write to the path, and
+    `ConflictError` if a folder is at the path, or a file is in place of a parent folder.
     """
     require_put(draft, path, access)
     key = to_key(path)

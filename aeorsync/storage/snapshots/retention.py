@@ -89,11 +89,7 @@ def has_writes(repository: Repository, draft: Draft) -> bool:
 
 
 def check_writes(repository: Repository, draft: Draft) -> None:
-    """Check that snapshots may be made.
-
-    Raises:
-        DeniedError: They are switched off.
-    """
+    """Check that snapshots may be made. Raises `DeniedError` if they are switched off."""
     if not has_writes(repository, draft):
         raise DeniedError(
             "snapshots are switched off, so nothing was changed;"

@@ -50,8 +50,7 @@ class PastRevision:
     ) -> Iterator[bytes | memoryview]:
         """See `Revision`.
 
-        Raises:
-            UnavailableError: Chunks of the file have not come here yet.
+        Raises `UnavailableError` if chunks of the file have not come here yet.
         """
         is_limited = self._repository.placement.is_limited
         if not is_limited and self._repository.lacking([content])[0]:

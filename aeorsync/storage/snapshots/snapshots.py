@@ -78,14 +78,8 @@ def forks(repository: Repository) -> list[Fork]:
 def choose(records: Iterable[Record], text: str, what: str) -> Record:
     """Return the record with this id, else with this name, else the latest with this root.
 
-    Args:
-        records: The records to choose from.
-        text: The id, name or root that the client sent.
-        what: The word for such a record in errors.
-
-    Raises:
-        NotFoundError: There is none.
-        ConflictError: Several have this name.
+    ``what`` is the word for such a record in errors. Raises `NotFoundError` if there is none,
+    `ConflictError` if several have this name.
     """
     known = list(records)
     for record in known:
@@ -104,9 +98,8 @@ def choose(records: Iterable[Record], text: str, what: str) -> Record:
 def check_name(name: str) -> str:
     """Check that people can read a name, and that it can be part of a URL.
 
-    Raises:
-        BadRequestError: It is empty, over 255 bytes, has a slash or a character that cannot be
-            seen, blanks at its ends, or could be taken for an id or a root.
+    Raises `BadRequestError` if it is empty, over 255 bytes, has a slash or a character that cannot
+    be seen, blanks at its ends, or could be taken for an id or a root.
     """
     if not name or not name.isprintable() or "/" in name or name != name.strip():
         raise BadRequestError("a name has at least one character, no slash, and no blanks around")
@@ -119,11 +112,7 @@ def check_name(name: str) -> str:
 
 
 def check_metadata(metadata: dict[str, str]) -> None:
-    """Check the size of a snapshot's metadata.
-
-    Raises:
-        BadRequestError: It is too long.
-    """
+    """Check the size of a snapshot's metadata."""
     size = sum(len(key.encode()) + len(value.encode()) for key, value in metadata.items())
     if size > MAX_METADATA:
         raise BadRequestError(f"metadata is over {MAX_METADATA} bytes")
@@ -137,12 +126,9 @@ def make_snapshot(
 ) -> tuple[Snapshot, bool]:
     """Make a snapshot of the present tree; O(1) for any size.
 
-    Returns:
-        The snapshot, and whether it existed already: with this name, and no change since.
-
-    Raises:
-        ConflictError: A snapshot of another state has the name.
-        DeniedError: Snapshots are switched off.
+    Returns the snapshot, and whether it existed already: with this name, and no change since.
+    Raises `ConflictError` if a snapshot of another state has the name, and `DeniedError` if
+    snapshots are switched off.
     """
     check_writes(repository, draft)
     for known in read_snapshots(draft.view, repository.read):
@@ -169,15 +155,9 @@ def auto_snapshot(
 ) -> Snapshot:
     """Make an automatic snapshot of the present tree.
 
-    Args:
-        repository: The repository.
-        draft: The draft to edit.
-        reason: The operation it is made before: ``restore``, ``promote`` or ``delete``; empty for
-            a scheduled one.
-        by: The snapshot to which the whole tree is about to be restored, if any.
-
-    Raises:
-        DeniedError: Snapshots are switched off.
+    ``reason`` is the operation it is made before: ``restore``, ``promote`` or ``delete``; empty
+    for a scheduled one. ``by`` is the snapshot to which the whole tree is about to be restored, if
+    any. Raises `DeniedError` if snapshots are switched off.
     """
     check_writes(repository, draft)
     when = datetime.fromtimestamp(draft.now_ms / 1000, UTC).isoformat(" ", "milliseconds")
@@ -202,9 +182,7 @@ def auto_snapshot(
 def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) -> Snapshot:
     """Rename a snapshot; return it with its old name.
 
-    Raises:
-        NotFoundError: There is no such snapshot.
-        ConflictError: Another snapshot has the new name.
+    Raises `ConflictError` if another snapshot has the new name.
     """
     known = read_snapshots(draft.view, repository.read)
     chosen = choose(known, text, "snapshot")
@@ -230,11 +208,7 @@ def change_trees(
 
 
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
-    """Delete a snapshot on all nodes; garbage collection removes the files that only it had.
-
-    Raises:
-        NotFoundError: There is no such snapshot.
-    """
+    """Delete a snapshot on all nodes; garbage collection removes the files that only it had."""
     chosen = choose(read_snapshots(draft.view, repository.read), text, "snapshot")
     _forget(draft, chosen)
     return chosen
@@ -243,9 +217,7 @@ def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot
 def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> Fork:
     """Make a fork of the present tree, or of a snapshot's; O(1) for any size.
 
-    Raises:
-        NotFoundError: There is no such snapshot.
-        ConflictError: Another fork has the name.
+    Raises `ConflictError` if another fork has the name.
     """
     if any(known.name == name for known in read_forks(draft.view, repository.read)):
         raise ConflictError(f"there is a fork {name} already")
@@ -273,12 +245,8 @@ def promote_fork(
 ) -> tuple[Fork, Snapshot | None, Promoted]:
     """Apply the changes of a fork to the present tree, and delete the fork.
 
-    Returns:
-        The fork, the snapshot made before (None when the fork has no changes), and the result.
-
-    Raises:
-        NotFoundError: There is no such fork.
-        UnavailableError: The tree it began with is incomplete here.
+    Returns the fork, the snapshot made before (None when the fork has no changes), and the result.
+    Raises `UnavailableError` if the tree it began with is incomplete here.
     """
     fork = choose(read_forks(draft.view, repository.read), text, "fork")
     if not repository.has_trees(fork.trees):
@@ -292,11 +260,7 @@ def promote_fork(
 
 
 def abandon_fork(repository: Repository, draft: Draft, text: str) -> Fork:
-    """Delete a fork and its changes.
-
-    Raises:
-        NotFoundError: There is no such fork.
-    """
+    """Delete a fork and its changes."""
     fork = choose(read_forks(draft.view, repository.read), text, "fork")
     forking.discard(draft, fork)
     return fork
@@ -319,8 +283,7 @@ def bytes_not_here() -> UnavailableError:
 def check_here(repository: Repository, contents: Iterable[Content]) -> None:
     """Check that all chunks of some files are on this node.
 
-    Raises:
-        UnavailableError: Some are missing.
+    Raises `UnavailableError` if some are missing.
     """
     if next(lacking(repository, contents), None) is not None:
         raise bytes_not_here()
@@ -339,9 +302,8 @@ def find_version(
 ) -> tuple[Version, Snapshot | None] | None:
     """Find a version of a path by its id: in the present tree, in its past, or in a snapshot.
 
-    Returns:
-        The version, and the latest snapshot that has it if the present tree has not; None when
-        there is no such version.
+    Returns the version, and the latest snapshot that has it if the present tree has not; None when
+    there is no such version.
     """
     key = to_key(path)
     with repository.view() as view:
@@ -404,8 +366,7 @@ def _forget(draft: Draft, record: Snapshot) -> None:
 def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
     """Make a scheduled snapshot; None when nothing has changed since the latest one.
 
-    Raises:
-        DeniedError: Snapshots are switched off.
+    Raises `DeniedError` if snapshots are switched off.
     """
     known = read_snapshots(draft.view, repository.read)
     if known and is_present(repository, draft, known[-1]):
@@ -441,26 +402,18 @@ def _prune(repository: Repository, name: str, draft: Draft) -> None:
 
 
 class KeptTree(NamedTuple):
-    """A tree of a snapshot, or one that a fork began with.
-
-    Attributes:
-        root: Root of the tree.
-        name: Name for people, as in ``snapshot monday``.
-        is_grave: Whether it is a tree of tombstones.
-        node: Id of the node that made the snapshot or fork.
-    """
+    """A tree of a snapshot, or one that a fork began with."""
 
     root: bytes
-    name: str
-    is_grave: bool
-    node: int
+    name: str  # name for people, as in `snapshot monday`
+    is_grave: bool  # whether it is a tree of tombstones
+    node: int  # id of the node that made the snapshot or fork
 
 
 def kept_trees(repository: Repository) -> list[KeptTree]:
     """Return all trees of snapshots and forks.
 
-    Raises:
-        CorruptError: A record is damaged here, so its trees are unknown.
+    Raises `CorruptError` if a record is damaged here, so its trees are unknown.
     """
     with repository.view() as view:
         found_snapshots, found_forks = read_every(view, repository.read)
@@ -478,7 +431,6 @@ def kept_trees(repository: Repository) -> list[KeptTree]:
 def kept_roots(repository: Repository) -> dict[bytes, str]:
     """Return the names of all `kept_trees` by their roots.
 
-    Raises:
-        CorruptError: A record is damaged here, so its trees are unknown.
+    Raises `CorruptError` if a record is damaged here, so its trees are unknown.
     """
     return {kept.root: kept.name for kept in kept_trees(repository)}

@@ -11,6 +11,5 @@
 A commit writes chunks first, then the head and its rows of the feed in one transaction. After a
 crash in between, the packs hold chunks that nothing names; garbage collection removes them.
 
-`storage.store.base.Store` is the interface, `embedded` keeps it in packs and SQLite, `memory` in
-dictionaries for tests.
+`storage.store.base.Store` is the interface, `embedded` keeps it in packs and SQLite.
 """

@@ -60,98 +60,61 @@ MAX_EPOCHS: Final = 10_000
 
 
 class StoredChunk(msgspec.Struct, frozen=True, gc=False):
-    """A chunk as it is stored and sent.
+    """A chunk as it is stored and sent."""
 
-    Attributes:
-        id: BLAKE3-256 of ``chunk:`` and the plain bytes.
-        codec: 0 plain, 1 zstd.
-        size: Plain size in bytes, at most `core.chunks.chunking.MAX_CHUNK`.
-        data: Stored bytes.
-    """
-
-    id: bytes
-    codec: int
-    size: int
+    id: bytes  # BLAKE3-256 of `chunk:` and the plain bytes
+    codec: int  # 0 plain, 1 zstd
+    size: int  # plain size in bytes, at most `core.chunks.chunking.MAX_CHUNK`
     data: bytes | memoryview
 
 
 class Head(msgspec.Struct, frozen=True, array_like=True):
-    """The current replicated state; each commit replaces it as a whole.
+    """The current replicated state; each commit replaces it as a whole."""
 
-    Attributes:
-        root: Root of the tree of live entries.
-        graves: Root of the tree of tombstones.
-        seq: Number of the last change in the feed.
-        stamp: Last hybrid logical stamp given out or seen.
-        incarnation: First half of every dot this database makes; random, never reused.
-        n: Second half of the last dot made.
-        node: This node's id, 1 to 2**53 - 1.
-    """
-
-    root: bytes
-    graves: bytes
-    seq: int
-    stamp: int
-    incarnation: int
-    n: int
-    node: int
+    root: bytes  # root of the tree of live entries
+    graves: bytes  # root of the tree of tombstones
+    seq: int  # number of the last change in the feed
+    stamp: int  # last hybrid logical stamp given out or seen
+    incarnation: int  # first half of every dot this database makes; random, never reused
+    n: int  # second half of the last dot made
+    node: int  # this node's id, 1 to 2**53 - 1
 
 
 class ChunkRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A chunk's row in the index.
-
-    Attributes:
-        id: Id of the chunk.
-        stored: Stored size in bytes.
-        size: Plain size in bytes.
-        touched: When the chunk was last put or touched (`Store.touch`); milliseconds since the
-            Unix epoch, up to `TOUCH_MS` too early.
-    """
+    """A chunk's row in the index."""
 
     id: bytes
-    stored: int
-    size: int
+    stored: int  # stored size in bytes
+    size: int  # plain size in bytes
+    # When the chunk was last put or touched (`Store.touch`); milliseconds since the Unix epoch, up
+    # to `TOUCH_MS` too early.
     touched: int
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One row of the feed.
+    """One row of the feed."""
 
-    Attributes:
-        seq: 1, 2, 3, ... without gaps.
-        key: Tree key of the path (`core.paths.to_key`).
-        was: `core.versions.Kind` before, 0 when the path did not exist.
-        now: Kind after, 0 when the path does not exist any more.
-        via: Node id of the peer that sent exactly this state; 0 when it was made on this node.
-    """
-
-    seq: int
-    key: bytes
-    was: int
-    now: int
+    seq: int  # 1, 2, 3, ... without gaps.
+    key: bytes  # tree key of the path (`core.paths.to_key`)
+    was: int  # `core.versions.Kind` before, 0 when the path did not exist
+    now: int  # kind after, 0 when the path does not exist any more
+    # Node id of the peer that sent exactly this state; 0 when it was made on this node.
     via: int = 0
 
 
 class Commit(msgspec.Struct, frozen=True):
-    """Everything that `Store.commit` writes in one transaction.
+    """Everything that `Store.commit` writes in one transaction."""
 
-    Attributes:
-        before: The head this was built on.
-        after: The head to publish.
-        nodes: Tree nodes by id; those the store does not hold yet are born at ``after.seq``.
-        dropped: Ids of tree nodes that ``before`` needs and ``after`` does not.
-        changes: Feed rows, ascending, ending at ``after.seq``.
-        conflicts: Keys that entered (True) or left (False) conflict.
-        answers: Answers to the requests that this commit carries out, by name, kept for clients
-            that repeat a request; see `Store.answers`.
-    """
-
-    before: Head
+    before: Head  # the head this was built on
     after: Head
+    # Tree nodes by id; those the store does not hold yet are born at `after.seq`.
     nodes: dict[bytes, bytes] = msgspec.field(default_factory=dict)
-    dropped: Collection[bytes] = ()
-    changes: Sequence[Change] = ()
+    dropped: Collection[bytes] = ()  # ids of tree nodes that `before` needs and `after` does not
+    changes: Sequence[Change] = ()  # feed rows, ascending, ending at `after.seq`
+    # Keys that entered (True) or left (False) conflict.
     conflicts: dict[bytes, bool] = msgspec.field(default_factory=dict)
+    # Answers to the requests that this commit carries out, by name, kept for clients that repeat a
+    # request; see `Store.answers`.
     answers: dict[bytes, bytes] = msgspec.field(default_factory=dict)
 
 
@@ -167,19 +130,12 @@ class StoreSizes:
 
 @dataclass(frozen=True, slots=True)
 class Compacted:
-    """What `Store.compact` did, or would do in a dry run.
+    """What `Store.compact` did, or would do in a dry run."""
 
-    Attributes:
-        packs: Files that were rewritten or removed.
-        moved_bytes: Bytes of chunks still in use that were copied to another pack.
-        freed_bytes: Bytes given back to the file system.
-        damaged: Chunks that were found damaged on the way, and quarantined.
-    """
-
-    packs: int = 0
-    moved_bytes: int = 0
-    freed_bytes: int = 0
-    damaged: tuple[bytes, ...] = ()
+    packs: int = 0  # files that were rewritten or removed
+    moved_bytes: int = 0  # bytes of chunks still in use that were copied to another pack
+    freed_bytes: int = 0  # bytes given back to the file system
+    damaged: tuple[bytes, ...] = ()  # chunks that were found damaged on the way, and quarantined
 
 
 class OpenFile(Protocol):
@@ -191,33 +147,22 @@ class OpenFile(Protocol):
 
 
 class ChunkRange(msgspec.Struct, frozen=True, gc=False):
-    """The range of a file that holds the stored bytes of a chunk.
-
-    Attributes:
-        file: The file.
-        at: Offset of the first byte.
-        stored: Stored size in bytes.
-        size: Plain size in bytes.
-        codec: 0 plain, 1 zstd.
-    """
+    """The range of a file that holds the stored bytes of a chunk."""
 
     file: OpenFile
-    at: int
-    stored: int
-    size: int
-    codec: int
+    at: int  # offset of the first byte
+    stored: int  # stored size in bytes
+    size: int  # plain size in bytes
+    codec: int  # 0 plain, 1 zstd
 
 
 class Store(Protocol):
     """Keeps chunks, tree nodes, one head and its feed.
 
     All methods block and are safe from any thread.
-
-    Attributes:
-        is_shared: Whether other processes may write to it as well.
     """
 
-    is_shared: bool
+    is_shared: bool  # whether other processes may write to it as well
 
     @property
     def held_back(self) -> str | None:
@@ -270,10 +215,8 @@ class Store(Protocol):
         The data may be a view into the caller's memory; the store does not refer to it
         afterwards. The caller has checked that each chunk's bytes match its id.
 
-        Args:
-            chunks: Chunks to add.
-            are_missing: `touch` has just returned all of them, and none is listed twice: then they
-                are not looked up again.
+        With ``are_missing``, `touch` has just returned all of them, and none is listed twice: then
+        they are not looked up again.
         """
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
@@ -324,8 +267,7 @@ class Store(Protocol):
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         """Return the bytes of a tree node; the caller reads ``following`` next.
 
-        Raises:
-            CorruptError: The node is not held.
+        Raises `CorruptError` if the node is not held.
         """
 
     def put_nodes(self, nodes: dict[bytes, bytes]) -> None:
@@ -377,13 +319,11 @@ class Store(Protocol):
     ) -> Compacted:
         """Give back the disk space of removed chunks; a crash leaves only garbage.
 
-        Args:
-            garbage: Smallest part (0 to 1) of a pack that must be garbage for it to be rewritten.
-                With 0, no file of this machine has a trace of anything removed afterwards.
-            goes_on: Called every few MiB; when it returns False, this stops early.
-            dry_run: Only return what there is to do.
-            backup_days: How old a backup of the database may be that has to find its chunks in a
-                bucket. A data folder has both in one place, so none does.
+        A pack is rewritten if at least the part ``garbage`` (0 to 1) of it is garbage. With 0, no
+        file of this machine has a trace of anything removed afterwards. ``goes_on`` is called
+        every few MiB; when it returns False, this stops early. ``backup_days`` is how old a backup
+        of the database may be that has to find its chunks in a bucket; a data folder has both in
+        one place, so none does.
         """
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
@@ -391,15 +331,13 @@ class Store(Protocol):
 
         A disk, its cable or a mount may fail for a while only.
 
-        Returns:
-            Those of ``ids`` that are held again, each checked; durable on return.
+        Returns those of ``ids`` that are held again, each checked; durable on return.
         """
 
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
         """Search all packs for chunks that the index lost, and hold them again.
 
-        Returns:
-            Those of ``ids`` that were found, each checked; durable on return.
+        Returns those of ``ids`` that were found, each checked; durable on return.
         """
 
     def trim_feed(self, upto: int) -> None:
@@ -411,13 +349,10 @@ class Store(Protocol):
         Every chunk put before this call is durable when it returns. Dropped tree nodes are removed
         by a later commit, once no open view needs them.
 
-        Returns:
-            Ids of the tree nodes that were removed.
-
-        Raises:
-            StaleError: ``commit.before`` is not the head; nothing was changed.
-            UnavailableError: The disk refused; nothing was changed. After a failed fsync the
-                store refuses all writes until the disk makes data durable again.
+        Returns ids of the tree nodes that were removed. Raises `StaleError` if ``commit.before``
+        is not the head; nothing was changed. Raises `UnavailableError` if the disk refused;
+        nothing was changed. After a failed fsync the store refuses all writes until the disk makes
+        data durable again.
         """
 
     def flush(self) -> None:
@@ -456,11 +391,8 @@ class Store(Protocol):
     def problems(self, *, repair: bool) -> list[tuple[str, str]]:
         """Check the metadata beside chunks and tree nodes; return a kind and a sentence for each.
 
-        Args:
-            repair: Repair what can be repaired, and return the rest.
-
-        Raises:
-            CorruptError: It cannot be read any further.
+        With ``repair`` it repairs what it can, and returns the rest. Raises `CorruptError` if it
+        cannot read any further.
         """
 
     def close(self) -> None:

@@ -57,12 +57,8 @@ class Compaction:
     ) -> None:
         """Prepare a run.
 
-        Args:
-            database: The database with the index.
-            packs: The pack files.
-            sync: Makes appended bytes durable; called with the write lock held.
-            room: The disk space for copies.
-            lose: Quarantines chunks that cannot be read, if their disk is still there.
+        ``sync`` makes appended bytes durable; called with the write lock held. ``lose``
+        quarantines chunks that cannot be read, if their disk is still there.
         """
         self._room = room
         self._lose = lose
@@ -90,13 +86,9 @@ class Compaction:
     def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> Compacted:
         """Rewrite all packs with enough garbage.
 
-        Args:
-            sealed: Packs in which no chunk will be indexed any more.
-            garbage: See `storage.store.base.Store.compact`.
-            goes_on: Called between batches; when it returns False, the run stops.
-
-        Raises:
-            UnavailableError: The disk refused; every chunk is intact at its old or new location.
+        ``sealed`` are those in which no chunk will be indexed any more; for the rest see
+        `Store.compact`. If the disk refuses (`UnavailableError`), every chunk is intact at its old
+        or new location.
         """
         sizes, used = self._packs.sizes(), self._used()
         packs = moved = freed = 0
@@ -228,9 +220,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     these, so the ends of the packs are cut off. Then the node has space to start, and to collect
     the rest of the garbage.
 
-    Args:
-        packs: The pack files; this process has not appended to them yet.
-        rows: Runs a query on the database.
+    This process must not have appended to them yet.
     """
     ends: dict[int, int] = dict(rows(_ENDS))
     for (value,) in rows(_UNREAD, (UNREAD.space,)):

@@ -22,8 +22,7 @@ def unpack(chunk: StoredChunk) -> bytes | memoryview:
 
     It never takes more memory than the largest chunk, whatever the stored bytes claim.
 
-    Raises:
-        CorruptError: The bytes do not match the id.
+    Raises `CorruptError` if the bytes do not match the id.
     """
     plain = unchecked(chunk)
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
@@ -45,8 +44,7 @@ def unchecked(chunk: StoredChunk) -> bytes | memoryview:
 
     It never takes more memory than the largest chunk, whatever the stored bytes claim.
 
-    Raises:
-        CorruptError: The bytes cannot be decompressed, or the codec is unknown.
+    Raises `CorruptError` if the bytes cannot be decompressed, or the codec is unknown.
     """
     if chunk.codec == ZSTD:
         return _inflate(chunk)

@@ -116,9 +116,8 @@ class Database:
     def __init__(self, path: Path) -> None:
         """Open the file, making it with an empty schema when it is new.
 
-        Raises:
-            CorruptError: The file is damaged, is not our database, or has a newer schema version.
-            UnavailableError: The disk refused to open it.
+        Raises `CorruptError` if the file is damaged, is not our database, or has a newer schema
+        version, and `UnavailableError` if the disk refused to open it.
         """
         self._path = path
         self._file: tuple[int, int] | None = None
@@ -151,8 +150,7 @@ class Database:
     def require_there(self) -> None:
         """Check that the open file still has its name; what is written to another one is lost.
 
-        Raises:
-            UnavailableError: It was moved, removed or replaced, or its disk fails.
+        Raises `UnavailableError` if it was moved, removed or replaced, or its disk fails.
         """
         if _identity(self._path) != self._file:
             raise UnavailableError(
@@ -163,9 +161,8 @@ class Database:
     def rows(self, query: str, values: Sequence[object] = ()) -> list[Any]:
         """Return all rows of a query.
 
-        Raises:
-            CorruptError: The file is damaged.
-            UnavailableError: The disk cannot read it now, or too many files are open.
+        Raises `CorruptError` if the file is damaged, and `UnavailableError` if the disk cannot
+        read it now, or too many files are open.
         """
         try:
             return self.reader.execute(query, values).fetchall()
@@ -180,9 +177,7 @@ class Database:
 
         A damaged page may have values of any type.
 
-        Raises:
-            CorruptError: The file is damaged.
-            UnavailableError: The disk cannot read it now, or too many files are open.
+        Raises what `rows` raises.
         """
         found = self.rows(query, values)
         for row in found:
@@ -194,9 +189,8 @@ class Database:
     def transaction(self) -> Iterator[sqlite3.Connection]:
         """Write in one durable transaction; rolled back when the block raises.
 
-        Raises:
-            UnavailableError: The disk refused; nothing was changed.
-            CorruptError: The file is damaged; nothing was changed.
+        Raises `UnavailableError` if the disk refused, `CorruptError` if the file is damaged;
+        nothing was changed then.
         """
         with self.write_lock:
             self.require_there()
@@ -217,8 +211,7 @@ class Database:
 
         The next transaction then overwrites the log from its start, so it needs no more space.
 
-        Returns:
-            Whether all of it is durable in the file.
+        Returns whether all of it is durable in the file.
         """
         with self.write_lock, suppress(sqlite3.Error):
             ((is_busy, pages, copied),) = self.writer.execute("PRAGMA wal_checkpoint(PASSIVE)")
@@ -228,9 +221,7 @@ class Database:
     def empty_log(self) -> None:
         """Copy the write-ahead log into the file, and leave nothing of removed rows in it.
 
-        Raises:
-            UnavailableError: Somebody reads the database for too long, or the disk refuses.
-            CorruptError: The file is damaged.
+        Raises `UnavailableError` if somebody reads the database for too long, or the disk refuses.
         """
         with self.write_lock:
             try:
@@ -298,9 +289,7 @@ def _identity(path: Path) -> tuple[int, int] | None:
 def _problem(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     """Turn an error of SQLite into ours; clients may read the message, so it names no file.
 
-    Args:
-        error: The error of SQLite.
-        doing: The action that failed; None for a write.
+    ``doing`` is the action that failed; None for a write.
     """
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code not in _PASSING:

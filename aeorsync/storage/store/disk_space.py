@@ -1,7 +1,7 @@
 """Decides how much of the disk a node may still fill.
 
     files       are refused before the disk is full; the error says how much is free
-    database    may use the rest, and then the reserve (`storage.store.disk_space`)
+    database    may use the rest, and then the `Reserve`
 
 So deletions, local records and garbage collection still work on a disk too full for files, and
 they free space. Safe from any thread.
@@ -54,15 +54,12 @@ _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 class Room:
-    """Unlimited space, for a store in memory; the base class of `DiskRoom`.
-
-    Attributes:
-        is_pressed: Whether, since the last garbage collection, a write or file was refused for
-            lack of space, or chunks were let go of.
-    """
+    """Unlimited space, for a store in memory; the base class of `DiskRoom`."""
 
     def __init__(self) -> None:
         """Start without a refusal."""
+        # Whether, since the last garbage collection, a write or file was refused for lack of
+        # space, or chunks were let go of.
         self.is_pressed = False
 
     def spare(self) -> int:
@@ -76,15 +73,13 @@ class Room:
     def take(self, size: int) -> None:
         """Check that there is space for the next ``size`` bytes of files.
 
-        Raises:
-            FullError: There is not.
+        Raises `FullError` if there is not.
         """
 
     def require(self, size: int) -> None:
         """Check that there is space for a whole file before a client sends it.
 
-        Raises:
-            FullError: There is not.
+        Raises `FullError` if there is not.
         """
         self._compare(size, self.spare())
 
@@ -110,17 +105,14 @@ class Room:
 
 
 class DiskRoom(Room):
-    """The disk space that one data folder may use.
-
-    Attributes:
-        relief: Called after a part of the reserve was given to the database.
-        last: Called when the reserve is used up; frees other space and returns its bytes.
-    """
+    """The disk space that one data folder may use."""
 
     def __init__(self, folder: Path, wall: WallClock) -> None:
         """Start with the disk and the reserve of a data folder."""
         super().__init__()
+        # Called after a part of the reserve was given to the database.
         self.relief: Callable[[], object] = lambda: None
+        # Called when the reserve is used up; frees other space and returns its bytes.
         self.last: Callable[[], int] = lambda: 0
         self._folder = folder
         self._wall = wall
@@ -275,7 +267,7 @@ class Reserve:
 
     Other programs may fill the disk to the last byte. Then the file is cut in parts, and the
     database uses the space. A running node makes the file whole again as soon as there is space.
-    Not safe from several threads; `storage.store.disk_space` locks it.
+    Not safe from several threads; `DiskRoom` locks it.
     """
 
     def __init__(self, folder: Path) -> None:

@@ -79,14 +79,8 @@ class EmbeddedStore(Records):
     def __init__(self, folder: Path, first_head: Head, wall: WallClock | None = None) -> None:
         """Open the store in ``folder``, which must exist.
 
-        Args:
-            folder: The data folder.
-            first_head: Head of a new store; ignored when the store exists.
-            wall: The clock for the time at which chunks are touched.
-
-        Raises:
-            UnavailableError: Another process has it open.
-            CorruptError: The database cannot be read.
+        ``first_head`` is for a new store. Raises `UnavailableError` if another process has it
+        open, `CorruptError` if the database cannot be read.
         """
         self._wall = wall or SystemClock()
         self._folder = folder
@@ -237,8 +231,7 @@ class EmbeddedStore(Records):
     def _require_lost(self, places: Collection[bytes]) -> None:
         """Check that chunks are lost, not only out of sight.
 
-        Raises:
-            UnavailableError: Nobody knows; nothing was changed.
+        Raises `UnavailableError` if nobody knows; nothing was changed.
         """
         if places and not is_lost(self._packs.place()):
             raise UnavailableError(f"{_AWAY}; nothing was changed")
@@ -448,11 +441,7 @@ class EmbeddedStore(Records):
             touch(db, touched)
 
     def _check_disk(self) -> None:
-        """Refuse to write after a failed fsync, unless `Pending.mend` succeeds now.
-
-        Raises:
-            UnavailableError: The disk still does not make data durable.
-        """
+        """Refuse to write after a failed fsync, unless `Pending.mend` succeeds now."""
         if self._pending.is_refusing:
             with self._database.write_lock:
                 self._pending.mend()

@@ -22,11 +22,7 @@ class FolderLock:
     """The lock of a data folder; the system releases it when the process ends for any reason."""
 
     def __init__(self, folder: Path) -> None:
-        """Take the lock.
-
-        Raises:
-            LockedError: Another process holds it.
-        """
+        """Take the lock. Raises `LockedError` if another process holds it."""
         self._folder = folder
         self._handles: list[int] = []
         try:

@@ -22,23 +22,15 @@ ARRIVED: Final = Note(MOVE, "arrived", packed(Head))
 
 
 class Metadata(msgspec.Struct, frozen=True):
-    """All that a store holds beside chunks, tree nodes, feed and former roots.
-
-    Attributes:
-        head: The head.
-        epochs: See `Store.epochs`.
-        kept: Dropped tree nodes that were born until then stay; -1 for none.
-        conflicts: Keys in conflict.
-        notes: Local records by space and name, without those that are about the store itself.
-        answers: Kept answers by name, oldest first.
-    """
+    """All that a store holds beside chunks, tree nodes, feed and former roots."""
 
     head: Head
-    epochs: list[tuple[int, int]]
-    kept: int
+    epochs: list[tuple[int, int]]  # see `Store.epochs`
+    kept: int  # dropped tree nodes that were born until then stay; -1 for none
     conflicts: list[bytes]
+    # Local records by space and name, without those that are about the store itself.
     notes: dict[tuple[str, str], bytes]
-    answers: dict[bytes, bytes]
+    answers: dict[bytes, bytes]  # kept answers by name, oldest first
 
 
 class Movable(Store, Protocol):
@@ -62,11 +54,7 @@ class Movable(Store, Protocol):
 
 
 def refuse_moved(store: Store) -> None:
-    """Refuse a store that no node may use, because its data was moved or is not all there.
-
-    Raises:
-        CorruptError: It is one.
-    """
+    """Refuse a store that no node may use, because its data was moved or is not all there."""
     place = GONE.read(store)
     if place is not None:
         raise CorruptError(f"the data of this node was moved to {place}; start it there")

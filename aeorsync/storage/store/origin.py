@@ -66,17 +66,11 @@ class Origin(IntEnum):
 
 
 class Place(msgspec.Struct, frozen=True, array_like=True):
-    """Where a database is open.
+    """Where a database is open."""
 
-    Attributes:
-        file: Inode of the small file, and when it was made; no copy has both.
-        boot: Names the time since the machine was started; empty where the system does not tell.
-        is_closed: Whether it was closed there.
-    """
-
-    file: tuple[int, int]
-    boot: str
-    is_closed: bool = False
+    file: tuple[int, int]  # inode of the small file, and when it was made; no copy has both
+    boot: str  # names the time since the machine was started; empty where the system does not tell
+    is_closed: bool = False  # whether it was closed there
 
 
 _PLACE: Final = Note("life", "place", packed(Place))
@@ -139,8 +133,7 @@ def require_own_log(path: Path) -> None:
 
     The file is there only while its number is durably in the header, so no crash looks like that.
 
-    Raises:
-        CorruptError: It is that of another one; nothing was changed.
+    Raises `CorruptError` if it is that of another one; nothing was changed.
     """
     log, markers = path.with_name(f"{path.name}-wal"), _markers(path)
     if not (markers and path.exists() and log.exists() and log.stat().st_size):

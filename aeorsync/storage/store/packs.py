@@ -62,21 +62,13 @@ _log = get_logger(__name__)
 
 
 class Location(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The location of a chunk's stored bytes.
-
-    Attributes:
-        pack: Number of the pack.
-        at: Offset of the stored bytes in the pack.
-        stored: Stored size in bytes.
-        size: Plain size in bytes.
-        codec: 0 plain, 1 zstd.
-    """
+    """The location of a chunk's stored bytes."""
 
     pack: int
-    at: int
-    stored: int
-    size: int
-    codec: int
+    at: int  # offset of the stored bytes in the pack
+    stored: int  # stored size in bytes
+    size: int  # plain size in bytes
+    codec: int  # 0 plain, 1 zstd
 
 
 class _Open:
@@ -97,31 +89,25 @@ class _Open:
 
 
 class Packs:
-    """The pack files of one folder. Safe from any thread: appends take a lock, reads need none.
-
-    Attributes:
-        failures: Number of times an fsync has failed.
-        indexed: Number of the newest pack in the index when it was opened, and where that ended.
-    """
+    """The pack files of one folder. Safe from any thread: appends take a lock, reads need none."""
 
     def __init__(self, folder: Path, newest: int, end: int) -> None:
         """Open a folder of packs.
 
-        Args:
-            folder: The folder of the packs; made when missing.
-            newest: Number of the newest pack in the index; 0 for none.
-            end: Offset in that pack behind its last indexed record.
+        ``newest`` is the number of the newest pack in the index (0 for none), and ``end`` the
+        offset behind its last indexed record. A missing folder is made.
         """
         self._folder = folder
         self._append_lock = threading.Lock()
         self._handles: dict[int, _Open] = {}
         self._unsynced: set[int] = set()
         self._removed: set[int] = set()
-        self.failures = 0
+        self.failures = 0  # number of times an fsync has failed
         folder.mkdir(mode=0o700, exist_ok=True)
         sync_folder(folder.parent)
         self._place = _identity(folder)
         sizes = self.sizes()
+        # Number of the newest pack in the index when it was opened, and where that ended.
         self.indexed = newest, end
         # A pack that is missing may come back, so no other one gets its number.
         self._number = max(newest, *sizes, 0)
@@ -185,9 +171,8 @@ class Packs:
     def read(self, name: bytes, location: Location) -> StoredChunk:
         """Return the stored bytes at a location, unchecked.
 
-        Raises:
-            CorruptError: The pack is gone, ends before the chunk does, or cannot be read.
-            UnavailableError: This process has too many files open, or no memory.
+        Raises `CorruptError` if the pack is gone, ends before the chunk does, or cannot be read,
+        and `UnavailableError` if this process has too many files open, or no memory.
         """
         try:
             handle = self._handle(location.pack)
@@ -211,8 +196,7 @@ class Packs:
 
         Neighbouring chunks are read in one call; their data are views of the same bytes.
 
-        Raises:
-            UnavailableError: This process has too many files open, or no memory.
+        Raises `UnavailableError` if this process has too many files open, or no memory.
         """
         read: dict[bytes, StoredChunk] = {}
         failed: set[bytes] = set()
@@ -299,8 +283,7 @@ class Packs:
     def cut_tails(self, ends: Mapping[int, int]) -> int:
         """Cut off what earlier processes appended and did not index; return the bytes freed.
 
-        Args:
-            ends: Offset behind the last indexed chunk of each pack.
+        ``ends`` has the offset behind the last indexed chunk of each pack.
         """
         with self._append_lock:
             if self._has_appended:
@@ -438,9 +421,6 @@ class Pending:
 
     If a chunk cannot be read back, it is lost, though a client may have been told that it is held.
     Then all writes are refused until the node is restarted.
-
-    Attributes:
-        size: Stored bytes of all pending chunks.
     """
 
     def __init__(self, packs: Packs, wall: WallClock, room: DiskRoom) -> None:
@@ -448,7 +428,7 @@ class Pending:
         self._room = room
         self._wall = wall
         self._places: dict[bytes, Location] = {}
-        self.size = 0
+        self.size = 0  # stored bytes of all pending chunks
         self._lock = threading.Lock()
         # Held from an append until its locations are recorded here. So a thread that holds it can
         # tell in which packs no chunk will be indexed any more.
@@ -479,11 +459,7 @@ class Pending:
             return {place.pack for place in self._places.values()}
 
     def put(self, chunks: Sequence[StoredChunk]) -> None:
-        """Append chunks.
-
-        Raises:
-            UnavailableError: The disk refused.
-        """
+        """Append chunks. Raises `UnavailableError` if the disk refused."""
         with self.put_lock:
             try:
                 places = self._packs.append(chunks)
@@ -516,8 +492,7 @@ class Pending:
     def sync(self) -> dict[bytes, Location]:
         """Make all pending chunks durable and return them. The caller holds the write lock.
 
-        Raises:
-            UnavailableError: The disk failed.
+        Raises `UnavailableError` if the disk failed.
         """
         with self._lock:
             places = dict(self._places)
@@ -528,8 +503,7 @@ class Pending:
     def sync_packs(self) -> None:
         """Make every append durable. The caller holds the write lock.
 
-        Raises:
-            UnavailableError: The disk failed.
+        Raises `UnavailableError` if the disk failed.
         """
         self.mend()
         try:
@@ -541,8 +515,8 @@ class Pending:
     def mend(self) -> None:
         """Recover from a failed fsync, if there was one. The caller holds the write lock.
 
-        Raises:
-            UnavailableError: The pause since the last try is not over, or this try failed, too.
+        Raises `UnavailableError` if the pause since the last try is not over, or this try failed,
+        too.
         """
         if self._failure is None:
             return

@@ -280,11 +280,7 @@ def insert_locations(
 ) -> None:
     """Add chunks to the index, touched now, and record where the newest pack ends.
 
-    Args:
-        db: The transaction.
-        rows: Locations of the chunks.
-        now_ms: The time now, in milliseconds since the Unix epoch.
-        is_newest: Whether these are the latest appended chunks; if not, no end is recorded.
+    The end is recorded only if these are the latest appended chunks (``is_newest``).
     """
     db.executemany(
         "INSERT OR IGNORE INTO chunks (id, pack, at, stored, size, codec, touched)"
@@ -394,8 +390,7 @@ def number_sum(name: bytes, number: int) -> int:
 def check_note(space: str, name: str, value: object, kept: object) -> bytes:
     """Return the value of a local record after checking it.
 
-    Raises:
-        CorruptError: The record is damaged.
+    Raises `CorruptError` if the record is damaged.
     """
     if isinstance(value, bytes) and (kept is None or kept == note_sum(space, name, value)):
         return value
@@ -405,15 +400,8 @@ def check_note(space: str, name: str, value: object, kept: object) -> bytes:
 def problems(database: Database, *, repair: bool) -> list[tuple[str, str]]:
     """Check everything in the database except the index of chunks and the bytes of tree nodes.
 
-    Args:
-        database: The database; nothing else may use it.
-        repair: Repair what can be repaired, and return the rest.
-
-    Returns:
-        The kind (see `storage.maintenance.verify.Finding`) and a sentence for each problem.
-
-    Raises:
-        CorruptError: It cannot be read any further.
+    Nothing else may use the database. See `Store.problems`, and
+    `storage.maintenance.verify.Finding` for the kinds.
     """
     found = [("database", str(text)) for text in _structure(database) if text != "ok"]
     found += [("database", text) for text in _notes(database)]

@@ -38,25 +38,16 @@ Items: TypeAlias = list[tuple[bytes, bytes]]
 
 
 class Header(msgspec.Struct, frozen=True):
-    """The header of an archive.
-
-    Attributes:
-        format: `FORMAT`.
-        created: When it was made, in milliseconds since the Unix epoch.
-        node: Id of the node that made it.
-        root: Root of the exported live tree.
-        name: ``current``, or the name of the exported snapshot.
-        base: For a patch, the root of the snapshot that the importing node needs; else empty.
-        base_name: Name of that snapshot.
-    """
+    """The header of an archive."""
 
     format: int
-    created: int
+    created: int  # when it was made, in milliseconds since the Unix epoch
     node: int
-    root: bytes
-    name: str
+    root: bytes  # root of the exported live tree
+    name: str  # `current`, or the name of the exported snapshot
+    # For a patch, the root of the snapshot that the importing node needs; else empty.
     base: bytes = b""
-    base_name: str = ""
+    base_name: str = ""  # name of that snapshot
 
 
 class End(msgspec.Struct, frozen=True):
@@ -105,12 +96,7 @@ class ArchiveWriter:
     """Writes an archive to a file, which gets its name only when it is complete and durable."""
 
     def __init__(self, path: Path) -> None:
-        """Begin an archive.
-
-        Raises:
-            ConflictError: The file exists already.
-            UnavailableError: The disk refused.
-        """
+        """Begin an archive. Raises `ConflictError` if the file exists already."""
         if path.exists():
             raise ConflictError(f"{path} exists already; choose another name")
         self._path = path
@@ -186,11 +172,7 @@ class ArchiveReader:
     """Reads an archive, and returns a frame only after its check."""
 
     def __init__(self, path: Path) -> None:
-        """Open the archive.
-
-        Raises:
-            UnavailableError: It cannot be opened.
-        """
+        """Open the archive."""
         self._path = path
         try:
             self._file = path.open("rb")
@@ -216,8 +198,8 @@ class ArchiveReader:
     def frames(self) -> Iterator[tuple[int, Frame]]:
         """Yield all frames, each checked, with the offset of its payload.
 
-        Raises:
-            BadRequestError: The file is no archive, incomplete, altered, or has a newer format.
+        Raises `BadRequestError` if the file is no archive, incomplete, altered, or has a newer
+        format.
         """
         self._file.seek(0)
         running = blake3()
@@ -254,11 +236,7 @@ class ArchiveReader:
         return StoredChunk(*parse_chunk(payload))
 
     def parse_header(self, payload: bytes) -> Header:
-        """Decode the header.
-
-        Raises:
-            BadRequestError: It has a newer format.
-        """
+        """Decode the header."""
         try:
             header = msgspec.msgpack.decode(payload, type=Header)
         except UNREADABLE as error:

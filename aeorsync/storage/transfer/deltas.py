@@ -32,9 +32,7 @@ class Maker:
     def make(self, chunk: StoredChunk, bases: Sequence[bytes]) -> Delta | None:
         """Return a delta of a chunk; None if it would save too little. Blocking.
 
-        Args:
-            chunk: The stored chunk.
-            bases: Ids of chunks that the peer holds and may read; missing ones are skipped.
+        ``bases`` are ids of chunks that the peer holds and may read; missing ones are skipped.
         """
         if not bases or len(chunk.data) < MIN_SIZE:
             return None

@@ -74,19 +74,11 @@ def export(
 ) -> Exported:
     """Write the current tree, or that of a snapshot, to a new file; durable on return.
 
-    Args:
-        repository: The repository.
-        path: Path of the new file.
-        now_ms: The wall clock, in milliseconds since the Unix epoch.
-        snapshot: Name or id of a snapshot; None for the current tree and its tombstones.
-        base: Name or id of a snapshot that the importing node has: write a patch to it.
-        progress: Called with the progress.
+    ``snapshot`` is a name or id; None for the current tree and its tombstones. With ``base``, a
+    snapshot that the importing node has, it writes a patch to that.
 
-    Raises:
-        NotFoundError: There is no such snapshot.
-        ConflictError: The file exists already.
-        CorruptError: A file is damaged here; nothing was written.
-        UnavailableError: The disk refused, or other nodes keep a file; nothing was written.
+    Nothing is written if the file exists (`ConflictError`), a file is damaged here
+    (`CorruptError`), the disk refuses or other nodes keep a file (`UnavailableError`).
     """
     with ArchiveWriter(path) as writer, closing(Catalog()) as catalog:
         with repository.view() as view:

@@ -49,21 +49,13 @@ _IMPORTED = "an import has brought its bytes again"
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    """What an import did.
-
-    Attributes:
-        header: Header of the archive.
-        entries: Number of entries in the archive.
-        skipped: Number of skipped entries of the system namespace.
-        changed: Number of entries that changed here.
-        conflicts: Number of changed entries that are in conflict now.
-    """
+    """What an import did."""
 
     header: Header
-    entries: int = 0
-    skipped: int = 0
-    changed: int = 0
-    conflicts: int = 0
+    entries: int = 0  # number of entries in the archive
+    skipped: int = 0  # number of skipped entries of the system namespace
+    changed: int = 0  # number of entries that changed here
+    conflicts: int = 0  # number of changed entries that are in conflict now
 
 
 def import_archive(
@@ -75,18 +67,10 @@ def import_archive(
 ) -> Imported:
     """Join the entries of an archive into a repository; durable on return.
 
-    Args:
-        repository: The repository.
-        path: Path of the archive.
-        system: Whether to import API keys and the other records of the system namespace, too.
-        progress: Called with the progress.
-
-    Raises:
-        BadRequestError: The file is no archive, incomplete or altered, or breaks a rule; nothing
-            was changed.
-        CorruptError: It needs chunks that neither it nor this node has, such as those of a patch's
-            base; nothing was changed.
-        UnavailableError: The file cannot be read, or the disk refused.
+    With ``system``, API keys and the other records of the system namespace are imported, too.
+    Nothing is changed if the file is no archive, incomplete or altered, or breaks a rule
+    (`BadRequestError`), or needs chunks that neither it nor this node has, such as those of a
+    patch's base (`CorruptError`).
     """
     with ArchiveReader(path) as archive, closing(Catalog()) as catalog:
         with repository.view() as view:
@@ -105,11 +89,7 @@ def import_archive(
 
 @dataclass(slots=True)
 class _Import:
-    """One import.
-
-    Attributes:
-        stirred: By id, the purges that the archive has something of.
-    """
+    """One import."""
 
     repository: Repository
     archive: ArchiveReader
@@ -117,6 +97,7 @@ class _Import:
     system: bool
     progress: Progress
     purges: Sequence[Purge]
+    # By id, the purges that the archive has something of.
     stirred: dict[str, Purge] = field(default_factory=dict)
 
     def verify(self) -> Imported:
@@ -226,11 +207,7 @@ def _check(chunk: StoredChunk) -> None:
 
 
 def _parse(payload: bytes) -> list[tuple[bytes, Entry]]:
-    """Decode and check a page of entries.
-
-    Raises:
-        BadRequestError: An entry breaks a rule.
-    """
+    """Decode and check a page of entries."""
     try:
         items = msgspec.msgpack.decode(payload, type=list[tuple[bytes, bytes]])
     except UNREADABLE as error:

@@ -49,8 +49,7 @@ class Move:
     def __init__(self, source: Movable, target: Movable) -> None:
         """Find out how far an earlier call got; see `require_source` for more errors.
 
-        Raises:
-            ConflictError: The target has other data.
+        Raises `ConflictError` if the target has other data.
         """
         require_source(source)
         self._source = source
@@ -61,13 +60,8 @@ class Move:
     def copy(self, origin: str, progress: Progress = quiet) -> None:
         """Copy what the target lacks.
 
-        Args:
-            origin: The source, for people.
-            progress: Called with the progress.
-
-        Raises:
-            CorruptError: Something in the source is damaged.
-            FullError: The disk of the target has too little space.
+        ``origin`` names the source for people. Raises `CorruptError` if something in it is
+        damaged, `FullError` if the disk of the target has too little space.
         """
         if self._is_complete:
             return
@@ -89,8 +83,7 @@ class Move:
 
         No other process can begin to use a shared source meanwhile.
 
-        Raises:
-            BusyError: The source was used since this began.
+        Raises `BusyError` if the source was used since this began.
         """
         with self._source.turn():
             require_source(self._source)
@@ -195,10 +188,8 @@ class Move:
 def require_source(source: Movable) -> None:
     """Check that a store has the data of a node that does not run.
 
-    Raises:
-        BusyError: The node runs.
-        CorruptError: Its data was moved away, or is not complete.
-        NotFoundError: There is no data.
+    Raises `BusyError` if the node runs, and `CorruptError` if its data was moved away, or is not
+    complete. Raises `NotFoundError` if there is no data.
     """
     if not is_used(source):
         raise NotFoundError("no node has its data there; nothing was changed")

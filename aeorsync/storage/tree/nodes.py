@@ -13,17 +13,11 @@ from aeorsync.storage.tree.views import NodeCache
 
 @dataclass(frozen=True, slots=True)
 class NodeBodies:
-    """The answer to a request for tree nodes.
+    """The answer to a request for tree nodes."""
 
-    Attributes:
-        found: Bytes by id, checked.
-        missing: Ids of nodes that are missing or damaged here.
-        rest: Ids of nodes left out because the answer was full.
-    """
-
-    found: dict[bytes, bytes]
-    missing: list[bytes]
-    rest: list[bytes]
+    found: dict[bytes, bytes]  # bytes by id, checked
+    missing: list[bytes]  # ids of nodes that are missing or damaged here
+    rest: list[bytes]  # ids of nodes left out because the answer was full
 
 
 class Trees:
@@ -36,9 +30,7 @@ class Trees:
     def bodies(self, names: Sequence[bytes], most: int) -> NodeBodies:
         """Return tree nodes of any tree, in the order asked.
 
-        Args:
-            names: Ids of the nodes.
-            most: Bytes after which the rest is left out; the first node always fits.
+        After ``most`` bytes the rest is left out; the first node always fits.
         """
         found: dict[bytes, bytes] = {}
         missing: list[bytes] = []
@@ -60,11 +52,7 @@ class Trees:
         return self._cache.held
 
     def read(self, name: bytes) -> Node:
-        """Return a decoded tree node.
-
-        Raises:
-            CorruptError: It is missing or damaged.
-        """
+        """Return a decoded tree node. Raises `CorruptError` if it is missing or damaged."""
         return self._cache.read(name)
 
     def ours(self, head: Head) -> tuple[Ours, Ours]:
@@ -82,8 +70,7 @@ class Trees:
     def regain(self, name: bytes, body: bytes) -> None:
         """Replace a damaged or lost node of our own trees; durable on return.
 
-        Raises:
-            CorruptError: The bytes do not match the id; nothing was changed.
+        Raises `CorruptError` if the bytes do not match the id; nothing was changed.
         """
         if node_id(body) != name:
             raise CorruptError(f"tree node {name.hex()} does not match its name")

@@ -54,31 +54,19 @@ ReadContent = Callable[[Content], Iterator[bytes | memoryview]]
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """A tree of the past.
+    """A tree of the past."""
 
-    Attributes:
-        id: Random hex; names it for ever.
-        name: For people; two nodes may have given the same name to two snapshots.
-        root: Hex root of its live tree.
-        graves: Hex root of its tree of tombstones.
-        created_at: Milliseconds since the Unix epoch.
-        metadata: Free text that the client stored with it.
-        kind: ``manual``, or ``auto`` for one made before something is replaced.
-        node: Id of the node that made it.
-        reason: The operation that an automatic one was made before: ``restore``, ``promote`` or
-            ``delete``.
-        restored: Name and root of the snapshot that this restore then brought back.
-    """
-
-    id: str
-    name: str
-    root: str
-    graves: str = _EMPTY
-    created_at: int
+    id: str  # random hex; names it for ever
+    name: str  # for people; two nodes may have given the same name to two snapshots
+    root: str  # hex root of its live tree
+    graves: str = _EMPTY  # hex root of its tree of tombstones
+    created_at: int  # milliseconds since the Unix epoch
     metadata: dict[str, str] = {}
-    kind: str = "manual"
+    kind: str = "manual"  # `manual`, or `auto` for one made before something is replaced
     node: int = 0
+    # The operation that an automatic one was made before: `restore`, `promote` or `delete`.
     reason: str = ""
+    # Name and root of the snapshot that this restore then brought back.
     restored: tuple[str, str] | None = None
 
     @property
@@ -93,27 +81,16 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Fork(msgspec.Struct, frozen=True, kw_only=True):
-    """A second state of the tree, shown only to requests that name it.
+    """A second state of the tree, shown only to requests that name it."""
 
-    Attributes:
-        id: Random hex; names it for ever.
-        name: For people; two nodes may have given the same name to two forks.
-        root: Hex root of the live tree it began with.
-        graves: Hex root of the tree of tombstones it began with.
-        base: Name of the snapshot it began with; empty when it began with the present tree.
-        created_at: Milliseconds since the Unix epoch.
-        node: Id of the node that made it.
-        is_promoted: Only in a deleted record: whether it was promoted, not abandoned.
-    """
-
-    id: str
-    name: str
-    root: str
-    graves: str = _EMPTY
-    base: str = ""
-    created_at: int
+    id: str  # random hex; names it for ever
+    name: str  # for people; two nodes may have given the same name to two forks
+    root: str  # hex root of the live tree it began with
+    graves: str = _EMPTY  # hex root of the tree of tombstones it began with
+    base: str = ""  # name of the snapshot it began with; empty when it began with the present tree
+    created_at: int  # milliseconds since the Unix epoch
     node: int = 0
-    is_promoted: bool = False
+    is_promoted: bool = False  # only in a deleted record: whether it was promoted, not abandoned
 
     @property
     def path(self) -> TreePath:
@@ -179,8 +156,7 @@ def read_forks(view: View, read: ReadContent) -> list[Fork]:
 def read_every(view: View, read: ReadContent) -> tuple[list[Snapshot], list[Fork]]:
     """Return all snapshots and forks, for garbage collection and tree retention.
 
-    Raises:
-        CorruptError: The bytes of a record are missing here, so its trees are unknown.
+    Raises `CorruptError` if the bytes of a record are missing here, so its trees are unknown.
     """
     snapshots, are_all = _read_all(view, read, SNAPSHOTS, Snapshot)
     forks, are_all_forks = _read_all(view, read, FORKS, Fork)
@@ -221,8 +197,7 @@ def read_trees(key: bytes, data: bytes, read: ReadContent) -> tuple[bytes, bytes
 def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Record | None:
     """Return the record in a file; None when it holds none.
 
-    Raises:
-        AeorError: Its bytes are missing here.
+    Raises `AeorError` if its bytes are missing here.
     """
     if content.size > MAX_RECORD:
         return None

@@ -54,12 +54,7 @@ class NodeCache:
     """
 
     def __init__(self, store: Store, most: int = CACHED_BYTES) -> None:
-        """Start empty.
-
-        Args:
-            store: Holds the nodes.
-            most: Approximate bytes of memory that the cached nodes may take.
-        """
+        """Start empty. The cached nodes may take about ``most`` bytes of memory."""
         self._store = store
         self._most = most
         self._new, self._old = _Held(), _Held()
@@ -68,12 +63,8 @@ class NodeCache:
     def read(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
         """Return a node by id.
 
-        Args:
-            name: Its id.
-            following: Returns the ids of those that the caller reads next.
-
-        Raises:
-            CorruptError: It is missing, or its bytes do not match its id.
+        ``following`` returns the ids of those that the caller reads next. Raises `CorruptError` if
+        it is missing, or its bytes do not match its id.
         """
         known = self._new.nodes.get(name)
         if known is not None:
@@ -155,17 +146,12 @@ class _Held:
 
 
 class Child(msgspec.Struct, frozen=True):
-    """One name in a folder.
-
-    Attributes:
-        path: Full path.
-        entry: Its entry; None for a folder that exists only because it has contents.
-        sight: The visible versions of the entry; None without an entry.
-    """
+    """One name in a folder."""
 
     path: TreePath
+    # Its entry; None for a folder that exists only because it has contents.
     entry: Entry | None = None
-    sight: Visible | None = None
+    sight: Visible | None = None  # the visible versions of the entry; None without an entry
 
     @property
     def version(self) -> Version | None:
@@ -360,11 +346,8 @@ class PinnedViews:
     - A live query tells what changed since the tree that its client has, also after the client was
       cut off. The node keeps these trees as the `TOLD_…` say.
 
-    Args:
-        monotonic: A clock that never jumps, in seconds.
-        places: Views that are kept at most.
-        hold_s: Seconds for which each is kept; `HOLD_S` if None.
-        most_behind: Changes after which a view is closed earlier.
+    At most ``places`` are kept, each for ``hold_s`` seconds (`HOLD_S` if None), or until it is
+    ``most_behind`` changes old.
     """
 
     def __init__(
