@@ -126,11 +126,7 @@ class Forwarded(Response):
         self._is_for_pages = is_for_pages
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the request on, and the answer back.
-
-        Raises:
-            UnavailableError: The caretaker does not answer.
-        """
+        """Send the request on, and the answer back."""
         query = scope["query_string"]
         path = scope["raw_path"] + (b"?" + query if query else b"")
         fields, body = [*_fields(self._node, scope)], Request(scope, receive).stream()

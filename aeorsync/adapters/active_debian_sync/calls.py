@@ -302,11 +302,7 @@ async def _find(node: Node, name: str) -> int | None:
 
 
 async def _wanted(node: Node, name: str) -> int | None:
-    """Return the node id of the peer that a request is about; None if it is about all.
-
-    Raises:
-        NotFoundError: No peer has that name.
-    """
+    """Return the node id of the peer that a request is about; None if it is about all."""
     if not name:
         return None
     if (known := await _find(node, name)) is None:

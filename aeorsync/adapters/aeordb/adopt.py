@@ -34,40 +34,25 @@ from aeorsync.storage.store.compression import pack
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A state that a peer reports and did not have before.
-
-    Attributes:
-        path: The path that changed.
-        mark: Mark of the new state; see `adapters.aeordb.states`.
-        kind: Kind of the new state; None if nothing exists at the path.
-        content: Content of a file; all its chunks are stored here and checked.
-        content_type: Media type of a file, if known.
-        target: Target of a symlink.
-        had: The state that the peer had before; None for nothing.
-    """
+    """A state that a peer reports and did not have before."""
 
     path: TreePath
-    mark: bytes
-    kind: Kind | None = None
-    content: Content = NO_CONTENT
+    mark: bytes  # mark of the new state; see `adapters.aeordb.states`
+    kind: Kind | None = None  # kind of the new state; None if nothing exists at the path
+    content: Content = NO_CONTENT  # content of a file; all its chunks are stored here and checked
     content_type: str = ""
     target: str = ""
-    had: KnownState | None = None
+    had: KnownState | None = None  # the state that the peer had before; None for nothing
 
 
 @dataclass(frozen=True, slots=True)
 class Adopted:
-    """The result of `adopt`.
+    """The result of `adopt`."""
 
-    Attributes:
-        had: The state that the peer has now, with the versions it has seen; None for nothing.
-        changed: Whether a new version was made.
-        conflict: Whether the new version is in conflict with another.
-    """
-
+    # The state that the peer has now, with the versions it has seen; None for nothing.
     had: KnownState | None
-    changed: bool = False
-    conflict: bool = False
+    changed: bool = False  # whether a new version was made
+    conflict: bool = False  # whether the new version is in conflict with another
 
 
 def adopt(draft: Draft, finding: Finding) -> Adopted:
@@ -182,10 +167,7 @@ def _is_conflict(draft: Draft, path: TreePath) -> bool:
 def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content:
     """Return the content of a file after reading all its chunks. Blocking.
 
-    Args:
-        repository: The repository with the chunks.
-        ids: Ids of the chunks, in file order.
-        size: The size in bytes that the peer reports.
+    ``ids`` are in file order, and ``size`` is what the peer reports.
 
     Raises:
         CorruptError: A chunk is missing or damaged, or they do not add up to the size.

@@ -44,30 +44,19 @@ _MAX_SHOWN: Final = 4096
 
 @dataclass(slots=True)
 class AeordbContext:
-    """The context of one cycle with an AeorDB node. Belongs to one task.
-
-    Attributes:
-        repository: This node's files.
-        book: What is stored about AeorDB peers.
-        remote: The connection to the peer.
-        link: The record of the link.
-        node: The peer's node id, as text; another id means another database.
-        now_ms: Milliseconds since the Unix epoch.
-        is_first: Whether this is the first cycle of the connection.
-        acked: Number of the last answer of this node that the peer had processed before this
-            cycle.
-        deferred: Paths that are left for a later cycle: the peer was sent a state just now, and it
-            is not clear yet whether its present state is older or newer than that.
-    """
+    """The context of one cycle with an AeorDB node. Belongs to one task."""
 
     repository: Repository
     book: AeordbPeerBook
     remote: AeordbRemote
     link: LinkRecord
-    node: str
-    now_ms: int
-    is_first: bool = False
+    node: str  # the peer's node id, as text; another id means another database
+    now_ms: int  # milliseconds since the Unix epoch
+    is_first: bool = False  # whether this is the first cycle of the connection
+    # Number of the last answer of this node that the peer had processed before this cycle.
     acked: int = 0
+    # Paths that are left for a later cycle: the peer was sent a state just now, and it is not
+    # clear yet whether its present state is older or newer than that.
     deferred: set[bytes] = field(default_factory=set)
 
     @property
@@ -78,40 +67,26 @@ class AeordbContext:
 
 @dataclass(frozen=True, slots=True)
 class AeordbChange:
-    """One changed path, as the peer reports it.
+    """One changed path, as the peer reports it."""
 
-    Attributes:
-        path: The path as it was sent.
-        kind: Its kind; None if it was deleted.
-        item: The file or symlink there.
-    """
-
-    path: str
-    kind: Kind | None
+    path: str  # the path as it was sent
+    kind: Kind | None  # its kind; None if it was deleted
     item: AeordbFile | AeordbLink | None = None
 
 
 @dataclass(slots=True)
 class AeordbBatch:
-    """The changes of one batch, sorted, and what became of them.
+    """The changes of one batch, sorted, and what became of them."""
 
-    Attributes:
-        seen: States that the peer has, by key; None if it has nothing there.
-        news: Changes that clients made on the peer.
-        ids: The chunks of the files among these, by key.
-        problems: Changes that cannot be taken.
-        changed: Number of versions made here.
-        conflicts: Number of paths that are in conflict since.
-        chunks: Number of chunks fetched.
-    """
-
+    # States that the peer has, by key; None if it has nothing there.
     seen: dict[bytes, KnownState | None] = field(default_factory=dict)
-    news: list[Finding] = field(default_factory=list)
+    news: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
+    # The chunks of the files among these, by key.
     ids: dict[bytes, "_File"] = field(default_factory=dict)
-    problems: list[Problem] = field(default_factory=list)
-    changed: int = 0
-    conflicts: int = 0
-    chunks: int = 0
+    problems: list[Problem] = field(default_factory=list)  # changes that cannot be taken
+    changed: int = 0  # number of versions made here
+    conflicts: int = 0  # number of paths that are in conflict since
+    chunks: int = 0  # number of chunks fetched
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,11 +165,7 @@ def _sort(
 def _read(
     path: TreePath, told: AeordbChange, had: KnownState | None
 ) -> tuple[Finding, _File | None]:
-    """Return the checked change, and the chunks if it is a file.
-
-    Raises:
-        BadRequestError: The change is invalid.
-    """
+    """Return the checked change, and the chunks if it is a file."""
     item = told.item
     if isinstance(item, AeordbFile):
         file = _read_file(item)

@@ -63,11 +63,7 @@ CREATE TABLE turns (
 
 
 def refuse_shared(store: Store) -> None:
-    """Refuse AeorDB peers of a node with a shared store: its other processes lack this file.
-
-    Raises:
-        DeniedError: The store is shared.
-    """
+    """Refuse AeorDB peers of a node with a shared store: its other processes lack this file."""
     if store.is_shared:
         raise DeniedError(
             "a node with --store shared cannot sync with AeorDB nodes; link these to an aeorsync"
@@ -76,39 +72,23 @@ def refuse_shared(store: Store) -> None:
 
 
 class Followed(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a peer was followed.
+    """How far a peer was followed."""
 
-    Attributes:
-        node: Id of the peer, as text.
-        cursor: The root in its last answer; None to list everything.
-        filters: The link's filters then, as a text that differs for different filters.
-        listing: Number of the last full listing.
-        epoch: Epoch of our own feed then.
-        seq: Last ``seq`` of our own feed then.
-        synced_at: When, in milliseconds since the Unix epoch.
-    """
-
-    node: str
-    cursor: str | None = None
-    filters: str = ""
-    listing: int = 0
-    epoch: int = 0
-    seq: int = 0
-    synced_at: int = 0
+    node: str  # id of the peer, as text
+    cursor: str | None = None  # the root in its last answer; None to list everything
+    filters: str = ""  # the link's filters then, as a text that differs for different filters
+    listing: int = 0  # number of the last full listing
+    epoch: int = 0  # epoch of our own feed then
+    seq: int = 0  # last ``seq`` of our own feed then
+    synced_at: int = 0  # when, in milliseconds since the Unix epoch
 
 
 class Given(KnownState, frozen=True, array_like=True, gc=False, kw_only=True):
-    """A state that we gave a peer.
+    """A state that we gave a peer."""
 
-    Attributes:
-        turn: Number of the answer that had it.
-        at: When, in milliseconds since the Unix epoch.
-        is_doubtful: Whether the peer may have applied only a part of that answer.
-    """
-
-    turn: int
-    at: int
-    is_doubtful: bool
+    turn: int  # number of the answer that had it
+    at: int  # when, in milliseconds since the Unix epoch
+    is_doubtful: bool  # whether the peer may have applied only a part of that answer
 
 
 class AeordbPeerBook:
@@ -180,10 +160,8 @@ class AeordbPeerBook:
     def see(self, link: int, seen: Mapping[bytes, KnownState | None], listing: int) -> None:
         """Record the states that the peer has now, and forget older states that we gave it.
 
-        Args:
-            link: Id of the link.
-            seen: States by key; None if nothing exists at the path.
-            listing: Number of the full listing that had them, or of the last one.
+        ``seen`` has None where nothing exists. ``listing`` is the number of the full listing that
+        had them, or of the last one.
         """
         with self._writing() as base:
             for key, had in seen.items():

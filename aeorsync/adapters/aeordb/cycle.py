@@ -55,11 +55,7 @@ _log = get_logger(__name__)
 
 
 async def run_aeordb_cycle(context: AeordbContext) -> Report:
-    """Take over every change since the last cycle.
-
-    Raises:
-        AeorError: The peer broke the protocol or cannot be reached, or the disk reported an error.
-    """
+    """Take over every change since the last cycle."""
     if context.link.start_time is not None:
         text = "an AeorDB node does not say when its files were written"
         raise ConflictError(f"{text}; take the start_time from this link")

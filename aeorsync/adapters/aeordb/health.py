@@ -26,30 +26,17 @@ _DATE_MS: Final = 1000
 
 @dataclass(slots=True)
 class AeordbPeer:
-    """A connected AeorDB node.
-
-    Attributes:
-        remote: The connection to it.
-        node: Its node id, as text.
-        node_id: Its node id, if that is valid here; else None.
-        root: Its root in the last pull; its requests are recognised by that.
-        is_first: Whether no cycle has succeeded yet.
-        clock: Estimated offset of its clock.
-    """
+    """A connected AeorDB node."""
 
     remote: AeordbRemote
-    node: str
-    node_id: int | None
-    root: str = ""
-    is_first: bool = True
-    clock: ClockEstimate = field(default_factory=ClockEstimate)
+    node: str  # its node id, as text
+    node_id: int | None  # its node id, if that is valid here; else None
+    root: str = ""  # its root in the last pull; its requests are recognised by that
+    is_first: bool = True  # whether no cycle has succeeded yet
+    clock: ClockEstimate = field(default_factory=ClockEstimate)  # estimated offset of its clock
 
     async def unsettled(self, wall: WallClock) -> str | None:
-        """Check health and clock of the node; return why data may not flow, or None if it may.
-
-        Raises:
-            AeorError: The node does not answer.
-        """
+        """Check health and clock of the node; return why data may not flow, or None if it may."""
         began, sent = wall.monotonic(), wall.now_ms()
         look = await self.remote.look()
         trip = (wall.monotonic() - began) * 1e3
@@ -67,11 +54,7 @@ class AeordbPeer:
 
 
 async def greet(remote: Remote) -> AeordbPeer:
-    """Identify the AeorDB node at the address of a peer that knows no clock probe.
-
-    Raises:
-        UnavailableError: No AeorDB node answers there.
-    """
+    """Identify the AeorDB node at the address of a peer that knows no clock probe."""
     foreign = AeordbRemote(remote.connection)
     try:
         await foreign.look()

@@ -54,14 +54,7 @@ class AeordbPeers:
     def __init__(
         self, repository: Repository, book: AeordbPeerBook, secret: bytes, wall: WallClock
     ) -> None:
-        """Exchange the files of ``repository``.
-
-        Args:
-            repository: This node's files.
-            book: What is stored about AeorDB peers.
-            secret: The key of ETags; see `Node.seal_secret`.
-            wall: The clock.
-        """
+        """Exchange the files of ``repository``; ``secret`` is `Node.seal_secret`."""
         self._repository = repository
         self._book = book
         self._secret = secret
@@ -82,11 +75,7 @@ class AeordbPeers:
     async def tell(
         self, links: Mapping[int, Link], rights: WriteRights, request: StatesRequest
     ) -> DiffReply | StatesRequest:
-        """Return one page of changes; it is empty while the peer's files could not be looked at.
-
-        Raises:
-            DeniedError: This node has a shared store.
-        """
+        """Return one page of changes; empty while the peer's files could not be looked at."""
         refuse_shared(self._repository.store)
         since = request.since
         pullers = AeordbPullers(links, rights, self._book, LinkBook(self._repository))

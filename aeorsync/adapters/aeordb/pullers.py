@@ -44,17 +44,11 @@ _log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class AeordbPuller:
-    """The AeorDB node that sent a request.
+    """The AeorDB node that sent a request."""
 
-    Attributes:
-        link: The link to it; None for a stranger.
-        is_ready: Whether it may get changes now.
-        given: The paths of which it may get changes.
-    """
-
-    link: Link | None
-    is_ready: bool
-    given: PeerScope
+    link: Link | None  # the link to it; None for a stranger
+    is_ready: bool  # whether it may get changes now
+    given: PeerScope  # the paths of which it may get changes
 
     def look_again(self) -> None:
         """Pull from the node in `LOOK_AGAIN_S`, to see whether it took the changes it was sent."""
@@ -64,14 +58,7 @@ class AeordbPuller:
 
 @dataclass(frozen=True, slots=True)
 class AeordbPullers:
-    """Identifies the AeorDB nodes that pull from this node. Belongs to one event loop.
-
-    Attributes:
-        links: The links of this node.
-        rights: Where nodes may write.
-        book: What is stored about AeorDB peers.
-        links_book: What is stored about links.
-    """
+    """Identifies the AeorDB nodes that pull from this node. Belongs to one event loop."""
 
     links: Mapping[int, Link]
     rights: WriteRights

@@ -97,15 +97,11 @@ class _ChunksReply(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Health and clock of a node.
-
-    Attributes:
-        health: The health that it reports.
-        date_ms: The ``Date`` of its answer, in milliseconds since the Unix epoch, to the second;
-            None if it sent none.
-    """
+    """Health and clock of a node."""
 
     health: AeordbHealth
+    # The ``Date`` of its answer, in milliseconds since the Unix epoch, to the second; None if it
+    # sent none.
     date_ms: int | None
 
 
@@ -125,12 +121,9 @@ class AeordbRemote:
     async def diff(
         self, since: str | None, current: str, paths: Sequence[str] | None = None
     ) -> AeordbDiff:
-        """Request the changes since an earlier answer.
+        """Request the changes since the root of an earlier answer; all files without ``since``.
 
-        Args:
-            since: The root in that answer; None for all files.
-            current: This node's own root, which the protocol requires.
-            paths: Globs of the paths to send; None for all.
+        ``current`` is this node's own root, which the protocol requires; ``paths`` are globs.
         """
         body = msgspec.json.encode(_DiffRequest(current, since, paths))
         answer = await self._read("/sync/diff", body, MAX_LISTING, DIFF_S)

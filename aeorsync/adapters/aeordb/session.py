@@ -29,11 +29,7 @@ class AeordbSession:
         self._book = book
 
     async def unsettled(self) -> str | None:
-        """Ask for the peer's health; return why data may not flow, or None if it may.
-
-        Raises:
-            AeorError: The peer does not answer.
-        """
+        """Ask for the peer's health; return why data may not flow, or None if it may."""
         reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
         link.status.clock = self._peer.clock

@@ -43,32 +43,20 @@ _MARK_DIGITS: Final = 16
 
 
 class KnownState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A state that an AeorDB peer had at a path, or that we gave it.
+    """A state that an AeorDB peer had at a path, or that we gave it."""
 
-    Attributes:
-        kind: `core.versions.Kind`; 0 for nothing.
-        mark: See the top of this module.
-        context: The versions that a client has seen when it changes this state on the peer.
-    """
-
-    kind: int
-    mark: bytes
-    context: Vector
+    kind: int  # `core.versions.Kind`; 0 for nothing
+    mark: bytes  # see the top of this module
+    context: Vector  # the versions that a client has seen when it changes this state on the peer
 
 
 class Token(NamedTuple):
-    """The token that an AeorDB node got in place of a root, and sends back with its next request.
+    """What an AeorDB node got in place of a root, and sends back with its next request."""
 
-    Attributes:
-        link: Id of our link to the node.
-        turn: Number of the answer that contained the token.
-        since: Its cursor in our feed, as `cursors.print_hex` prints it.
-        given: 16 hex digits that name the filter for what it is given; empty for everything.
-    """
-
-    link: int
-    turn: int
-    since: str
+    link: int  # id of our link to the node
+    turn: int  # number of the answer that contained the token
+    since: str  # its cursor in our feed, as `cursors.print_hex` prints it
+    # 16 hex digits that name the filter for what it is given; empty for everything.
     given: str = ""
 
 
@@ -106,15 +94,10 @@ def is_private(path: str) -> bool:
 
 
 def recognise(mark: bytes, had: KnownState | None, known: Iterable[KnownState]) -> Vector | None:
-    """Return what a peer has seen, when it reports a state that was not made there.
+    """Return what a peer has seen with a state that it reports; None if it was made there.
 
-    Args:
-        mark: The mark of the reported state.
-        had: The state that the peer had when we last looked.
-        known: The versions here, and the states that we gave the peer since.
-
-    Returns:
-        The context of the state on the peer; None when the state was made there.
+    ``had`` is its state when we last looked; ``known`` are the versions here, and the states that
+    we gave it since.
     """
     if (GONE if had is None else had.mark) == mark:
         return () if had is None else had.context

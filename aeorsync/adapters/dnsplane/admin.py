@@ -25,15 +25,11 @@ _log = get_logger(__name__)
 
 
 class Admin:
-    """The settings of a node that can be changed from afar. Belongs to one event loop.
-
-    Attributes:
-        token: Opens the port.
-    """
+    """The settings of a node that can be changed from afar. Belongs to one event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
         """Begin with ``settings``; ``given`` is what the node was started with."""
-        self.token = settings.cluster_token
+        self.token = settings.cluster_token  # opens the port
         self._node = node
         self._given = given
         self._turn = asyncio.Lock()
@@ -91,11 +87,7 @@ def _role(change: AdminChange) -> dict[str, bool | None]:
 
 
 def _checked(change: AdminChange) -> tuple[dict[str, object], list[str]]:
-    """Return the new values by the names of `Settings`, and the URLs of peers.
-
-    Raises:
-        BadRequestError: One of them cannot be used.
-    """
+    """Return the new values by the names of `Settings`, and the URLs of peers."""
     values: dict[str, object] = {}
     token, interval_s = change.cluster_auth_token, change.cluster_sync_interval_seconds
     if token:

@@ -28,10 +28,7 @@ def with_changes(settings: Settings, repository: Repository) -> Settings:
 def save_changes(settings: Settings, repository: Repository, values: dict[str, object]) -> None:
     """Store other values for some settings, all or none; durable on return. Blocking.
 
-    Args:
-        settings: What this node was started with.
-        repository: Its files.
-        values: The values by the names of `Settings`.
+    ``settings`` is what this node was started with; ``values`` go by the names of its fields.
     """
     changes = _CHANGES.read(repository) or {}
     changes |= {name: (value, getattr(settings, name)) for name, value in values.items()}

@@ -123,11 +123,7 @@ _decode = msgspec.json.Decoder(Asked).decode
 
 
 def encode(message: Answer | Asked) -> bytes:
-    """Return the frame of a message.
-
-    Raises:
-        BadRequestError: It is longer than `MAX_FRAME`.
-    """
+    """Return the frame of a message; one over `MAX_FRAME` is refused."""
     body = msgspec.json.encode(message)
     if len(body) > MAX_FRAME:
         raise BadRequestError(f"a message has at most {MAX_FRAME} bytes; this has {len(body)}")
@@ -135,11 +131,7 @@ def encode(message: Answer | Asked) -> bytes:
 
 
 def parse_length(head: bytes, most: int = MAX_FRAME) -> int:
-    """Return the length of the body that follows the ``HEAD_SIZE`` bytes of its head.
-
-    Raises:
-        BadRequestError: It is longer than ``most``.
-    """
+    """Return the length of the body that follows the ``HEAD_SIZE`` bytes of its head."""
     length: int = _HEAD.unpack(head)[0]
     if length > most:
         raise BadRequestError(f"a message has at most {most} bytes here; this says {length}")
@@ -147,11 +139,7 @@ def parse_length(head: bytes, most: int = MAX_FRAME) -> int:
 
 
 def parse_message(body: bytes) -> Asked | None:
-    """Return the message in the body of a frame; None if it is of another type.
-
-    Raises:
-        BadRequestError: It is not a message, or has too many values.
-    """
+    """Return the message in the body of a frame; None if it is of another type."""
     if body.count(b",") >= MAX_VALUES:
         raise BadRequestError(f"a message has at most {MAX_VALUES} values")
     try:

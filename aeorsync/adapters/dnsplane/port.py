@@ -27,13 +27,7 @@ class ClusterPort:
     """What the clients of the port share. Belongs to one event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
-        """Serve a node.
-
-        Args:
-            node: The node.
-            given: What it was started with.
-            settings: The same, with what an administrator has changed since.
-        """
+        """``given`` is what the node was started with; ``settings`` have the changes since."""
         self._node = node
         self._admin = Admin(node, given, settings)
         self._files = RecordFiles(node.repository)

@@ -50,32 +50,20 @@ _log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RecordFile:
-    """A file that holds a record.
-
-    Attributes:
-        path: Where it is.
-        text: The record without blanks.
-        identity: What tells it from other records.
-        entry: The entry of the path.
-        author: The mark of who wrote it.
-    """
+    """A file that holds a record."""
 
     path: TreePath
-    text: bytes
-    identity: bytes
+    text: bytes  # the record without blanks
+    identity: bytes  # what tells it from other records
     entry: Entry
-    author: int
+    author: int  # the mark of who wrote it
 
 
 Edit = Callable[[Draft], object]
 
 
 def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
-    """Return a record without blanks, what tells it from others, and a name for its file.
-
-    Raises:
-        BadRequestError: It is not a JSON object, or too long.
-    """
+    """Return a record without blanks, what tells it from others, and a name for its file."""
     try:
         fields = msgspec.json.decode(text, type=dict[str, Any])
         plain = msgspec.json.format(bytes(text), indent=-1)
@@ -103,7 +91,6 @@ class RecordFiles:
     """
 
     def __init__(self, repository: Repository) -> None:
-        """Remember nothing yet."""
         self.repository = repository
         self._known: dict[bytes, tuple[bytes, bytes]] = {}
 
@@ -154,14 +141,8 @@ def take_snapshot(
 
     Blocking; durable on return.
 
-    Args:
-        files: The records that are here.
-        node_id: The node of dnsplane.
-        records: All that it has.
-        at_s: When they were last changed, in seconds since the Unix epoch; None for now.
-
-    Returns:
-        How many files changed.
+    ``at_s`` is when they were last changed, in seconds since the Unix epoch; None for now. Returns
+    how many files changed.
 
     Raises:
         BadRequestError: One is not a record; nothing was changed.

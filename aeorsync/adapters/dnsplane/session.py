@@ -34,26 +34,17 @@ def is_right(token: str, secret: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """The connection of one client.
-
-    Attributes:
-        reader: What the client sends.
-        writer: What it gets.
-        caller: Its address, for the log.
-        budget: Bounds the memory that messages take.
-    """
+    """The connection of one client."""
 
     reader: StreamReader
     writer: StreamWriter
-    caller: str
+    caller: str  # its address, for the log
     budget: Budget
 
     async def run(self, secret: Callable[[], str], handle: Handler) -> None:
         """Answer the client until it leaves, is silent for too long, or sends what is no message.
 
-        Args:
-            secret: Returns the token that opens the port.
-            handle: Returns the answer to a message; None for none.
+        ``secret`` returns the token that opens the port.
         """
         try:
             if await self._is_let_in(secret):

@@ -17,11 +17,7 @@ def scheme_of(call: Call) -> str:
 
 
 async def find(call: Call, name: str) -> int | None:
-    """Return the id of the node with a name or address; None if this node knows none.
-
-    Raises:
-        BadRequestError: Several nodes have it.
-    """
+    """Return the id of the node with a name or address; None if this node knows none."""
     node = call.node
     removed = await node.member.roster.removed()
     facts = await bridge.run(node.member.roster.facts.all)

@@ -115,11 +115,7 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
 
 
 async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None) -> None:
-    """Check that a node says itself that it is in the shard that a request names.
-
-    Raises:
-        BadRequestError: It does not.
-    """
+    """Check that a node says itself that it is in the shard that a request names."""
     if order.shard is None:
         return
     facts = await bridge.run(call.node.member.roster.facts.all)
@@ -132,22 +128,14 @@ async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None)
 
 
 def _name(order: ClusterNodeTerms) -> str:
-    """Return what a request calls a node.
-
-    Raises:
-        BadRequestError: It does not say.
-    """
+    """Return what a request calls a node."""
     if not (order.hostname or order.url):
         raise BadRequestError("hostname or url is required; nothing was changed")
     return order.hostname or order.url
 
 
 def _key(stated: Credentials | str) -> str:
-    """Return the key in some credentials.
-
-    Raises:
-        BadRequestError: There is none.
-    """
+    """Return the key in some credentials."""
     if isinstance(stated, Credentials):
         return stated.password
     kind, _, rest = stated.strip().partition(" ")

@@ -60,11 +60,7 @@ async def remove(call: Call, order: DeleteRoutes) -> RoutesDeleted:
 
 
 def _address(call: Call, route: AnyRoute) -> str:
-    """Return the base URL that a route stands for.
-
-    Raises:
-        BadRequestError: It is none.
-    """
+    """Return the base URL that a route stands for."""
     if isinstance(route, str):
         return parse_address(complete(route, scheme_of(call)))
     host = f"[{route.hostname}]" if ":" in route.hostname else route.hostname

@@ -23,11 +23,7 @@ _BELOW: Final = "/**"
 
 
 def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
-    """Return the settings of a link that exchanges this; None for everything.
-
-    Raises:
-        BadRequestError: A link cannot do that.
-    """
+    """Return the settings of a link that exchanges this; None for everything."""
     if subscriptions is None:
         return PeerTerms(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
     ways = {_WAYS.get((one.subscribe, one.publish)) for one in subscriptions}
@@ -63,11 +59,7 @@ def merged(
 
 
 def _glob(one: Subscription) -> str:
-    """Return the glob of a subscription.
-
-    Raises:
-        BadRequestError: It names no folder.
-    """
+    """Return the glob of a subscription."""
     if one.path:
         return one.path
     names = (one.database or "", one.table or "")

@@ -224,10 +224,6 @@ async def key_of_code(call: Call, text: str, name: str) -> KeyRecord:
     """Use up a code that somebody typed or scanned; returns the record of its key.
 
     The code itself travels here, so whoever can read the request has it, and finds it used.
-
-    Raises:
-        BadRequestError: It has a word that no code has.
-        UnauthorizedError: It is wrong, or has ended.
     """
     node, code = call.node, Code.parse(text)
     try:
@@ -245,11 +241,7 @@ async def key_of_code(call: Call, text: str, name: str) -> KeyRecord:
 async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admission:
     """Use up a code, and make what it stands for.
 
-    Args:
-        node: This node.
-        found: The code.
-        guest: Who has it.
-        by: Names their request; sent again, it gets the same.
+    ``by`` names the request; sent again, it gets the same.
 
     Raises:
         ConflictError: The code is for something else; it can still be used.
@@ -289,11 +281,7 @@ def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
 
 
 def _maker(node: Node, terms: Terms) -> list[KeyRecord]:
-    """Return the keys that work now.
-
-    Raises:
-        UnauthorizedError: The one with which the code was made is not among them.
-    """
+    """Return the keys that work now; refuse if that of the code's maker is not among them."""
     now = node.wall.now_ms()
     kept = [one for one in node.accounts.all() if one.usable(now)]
     if terms.maker is not None and all(one.key_id != terms.maker for one in kept):
@@ -344,11 +332,7 @@ def _free(name: str, kept: Iterable[KeyRecord]) -> str:
 
 
 def _find(call: Call) -> Invitation:
-    """Return the invitation that the URL names.
-
-    Raises:
-        NotFoundError: There is none.
-    """
+    """Return the invitation that the URL names."""
     text = call.request.scope["path_params"]["number"]
     if not (text.isascii() and text.isdigit()) or len(text) > 6:  # noqa: PLR2004  # digits
         raise NotFoundError("there is no such code")

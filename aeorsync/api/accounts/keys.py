@@ -164,16 +164,7 @@ async def mint(
 ) -> Json[T]:
     """Make a key that allows no more than the caller's own key.
 
-    Args:
-        call: The request.
-        request: The body of the request.
-        reply: Makes the answer from the text of the key and its record.
-
-    Raises:
-        BadRequestError: The label or a rule is not valid.
-        DeniedError: The key is for another user and the caller is not root, or the caller may do
-            nothing at all.
-        NotFoundError: There is no such user.
+    ``reply`` gets the text of the key and its record.
     """
     caller, node = call.caller, call.node
     user_id = owner(caller, request.user_id)
@@ -204,12 +195,7 @@ async def mint(
 
 
 def owner(caller: Caller, wanted: UUID | None) -> UUID:
-    """Return whom a key will speak for that the caller makes.
-
-    Raises:
-        DeniedError: It is for another user and the caller is not root, or the caller may do
-            nothing at all.
-    """
+    """Return whom a key will speak for that the caller makes."""
     user_id = caller.user if wanted is None else wanted
     if user_id != caller.user and not caller.is_root:
         raise DeniedError("only root makes keys for others")
@@ -219,16 +205,10 @@ def owner(caller: Caller, wanted: UUID | None) -> UUID:
 
 
 async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoked]:
-    """Revoke a key that the caller may revoke.
-
-    Args:
-        call: The request.
-        key_id: The key.
-        with_made: Also revoke all keys that were made with it, directly or not.
+    """Revoke a key that the caller may revoke; ``with_made`` also all that descend from it.
 
     Raises:
         ConflictError: The key is stored in an identity file.
-        NotFoundError: There is no such key.
     """
     accounts = call.node.accounts
     known = await bridge.run(accounts.all)
@@ -246,9 +226,7 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
     """Change a key that the caller may change.
 
     Raises:
-        BadRequestError: The label or a rule is not valid, or there is nothing to change.
         ConflictError: The key is stored in an identity file.
-        NotFoundError: There is no such key.
     """
     changes: dict[str, object] = {}
     if patch.label is not UNSET:
@@ -295,11 +273,7 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
 
 
 def id_of(call: Call, name: str) -> UUID:
-    """Return the id in the path of a request.
-
-    Raises:
-        BadRequestError: It is no UUID.
-    """
+    """Return the id in the path of a request."""
     try:
         return UUID(call.request.scope["path_params"][name])
     except ValueError as error:
@@ -340,12 +314,7 @@ def shown(
 ) -> list[KeyItem]:
     """Return keys as they are listed. Blocking.
 
-    Args:
-        node: The node.
-        base: Where people reach public links.
-        records: The keys.
-        current: Id of the caller's own key.
-        shows_bounds: Whether the caller may see the bounds of the keys.
+    ``base`` is where people reach public links, ``current`` the caller's own key.
     """
     names = usernames(node.accounts)
     return [
@@ -374,11 +343,7 @@ def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
 
 
 def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
-    """Refuse a key that the caller may not know of.
-
-    Raises:
-        NotFoundError: The caller may not know of the key, or it does not exist.
-    """
+    """Refuse a key that the caller may not know of."""
     if caller.is_root:
         return
     if all(record.key_id != key_id for record in own_keys(node, caller).records):

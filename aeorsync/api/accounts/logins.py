@@ -41,10 +41,6 @@ async def check_key(call: Call, text: str) -> KeyRecord:
     Only a client that sends the whole key learns why it is refused (revoked or expired). Wrong
     attempts are counted apart: whoever reads a file learns the id of the key that wrote it, and
     must not be able to lock out the holder of that key.
-
-    Raises:
-        RateLimitedError: There were too many attempts.
-        UnauthorizedError: The key is not valid.
     """
     node = call.node
     key = ApiKey.parse(text)
@@ -59,11 +55,7 @@ async def check_key(call: Call, text: str) -> KeyRecord:
 
 
 async def require_usable(call: Call, record: KeyRecord) -> None:
-    """Refuse a login with a key that is not valid any more.
-
-    Raises:
-        UnauthorizedError: The key expired or was revoked, or its user is gone.
-    """
+    """Refuse a login with a key that is not valid any more."""
     if record.is_revoked:
         raise UnauthorizedError("API key has been revoked")
     if not record.usable(call.node.wall.now_ms()):

@@ -110,13 +110,7 @@ def address(call: Call) -> str:
 
 
 async def linked(call: Call, record: KeyRecord, asked: PublicLinkRequest) -> KeyRecord:
-    """Return the record of a new key as that of a public link.
-
-    Raises:
-        BadRequestError: Something in the request makes no sense.
-        DeniedError: This node makes no public links.
-        NotFoundError: The caller may not share that, or nothing is there.
-    """
+    """Return the record of a new key as that of a public link."""
     node, path = call.node, paths.parse(asked.path)
     if not node.sharing.is_on:
         raise DeniedError("public links are turned off at this node")
@@ -162,14 +156,7 @@ def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
 
 
 def link_made(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> PublicLinkMade:
-    """Return the answer to the one who made a link.
-
-    Args:
-        base: See `address`.
-        seal: `Node.seal_secret`.
-        record: The key.
-        link: What makes it a link.
-    """
+    """Return the answer to who made a link, at `address` and with `Node.seal_secret`."""
     return PublicLinkMade(
         key_id=record.key_id,
         url=f"{base}/s/{public_links.secret_of(record.key_id, seal)}",

@@ -254,15 +254,7 @@ def key_item(
     shows_bounds: bool,
     public_link: PublicLinkItem | UnsetType = UNSET,
 ) -> KeyItem:
-    """Return a key as listings show it.
-
-    Args:
-        record: The record of the key.
-        names: Names of users by id.
-        current: Id of the caller's own key.
-        shows_bounds: Whether the caller may see the bounds of the key.
-        public_link: What is told of it as a public link.
-    """
+    """Return a key as listings show it; ``current`` is the caller's own key."""
     return KeyItem(
         key_id=record.key_id,
         user_id=record.user_id,

@@ -110,11 +110,7 @@ async def delete_user(call: Call) -> Json[UserDeleted]:
 
 
 def _changes(patch: UserPatch) -> dict[str, object]:
-    """Return the fields that a patch changes.
-
-    Raises:
-        BadRequestError: A field is not valid, or there is none.
-    """
+    """Return the fields that a patch changes."""
     changes: dict[str, object] = {}
     if patch.username is not UNSET:
         changes["username"] = check_username(patch.username)

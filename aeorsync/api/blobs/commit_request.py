@@ -44,32 +44,22 @@ class CommitChunks:
     """The chunks that a commit names, and facts about those that arrive with it.
 
     The facts are taken while the chunks arrive, so that they need not be read again.
-
-    Attributes:
-        plans: The files, each made of its chunks.
-        stated: The media type of each file, as stated or by its name; None if its bytes decide.
-        whole: Chunks that are whole files.
-        heads: Chunks whose first bytes decide the media type of a file.
-        hashes: Content hash of those in ``whole`` that arrived.
-        kinds: Media type of those in ``heads`` that arrived.
-        awaited: Chunks that have not arrived.
     """
 
     plans: list[Plan] = field(default_factory=list)
+    # The media type of each file, as stated or by its name; None if its bytes decide.
     stated: list[str | None] = field(default_factory=list)
-    whole: set[bytes] = field(default_factory=set)
+    whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
+    # Chunks whose first bytes decide the media type of a file.
     heads: set[bytes] = field(default_factory=set)
+    # Content hash of those in ``whole`` that arrived.
     hashes: dict[bytes, bytes] = field(default_factory=dict)
+    # Media type of those in ``heads`` that arrived.
     kinds: dict[bytes, str] = field(default_factory=dict)
-    awaited: set[bytes] = field(default_factory=set)
+    awaited: set[bytes] = field(default_factory=set)  # chunks that have not arrived
 
     def expect(self, request: CommitRequest) -> None:
-        """Read which chunks the files of a request need; call it once, before `note`.
-
-        Raises:
-            BadRequestError: A hash, a media type or the form of a path is not valid.
-            TooLargeError: There are too many changes, or a file has too many chunks.
-        """
+        """Read which chunks the files of a request need; call it once, before `note`."""
         _check_count(request)
         for file in request.files:
             try:
@@ -106,12 +96,7 @@ def to_batch(
 ) -> Batch:
     """Check a request, and return its changes. Blocking.
 
-    Args:
-        node: The node.
-        caller: The caller.
-        request: The request.
-        chunks: Its chunks.
-        denied: Chunks that the caller may not use; they count as missing.
+    The ``denied`` chunks count as missing.
 
     Raises:
         AeorError: A change is refused; ``path`` in the details names it.
@@ -156,11 +141,7 @@ def _check_count(request: CommitRequest) -> None:
 
 
 def require_few(count: int) -> None:
-    """Refuse a commit of too many changes.
-
-    Raises:
-        TooLargeError: They are too many.
-    """
+    """Refuse a commit of too many changes."""
     if count > limits.MAX_COMMIT:
         raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
 

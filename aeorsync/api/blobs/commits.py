@@ -108,14 +108,10 @@ async def commit(call: Call) -> Json[CommitReply]:
 
 
 class _End(NamedTuple):
-    """The client's position in the changes after its commit.
+    """The client's position in the changes after its commit."""
 
-    Attributes:
-        root_hash: The position; empty if the client has to ask for changes.
-        above: Folders that the commit made because the client's files lie in them.
-    """
-
-    root_hash: str = ""
+    root_hash: str = ""  # the position; empty if the client has to ask for changes
+    # Folders that the commit made because the client's files lie in them.
     above: tuple[str, ...] = ()
 
 
@@ -130,25 +126,17 @@ class _Step:
     exactly that revision, the answer has the position after the commit, which saves the client a
     request for changes that it made itself. This holds only if the commit left no conflict, and
     changed nothing but the listed paths and the folders above them.
-
-    Attributes:
-        node: The node.
-        places: Encrypts positions for the caller.
-        request: The request.
-        changes: The changes to make.
-        draft: The draft that the commit was made on, if the client's position was that revision
-            and the new ETags cover everything at their paths; else None.
-        reply: The answer, without the position.
-        response: The same as it is sent.
     """
 
     node: Node
     places: FeedPositions
     request: CommitRequest
     changes: Batch
+    # The draft that the commit was made on, if the client's position was that revision and the new
+    # ETags cover everything at their paths; else None.
     draft: Draft | None = None
-    reply: CommitReply | None = None
-    response: Json[CommitReply] = field(default_factory=Json)
+    reply: CommitReply | None = None  # the answer, without the position
+    response: Json[CommitReply] = field(default_factory=Json)  # the same as it is sent
 
     def run(self, draft: Draft) -> Outcome:
         """Make the changes; see `storage.changes.batch.run`. Runs in the writer thread."""

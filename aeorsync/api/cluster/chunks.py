@@ -76,13 +76,7 @@ routes = Routes()
 
 
 class ChunksRefusal(msgspec.Struct, frozen=True):
-    """The chunks asked for do not fit into one answer.
-
-    Attributes:
-        error: One sentence for a person.
-        code: Stable word for programs.
-        chunks_so_far: How many of them would have fitted, from the first on.
-    """
+    """The chunks asked for do not fit into one answer."""
 
     error: str
     code: str
@@ -171,11 +165,7 @@ async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], Bases]:
-    """Read chunk ids in hex, by their spelling. Texts that are no ids count as unknown chunks.
-
-    Raises:
-        BadRequestError: There are too many ids.
-    """
+    """Read chunk ids in hex, by their spelling. Texts that are no ids count as unknown chunks."""
     hashes = call.parse(body, ChunksRequest).hashes
     _check_count(len(hashes))
     return {text: parse_hash(text) for text in hashes if _NAME(text)}, {}

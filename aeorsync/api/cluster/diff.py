@@ -139,11 +139,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
 
 
 def check_reader(caller: Caller) -> None:
-    """Refuse a caller that may not read the whole tree.
-
-    Raises:
-        DeniedError: The caller is neither root nor a peer.
-    """
+    """Refuse a caller that may not read the whole tree."""
     if not (caller.is_root or caller.is_peer):
         raise DeniedError("only root and the nodes of the cluster may sync the whole tree")
 
@@ -194,19 +190,12 @@ def _check_hex(since: str | None) -> str | None:
 
 
 class DiffOptions(msgspec.Struct, frozen=True):
-    """What a node that asks for frames says about itself.
+    """What a node that asks for frames says about itself."""
 
-    Attributes:
-        held: Hex roots of its trees: live entries, and tombstones.
-        knows: Whether it asks for the knowledge of this node.
-        same: Its mark, for a short answer if nothing changed (`wire.brief`).
-        along: The first digits of its live tree's root, if it wants inline files.
-    """
-
-    held: tuple[str, str] | None = None
-    knows: bool = False
-    same: str | None = None
-    along: str | None = None
+    held: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
+    knows: bool = False  # whether it asks for the knowledge of this node
+    same: str | None = None  # its mark, for a short answer if nothing changed (`wire.brief`)
+    along: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
 
 _NONE = DiffOptions()
@@ -285,17 +274,11 @@ def _wants_inline_files(options: DiffOptions, root: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Base:
-    """Where a page of JSON begins.
-
-    Attributes:
-        place: The client's position in the changes.
-        full: Whether the page is part of a full listing, not of a difference.
-        begins: Whether the listing begins with this page.
-    """
+    """Where a page of JSON begins."""
 
     place: FeedPosition
-    full: bool
-    begins: bool = False
+    full: bool  # whether the page is part of a full listing, not of a difference
+    begins: bool = False  # whether the listing begins with this page
 
 
 def _base(repository: Repository, head: Head, since: str | None, places: FeedPositions) -> _Base:

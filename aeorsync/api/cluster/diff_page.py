@@ -111,10 +111,7 @@ class DiffPage:
     def add_for(self, key: bytes, entry: Entry | None, had: int) -> None:
         """Add the changes at one path for a peer whose state there is known.
 
-        Args:
-            key: Key of the path.
-            entry: Our entry, live or deleted.
-            had: The kind of entry that the peer has there; 0 for nothing.
+        ``had`` is the kind of entry that the peer has there; 0 for nothing.
         """
         path = from_key(key)
         sight = None if entry is None else self._shown(path, entry)
@@ -137,11 +134,8 @@ class DiffPage:
     def reply(self, token: str, *, more: bool, full: bool, begins: bool = False) -> DiffReply:
         """Return the page; nothing may be added afterwards.
 
-        Args:
-            token: The token that the client sends with its next request.
-            more: Whether the client should send that at once.
-            full: Whether this is a part of a listing, not a difference.
-            begins: Whether the listing begins here.
+        The client sends ``token`` with its next request, at once if there is ``more``. A ``full``
+        page is part of a listing, which ``begins`` here or before.
         """
         for name in Changes.__struct_fields__:
             getattr(self._changes, name).sort(key=_path)

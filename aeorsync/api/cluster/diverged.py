@@ -87,11 +87,7 @@ def _own(node: Node, passing: Filter, after: bytes) -> Iterator[tuple[TreePath, 
 
 
 async def _known_elsewhere(node: Node, versions: dict[TreePath, Version]) -> set[str]:
-    """Return the paths whose version another node has, or has had.
-
-    Raises:
-        UnavailableError: No other node can be asked now.
-    """
+    """Return the paths whose version another node has, or has had."""
     held: dict[str, Held] = {
         path: Held(version.id, etag_headers.version_etag(node, path, version))
         for path, version in versions.items()

@@ -20,12 +20,7 @@ async def join_another(call: Call) -> Json[JoiningReply]:
 
 
 def joiner_of(call: Call) -> Joins:
-    """Return what joins clusters.
-
-    Raises:
-        DeniedError: The caller is another node.
-        UnavailableError: This node cannot restart.
-    """
+    """Return what joins clusters."""
     permissions.require_person(call, "cannot make a node join")
     if call.node.joiner is None:
         raise UnavailableError("this node cannot join another cluster while it runs")

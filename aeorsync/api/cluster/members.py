@@ -126,11 +126,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
 
 
 async def admit_caller(call: Call) -> None:
-    """Record the calling node as a member, before it gets any data.
-
-    Raises:
-        RemovedError: The node was removed from the cluster.
-    """
+    """Record the calling node as a member, before it gets any data."""
     node_id = caller_id(call.request.scope)
     if call.caller.is_peer and node_id is not None:
         await call.node.member.roster.admit(node_id)
@@ -154,9 +150,6 @@ async def require_not_away(call: Call) -> None:
     """Refuse to exchange files until this node knows what others deleted while it was away.
 
     A node that only compares, and takes nothing, is still answered.
-
-    Raises:
-        AwayError: This node does not know it yet.
     """
     if LOOK_HEADER not in call.request.headers:
         await call.node.member.absence.require_over()

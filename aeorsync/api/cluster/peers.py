@@ -74,16 +74,7 @@ class RemovedReply(msgspec.Struct, frozen=True):
 
 
 class JoinRecord(msgspec.Struct, frozen=True):
-    """A record that a node was given the cluster's key: a file in the system namespace.
-
-    Attributes:
-        at: When, in milliseconds since the Unix epoch.
-        address: IP address that the request came from.
-        node_url: Base URL that the joining node stated.
-        label: Name that the joining node stated.
-        node_id: Node id of the joining node.
-        key_id: Id of the API key that the request was made with, if it was one.
-    """
+    """A record that a node was given the cluster's key: a file in the system namespace."""
 
     at: int
     address: str
@@ -201,9 +192,6 @@ async def _refuse_taken(node: Node, name: str, joining: int | None) -> None:
     """Check that no other node that is there now has a name.
 
     Who has it and is away may be the one that now begins anew, so that is no reason to refuse.
-
-    Raises:
-        ConflictError: Another node has it.
     """
     facts = await bridge.run(node.member.roster.facts.all)
     here = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
@@ -295,11 +283,7 @@ def _peer_id(call: Call) -> int:
 
 
 def parse_node_id(text: str) -> int:
-    """Return the node id that a request names.
-
-    Raises:
-        BadRequestError: It is no number.
-    """
+    """Return the node id that a request names."""
     if not _NODE_ID.match(text):
         raise BadRequestError("a node id is a number")
     return int(text)

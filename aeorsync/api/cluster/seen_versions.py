@@ -188,11 +188,7 @@ def version_status(
 ) -> VersionStatus:
     """Return what became of a version.
 
-    Args:
-        entry: The entry at its path.
-        dot: The dot of the version.
-        context: The versions that it covers, itself included.
-        known: The knowledge of this node.
+    ``context`` has the versions that it covers, itself included; ``known`` is this node's.
     """
     if entry is not None:
         sight = visible_versions(entry)

@@ -34,12 +34,7 @@ def frame(chunk: StoredChunk) -> tuple[Buffer, Buffer]:
 
 
 class StoredFrames:
-    """The frames of some chunks, and END; a `Source`.
-
-    Attributes:
-        length: Bytes of all frames.
-        is_ended: Whether all were written.
-    """
+    """The frames of some chunks, and END; a `Source`."""
 
     is_light = True
 
@@ -50,6 +45,7 @@ class StoredFrames:
         self._names = list(ranges)
         self._at = 0
         heads = len(ranges) * (framing.HEAD_SIZE + framing.CHUNK_HEAD_SIZE)
+        # Bytes of all frames.
         self.length = sum(at.stored for at in ranges.values()) + heads + len(END)
         self.is_ended = False
 

@@ -24,19 +24,12 @@ from aeorsync.wire.conflicts import BesideCopy, Kept
 
 
 class Decided(msgspec.Struct, frozen=True):
-    """What a decision did.
+    """What a decision did."""
 
-    Attributes:
-        version: What readers see from now on.
-        kept: What was given up, and how each comes back.
-        copies: The versions that are beside the path now.
-        resolved: Whether the path is not in conflict any more.
-    """
-
-    version: Version
-    kept: list[Kept]
-    copies: list[BesideCopy] = []
-    resolved: bool = True
+    version: Version  # what readers see from now on
+    kept: list[Kept]  # what was given up, and how each comes back
+    copies: list[BesideCopy] = []  # the versions that are beside the path now
+    resolved: bool = True  # whether the path is not in conflict any more
 
 
 Decision: TypeAlias = Callable[[Draft], Decided]
@@ -84,10 +77,6 @@ async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
     """Return the decision to bring back the conflict that a version resolved.
 
     This node may never have had the bytes of its versions; then it asks its peers.
-
-    Raises:
-        NotFoundError: It is not known how the conflict was, or the caller may not resolve it.
-        UnavailableError: No node that can be reached has the bytes of a version.
     """
     node, access = call.node, call.caller.access
     unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} settled")
@@ -122,9 +111,6 @@ def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to decide where a policy says that nobody has to.
 
     A file and a folder of one name are a conflict all the same.
-
-    Raises:
-        NotFoundError: Nobody has to.
     """
     if not call.node.repository.policies.at(path).asks and not draft.has_inside(to_key(path)):
         raise no_conflict(path)

@@ -42,10 +42,7 @@ async def make_link(call: Call) -> Json[SignInLink]:
 async def first_link(node: Node, url: str, root_key: str | None) -> str:
     """Return the address of the console for the one who starts a node.
 
-    Args:
-        node: The node.
-        url: Its base URL.
-        root_key: The root key, if this start created it; then the address signs in with it.
+    It signs in with ``root_key``, if this start created one.
     """
     record = None if root_key is None else await bridge.run(node.accounts.find, root_key)
     return _address(node, url, None if record is None else record.key_id)

@@ -88,26 +88,18 @@ class _File:
 
 
 class Pages:
-    """The pages of the console.
-
-    Attributes:
-        has_console: Whether there is more than what the pages of public links need.
-    """
+    """The pages of the console."""
 
     def __init__(self, *, has_console: bool = True) -> None:
         """Read all files, so that an update of the package does not mix old ones with new ones."""
+        # Whether there is more than what the pages of public links need.
         self.has_console = has_console
         self._files = dict(_read(files("aeorsync") / "console" / "static"))
 
     def respond(self, scope: Scope, waiting: str | None) -> Response | None:
         """Answer a request for a page; None for any other request.
 
-        Args:
-            scope: The request; ``raw_path`` begins with one slash.
-            waiting: Why the node does not answer yet or any more; None while it is ready.
-
-        Raises:
-            MethodError: There is such a page, and it can only be read.
+        ``waiting`` says why the node does not answer yet or any more; None while it is ready.
         """
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINKS):

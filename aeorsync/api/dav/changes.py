@@ -1,6 +1,6 @@
 """PUT, MKCOL, DELETE, MOVE and COPY, by the operations that all other clients use.
 
-What a client has read last (`api.state.files`) is the base of its edit, so a version that it
+What a client has read last (`LastRead`) is the base of its edit, so a version that it
 has not seen stays beside the new one, as a conflict. The same holds for a file that it deletes or
 that a move replaces: word processors save under another name, and move that into place.
 
@@ -79,19 +79,13 @@ routes = Routes()
 
 @dataclass(slots=True)
 class _Writing:
-    """Writes a file that a client sends.
-
-    Attributes:
-        path: Where.
-        headers: Those of the request.
-        version: The new version, once it is written.
-        is_new: Whether nothing was there.
-    """
+    """Writes a file that a client sends."""
 
     path: TreePath
     headers: Headers
+    # The new version, once it is written.
     version: Version | None = field(default=None, init=False)
-    is_new: bool = field(default=True, init=False)
+    is_new: bool = field(default=True, init=False)  # whether nothing was there
 
     def write(self, draft: Draft, write: Callable[[Draft], Written]) -> Written:
         """Check what depends on the tree, and write; the writer thread calls it."""
@@ -115,11 +109,7 @@ def _keep(draft: Draft, key: bytes, entry: Entry) -> None:
 
 
 def check_conditions(headers: Headers, version: Version | None) -> None:
-    """Refuse a change whose conditions do not hold for what is there.
-
-    Raises:
-        PreconditionError: One does not.
-    """
+    """Refuse a change whose conditions do not hold for what is there."""
     if version is None:
         if b"if-match" in headers:
             raise PreconditionError("nothing is there; nothing was changed")
@@ -173,11 +163,7 @@ def _pass(
 ) -> tuple[TreePath, Vector | None]:
     """Return the path that a request may change, and what its client has seen there.
 
-    Args:
-        call: The call.
-        headers: Its header fields. Who names an ETag has seen what has it.
-        ops: Operations of which the key has to allow one.
-        is_deep: Whether the path itself goes, with all that is in it; else its content changes.
+    Who names an ETag has seen what has it. See `Gate.require` for ``ops`` and ``is_deep``.
     """
     with call.node.tree.view() as view:
         gate = Gate(call, view)
@@ -292,17 +278,11 @@ def _tidy(call: Call, *paths: TreePath) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Way:
-    """Where something goes.
-
-    Attributes:
-        path: Where it is.
-        to: Where it shall be.
-        replaces: Whether it may take the place of something else.
-    """
+    """Where something goes."""
 
     path: TreePath
     to: TreePath
-    replaces: bool
+    replaces: bool  # whether it may take the place of something else
 
     @classmethod
     def find(cls, call: Call, *, is_move: bool) -> "_Way":

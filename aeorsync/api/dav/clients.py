@@ -72,11 +72,7 @@ def client_of(call: Call) -> bytes:
 
 
 def read_depth(call: Call) -> int | None:
-    """Return the depth that a request states; None for all levels, also if it states none.
-
-    Raises:
-        BadRequestError: It is none of the three that there are.
-    """
+    """Return the depth that a request states; None for all levels, also if it states none."""
     text = call.request.headers.get("depth", "infinity").strip().lower()
     if text not in _DEPTHS:
         raise BadRequestError("Depth is 0, 1 or infinity")

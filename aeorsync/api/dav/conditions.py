@@ -22,37 +22,22 @@ _END: Final = re.compile(r"\s*\Z")
 
 
 class Condition(NamedTuple):
-    """One condition about a resource.
+    """One condition about a resource."""
 
-    Attributes:
-        token: The lock that it has; empty for a condition about its ETag.
-        tag: The ETag that it has, quotes included; empty for a condition about a lock.
-        is_negated: Whether the opposite has to be true.
-    """
-
-    token: str
-    tag: str
+    token: str  # the lock that it has; empty for a condition about its ETag
+    tag: str  # the ETag that it has, quotes included; empty for a condition about a lock
     is_negated: bool
 
 
 class ConditionList(NamedTuple):
-    """Conditions that have to hold together.
+    """Conditions that have to hold together."""
 
-    Attributes:
-        address: The URL of the resource; empty for that of the request.
-        conditions: At least one.
-    """
-
-    address: str
-    conditions: tuple[Condition, ...]
+    address: str  # the URL of the resource; empty for that of the request
+    conditions: tuple[Condition, ...]  # at least one
 
 
 def parse_if(text: str) -> tuple[ConditionList, ...]:
-    """Return the lists of an ``If`` header.
-
-    Raises:
-        BadRequestError: It is too long or malformed.
-    """
+    """Return the lists of an ``If`` header."""
     if len(text) > MAX_HEADER:
         raise BadRequestError("the If header is too long")
     lists: list[ConditionList] = []
@@ -100,11 +85,9 @@ def tokens(lists: tuple[ConditionList, ...]) -> frozenset[str]:
 
 
 def holds(lists: tuple[ConditionList, ...], is_true: Callable[[str, Condition], bool]) -> bool:
-    """Whether a header is true.
+    """Whether a header is true; without any lists it is.
 
-    Args:
-        lists: Its lists; without any it is.
-        is_true: Tells of an address and a condition, whether that is so, without the negation.
+    ``is_true`` tells of an address and a condition whether that is so, without the negation.
     """
     return not lists or any(
         all(is_true(part.address, one) != one.is_negated for one in part.conditions)

@@ -31,7 +31,6 @@ class DeadProperties:
     """All of them, as they were when this was made. Blocking."""
 
     def __init__(self, store: NoteStore) -> None:
-        """Read them."""
         self._store = store
         self._all = _RECORDS.all(store)
 
@@ -40,11 +39,7 @@ class DeadProperties:
         return dict(self._all.get(_name(path, created), {})) if self._all else {}
 
     def write(self, path: TreePath, created: int, properties: Properties) -> None:
-        """Replace those of a path; durable on return.
-
-        Raises:
-            FullError: They are too long.
-        """
+        """Replace those of a path; durable on return."""
         record, size = _RECORDS.at(_name(path, created)), _size(properties)
         others = sum(_size(one) for name, one in self._all.items() if name != record.name)
         if size > MAX_SIZE or size + others > MAX_TOTAL:

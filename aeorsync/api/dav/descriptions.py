@@ -46,25 +46,15 @@ _LAST_S: Final = 253_402_300_799
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What a client wants to know.
+    """What a client wants to know."""
 
-    Attributes:
-        names: Names of properties; those beside the usual ones if ``is_usual``.
-        is_usual: Whether it wants the usual ones, and all dead ones.
-        has_values: Whether it wants values, not only names.
-    """
-
-    names: tuple[str, ...] = ()
-    is_usual: bool = True
-    has_values: bool = True
+    names: tuple[str, ...] = ()  # names of properties; those beside the usual ones if ``is_usual``
+    is_usual: bool = True  # whether it wants the usual ones, and all dead ones
+    has_values: bool = True  # whether it wants values, not only names
 
     @classmethod
     def read(cls, root: Element | None) -> "Question":
-        """Read the body of a PROPFIND.
-
-        Raises:
-            BadRequestError: It asks for nothing that we know, or for too much.
-        """
+        """Read the body of a PROPFIND."""
         if root is None:
             return cls()
         if sum(len(one.tag) for one in root.iter()) > _MAX_NAMES:

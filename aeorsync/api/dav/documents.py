@@ -47,12 +47,7 @@ class _Builder(TreeBuilder):
 
 
 def parse_document(body: bytes) -> Element:
-    """Return the root of a document.
-
-    Raises:
-        BadRequestError: It is not well-formed, has a document type or a long namespace, or is
-            nested too deeply.
-    """
+    """Return the root of a document."""
     parser = XMLParser(target=_Builder())  # noqa: S314 - it expands nothing, see the builder
     try:
         _check_namespaces(body)

@@ -19,20 +19,10 @@ from aeorsync.storage.tree.views import View
 
 
 class Gate:
-    """The conditions and the lock tokens of one request. Blocking.
-
-    Attributes:
-        path: The path that it is about.
-        locks: All locks.
-        tokens: Those that the client has shown.
-    """
+    """The conditions and the lock tokens of one request. Blocking."""
 
     def __init__(self, call: Call, view: View) -> None:
-        """Find the path, and see whether the ``If`` header holds.
-
-        Raises:
-            PreconditionError: It does not.
-        """
+        """Find the path, and refuse the request if its ``If`` header does not hold."""
         self._view = view
         self._access = call.caller.access
         self._holder = call.caller.owner
@@ -40,7 +30,7 @@ class Gate:
         self.locks = Locks(call.node.repository, call.node.wall.now_ms())
         text = call.request.headers.get("if")
         lists = () if text is None else parse_if(text)
-        self.tokens = tokens(lists)
+        self.tokens = tokens(lists)  # those that the client has shown
         if not holds(lists, self._is_true):
             raise PreconditionError("what the If header says does not hold; nothing was changed")
 
@@ -58,12 +48,9 @@ class Gate:
         return self._view.is_folder(path) or self._view.live_data(to_key(path)) is not None
 
     def require(self, path: TreePath, *ops: Op, is_deep: bool = False) -> None:
-        """Refuse a change; see the table.
+        """Refuse a change, unless the key allows one of ``ops`` and no lock is in the way.
 
-        Args:
-            path: What is changed.
-            ops: Operations of which the key has to allow one.
-            is_deep: Whether it comes or goes with all that is in it.
+        With ``is_deep``, the path comes or goes with all that is in it.
         """
         self.require_right(path, *ops)
         is_new = is_deep or not self.is_there(path)
@@ -84,11 +71,7 @@ class Gate:
 
 
 def require_folder_above(draft: Draft, path: TreePath) -> None:
-    """Refuse to make something where no folder is: these clients make each folder themselves.
-
-    Raises:
-        ConflictError: There is none.
-    """
+    """Refuse to make something where no folder is: these clients make each folder themselves."""
     above = TreePath(path.rpartition("/")[0])
     sight = draft.live(above) if above else None
     is_folder = not above or (sight is not None and sight.winner.kind == Kind.DIRECTORY)

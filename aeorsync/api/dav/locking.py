@@ -105,11 +105,7 @@ def _read_timeout(call: Call) -> int:
 
 
 def _grant(call: Call, wish: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
-    """Grant the lock that a client wants; return it, and whether its file is still to be made.
-
-    Raises:
-        BadRequestError: The body asks for no lock that we know.
-    """
+    """Grant the lock that a client wants; return it, and whether its file is still to be made."""
     scope = wish.find(f"{DAV}lockscope")
     if (
         wish.tag != f"{DAV}lockinfo"
@@ -152,11 +148,7 @@ def _make_file(call: Call, path: TreePath, draft: Draft) -> Version:
 
 
 def _refresh(call: Call, timeout_s: int) -> Lock:
-    """Grant a lock of the client for longer.
-
-    Raises:
-        PreconditionError: It shows none that is about this path.
-    """
+    """Grant a lock of the client for longer."""
     with call.node.files.locking, call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.home(gate.path)

@@ -1,7 +1,7 @@
 """Keeps the locks of WebDAV clients: local records of this node, which a restart does not end.
 
 A lock holds among WebDAV clients. Synced folders, the console and `/files` do not ask for it, nor
-do other nodes: two of them may each grant one. Then what clients have read (`api.state.files`)
+do other nodes: two of them may each grant one. Then what clients have read (`LastRead`)
 makes a conflict of their edits, and nothing is lost.
 
 A lock ends after an hour at most, unless its client refreshes it. But a laptop may have been
@@ -25,27 +25,16 @@ FORGOTTEN_MS: Final = 30 * 86_400_000
 
 
 class Lock(msgspec.Struct, frozen=True):
-    """One lock.
+    """One lock."""
 
-    Attributes:
-        token: The URI that names it.
-        path: What is locked.
-        holder: The key that locked it, as `Caller.owner` names it.
-        owner: What the client says of its user, as XML.
-        is_shared: Whether others may also have such a lock.
-        is_deep: Whether it covers all that is in a folder.
-        timeout_s: Seconds for which it was granted.
-        until_ms: When it ends, in milliseconds since the Unix epoch.
-    """
-
-    token: str
+    token: str  # the URI that names it
     path: TreePath
-    holder: bytes
-    owner: str
-    is_shared: bool
-    is_deep: bool
-    timeout_s: int
-    until_ms: int
+    holder: bytes  # the key that locked it, as `Caller.owner` names it
+    owner: str  # what the client says of its user, as XML
+    is_shared: bool  # whether others may also have such a lock
+    is_deep: bool  # whether it covers all that is in a folder
+    timeout_s: int  # seconds for which it was granted
+    until_ms: int  # when it ends, in milliseconds since the Unix epoch
 
     def covers(self, path: TreePath) -> bool:
         """Whether it protects what is at a path."""
@@ -56,17 +45,12 @@ _RECORDS: Final = Notes("webdav locks", packed(Lock))
 
 
 class Locks:
-    """All locks, as they were when this was made. Blocking.
-
-    Attributes:
-        all: Also those that have ended, by token.
-    """
+    """All locks, as they were when this was made. Blocking."""
 
     def __init__(self, store: NoteStore, now_ms: int) -> None:
-        """Read them."""
         self._store = store
         self._now_ms = now_ms
-        self.all = _RECORDS.all(store)
+        self.all = _RECORDS.all(store)  # also those that have ended, by token
 
     def at(self, path: TreePath) -> list[Lock]:
         """Return those that protect a path now."""
@@ -88,15 +72,8 @@ class Locks:
     ) -> None:
         """Refuse a change that a lock of somebody else forbids, and end locks that have run out.
 
-        Args:
-            path: What is changed.
-            tokens: Those that the client has sent.
-            holder: Its key.
-            is_new: Whether the folder above gets or loses a name.
-            is_deep: Whether all that is in it changes, too.
-
-        Raises:
-            LockedError: It is locked.
+        With ``is_new`` the folder above gets or loses a name; with ``is_deep`` all that is in the
+        path changes, too.
         """
         above = parent(path) if is_new and path != ROOT else None
         met = [
@@ -115,12 +92,7 @@ class Locks:
                 raise _locked(lock, path)
 
     def add(self, lock: Lock) -> None:
-        """Grant a lock, if no other contradicts it; durable on return.
-
-        Raises:
-            LockedError: It is locked.
-            FullError: There are too many locks.
-        """
+        """Grant a lock, if no other contradicts it; durable on return."""
         for other in self._valid():
             is_met = other.covers(lock.path) or (lock.is_deep and is_inside(other.path, lock.path))
             if is_met and not (lock.is_shared and other.is_shared):

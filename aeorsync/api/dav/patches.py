@@ -59,15 +59,10 @@ routes = Routes()
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One property that is to be set or removed.
-
-    Attributes:
-        name: Its name.
-        element: Its new value; None to remove it.
-    """
+    """One property that is to be set or removed."""
 
     name: str
-    element: Element | None
+    element: Element | None  # its new value; None to remove it
 
     @property
     def is_protected(self) -> bool:
@@ -104,11 +99,7 @@ class Change:
 
 
 def read_changes(root: Element, kind: str) -> list[Change]:
-    """Return what a body sets and removes, in order.
-
-    Raises:
-        BadRequestError: It is no body of that kind: ``propertyupdate`` or ``mkcol``.
-    """
+    """Return what a body of a ``kind``, propertyupdate or mkcol, sets and removes, in order."""
     if root.tag != f"{DAV}{kind}":
         raise BadRequestError(f"the body is no {kind}; see RFC 4918, 9.2")
     return [
@@ -168,7 +159,6 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
     """Make changes that nothing forbids.
 
     Raises:
-        NotFoundError: Nothing is there.
         FullError: There is no room for more properties; nothing was changed.
     """
     await run(_keep_dead, call, path, [one for one in changes if one.is_dead])

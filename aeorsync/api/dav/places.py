@@ -32,7 +32,6 @@ def parse_place(text: str) -> TreePath:
 
     Raises:
         DeniedError: No file can have this name. Finder shows that as "not permitted".
-        NotFoundError: It lies in the system namespace.
     """
     try:
         return paths.parse(text)
@@ -41,12 +40,7 @@ def parse_place(text: str) -> TreePath:
 
 
 def parse_address(text: str) -> TreePath:
-    """Return the path in the URL of a header, whatever its scheme and host: a proxy changes them.
-
-    Raises:
-        BadRequestError: It is no URL below `/dav/`.
-        DeniedError: No file can have this name.
-    """
+    """Return the path in a header's URL, whatever its scheme and host: proxies change them."""
     address = text.strip()
     if not address.startswith("/"):
         address = "/" + address.partition("://")[2].partition("/")[2]
@@ -101,12 +95,7 @@ def _is_there(view: View, path: TreePath) -> bool:
 
 
 def require(access: Access, path: TreePath, *ops: Op) -> None:
-    """Refuse a client that may do none of some operations at a path; see the table.
-
-    Raises:
-        DeniedError: It may not, and may know of the place.
-        NotFoundError: It may not even know of that.
-    """
+    """Refuse a client that may do none of some operations at a path; see the table."""
     if not access.is_everything and not _may_any(access, path, ops):
         if access.may_know(path) or access.may_enter(parent(path)):
             raise DeniedError(f"this key may not change {path}")

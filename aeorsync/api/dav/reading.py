@@ -198,11 +198,7 @@ class _Listing(Response):
         self._share = share
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send it; see `Response`.
-
-        Raises:
-            OverloadedError: There is no memory for it now.
-        """
+        """Send it, if there is memory for it."""
         self._share.take(_SENDING)
         async with aclosing(self._parts()) as parts:
             answering = StreamingResponse(parts, 207, media_type=documents.MEDIA_TYPE)

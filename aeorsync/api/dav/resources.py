@@ -31,17 +31,11 @@ _TAG_BYTES: Final = 15
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """A file or a folder.
+    """A file or a folder."""
 
-    Attributes:
-        path: Where it is in the tree, under its own name.
-        home: Where its content is: another path if and only if it is a symlink.
-        version: Its version; None for a folder that exists only because of what is in it.
-        is_folder: Whether it is a folder.
-    """
-
-    path: TreePath
-    home: TreePath
+    path: TreePath  # where it is in the tree, under its own name
+    home: TreePath  # where its content is: another path if and only if it is a symlink
+    # Its version; None for a folder that exists only because of what is in it.
     version: Version | None
     is_folder: bool
 
@@ -80,15 +74,8 @@ def inside(
 ) -> Iterator[tuple[TreePath, Resource | None]]:
     """Yield what is in a folder, in the order of the tree, each folder before what is in it.
 
-    Args:
-        view: The tree.
-        folder: The folder.
-        access: What the client may know.
-        after: The last path that was yielded before; None to begin.
-        is_deep: Whether to go into the folders. Those behind symlinks are not entered.
-
-    Yields:
-        Each path, and what the client may see there.
+    Each path comes with what the client may see there. ``after`` is the last one that was yielded
+    before. Folders behind symlinks are not entered.
     """
     levels = [view.children(folder)]
     if after is not None:

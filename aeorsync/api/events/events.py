@@ -77,25 +77,15 @@ routes = Routes()
 
 @dataclass(frozen=True, slots=True)
 class _Filter:
-    """Chooses the events that a client asks for and may get.
+    """Chooses the events that a client asks for and may get."""
 
-    Attributes:
-        kinds: Types of events; None for all.
-        folder: Only events about paths in this folder; None for all events.
-        places: Encrypts event ids for the caller, and has its access.
-    """
-
-    kinds: frozenset[str] | None
-    folder: TreePath | None
-    places: FeedPositions
+    kinds: frozenset[str] | None  # types of events; None for all
+    folder: TreePath | None  # only events about paths in this folder; None for all events
+    places: FeedPositions  # encrypts event ids for the caller, and has its access
 
     @classmethod
     def read(cls, call: Call) -> "_Filter":
-        """Read the filter of a request.
-
-        Raises:
-            BadRequestError: No event can ever pass it.
-        """
+        """Read the filter of a request; refuse one that no event can ever pass."""
         query = Query(call.request.scope["query_string"])
         kinds = query.text("events")
         prefix = query.text("path_prefix")
@@ -191,11 +181,7 @@ async def listen(call: Call) -> Response:
 
 
 def _kind(text: str) -> str:
-    """Return the type of events that a text names.
-
-    Raises:
-        BadRequestError: There is none.
-    """
+    """Return the type of events that a text names."""
     kind = text.strip()
     if kind and kind not in (*KINDS, *OF_AEORDB) and not kind.startswith(OF_AEORDB_BEGIN):
         known = ", ".join(KINDS)
@@ -204,11 +190,7 @@ def _kind(text: str) -> str:
 
 
 def _require_folder(call: Call, folder: TreePath) -> None:
-    """Refuse a pattern in the place of a folder, since nothing would ever match. Blocking.
-
-    Raises:
-        BadRequestError: It is one.
-    """
+    """Refuse a pattern in the place of a folder, since nothing would ever match. Blocking."""
     with call.node.repository.view() as view:
         is_there = view.live_data(to_key(folder)) is not None
         is_there = is_there or next(view.walk(folder), None) is not None

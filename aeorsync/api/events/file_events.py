@@ -120,28 +120,20 @@ def wrap(kind: str, place: str, now_ms: int, payload: object) -> bytes:
 
 @dataclass(frozen=True)
 class FileEvent:
-    """One event about paths.
+    """One event about paths."""
 
-    Attributes:
-        seq: Row of the feed that the client has reached once it has this event.
-        epoch: Epoch in which the rows were numbered.
-        kind: Type of the event.
-        now_ms: When the feed was read, in milliseconds since the Unix epoch. A past event has the
-            time of the change.
-        entries: The paths it is about; empty for an event about snapshots and forks.
-        versions: The snapshots and forks it is about.
-        inside: For files in conflict with a folder of the same path: paths in that folder.
-        head: The state that these changes led to; None if there are later ones.
-    """
-
-    seq: int
-    epoch: int
+    seq: int  # row of the feed that the client has reached once it has this event
+    epoch: int  # epoch in which the rows were numbered
     kind: str
+    # When the feed was read, in milliseconds since the Unix epoch. A past event has the time of
+    # the change.
     now_ms: int
+    # The paths it is about; empty for an event about snapshots and forks.
     entries: tuple[EntryTold, ...] = ()
-    versions: tuple[VersionTold, ...] = ()
+    versions: tuple[VersionTold, ...] = ()  # the snapshots and forks it is about
+    # For files in conflict with a folder of the same path: paths in that folder.
     inside: Mapping[TreePath, tuple[TreePath, ...]] = field(default_factory=dict)
-    head: Head | None = None
+    head: Head | None = None  # the state that these changes led to; None if there are later ones
 
     @cached_property
     def printed(self) -> bytes:
@@ -165,12 +157,9 @@ class FileEvent:
     ) -> bytes | None:
         """Return the event as JSON with only some of its paths; None if none is left.
 
-        Args:
-            is_wanted: Whether the client gets a path.
-            may_know: Whether the client may know of a path. A conflict between a file and a folder
-                is left out if the client may know of nothing in the folder.
-            place: The event id for this client.
-            root_hash: `head` as this client may see it; empty without one.
+        A conflict between a file and a folder is left out if the client ``may_know`` of nothing in
+        the folder. ``place`` and ``root_hash`` are the event id and `head` as this client may see
+        them.
         """
         chosen = tuple(
             entry
@@ -184,15 +173,10 @@ class FileEvent:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """The events for some rows of the feed.
-
-    Attributes:
-        news: The events in order; may be empty.
-        end: The last row that was read.
-    """
+    """The events for some rows of the feed."""
 
     news: list[FileEvent]
-    end: int
+    end: int  # the last row that was read
 
 
 class Teller:
@@ -248,11 +232,7 @@ def read_past(
 
     Each path makes one event, which has the time of its last change.
 
-    Args:
-        repository: Has the feed.
-        last: The row.
-        may_take: Whether the client may get an event that a row makes.
-        choose: Returns an event as the client gets it; None if it does not.
+    ``choose`` returns an event as the client gets it, or None.
     """
     told: set[bytes] = set()
     with repository.view() as view:

@@ -105,25 +105,13 @@ routes = Routes()
 
 @dataclass(frozen=True, slots=True)
 class ReadRequest:
-    """The parameters of a read.
-
-    Attributes:
-        path: The path.
-        is_folder: Whether the path ended in a slash, so that it must be a folder.
-        follow: Whether to follow symlinks.
-        version: Id of one version; None for the current one.
-        options: The parameters of the listing, if it is a folder.
-        headers: Headers of the request.
-        is_head: Whether the method is HEAD.
-        access: What the caller may see.
-        share: Memory of the request.
-    """
+    """The parameters of a read."""
 
     path: TreePath
-    is_folder: bool
-    follow: bool
-    version: str | None
-    options: Options
+    is_folder: bool  # whether the path ended in a slash, so that it must be a folder
+    follow: bool  # whether to follow symlinks
+    version: str | None  # id of one version; None for the current one
+    options: Options  # the parameters of the listing, if it is a folder
     headers: etag_headers.Headers
     is_head: bool
     access: rules.Access
@@ -131,12 +119,7 @@ class ReadRequest:
 
     @classmethod
     def read(cls, call: Call, raw_path: str) -> "ReadRequest":
-        """Read the parameters from a request.
-
-        Raises:
-            BadRequestError: The path or a parameter is not valid.
-            NotFoundError: The path lies in the system namespace.
-        """
+        """Read the parameters from a request."""
         scope = call.request.scope
         raw = scope["query_string"]
         query = Query(raw)

@@ -92,11 +92,7 @@ class _Effort:
     left: int
 
     def take(self, path: TreePath, size: int) -> None:
-        """Count bytes of a file that are searched.
-
-        Raises:
-            TooLargeError: The request may not search so many more.
-        """
+        """Count bytes of a file that are searched."""
         if size > self.left:
             text = f"over {limits.MAX_FETCH} bytes would be looked through; fetch fewer at a time"
             raise TooLargeError(f"{path}: {text}")
@@ -184,11 +180,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
 
 
 def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
-    """Refuse a request whose sizes tell that too much would be searched, before any of it is.
-
-    Raises:
-        TooLargeError: They do.
-    """
+    """Refuse a request whose sizes tell that too much would be searched, before any of it is."""
     effort = _Effort(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
         bridge.wait_for_end()

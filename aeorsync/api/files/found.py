@@ -71,28 +71,16 @@ class SearchReply(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A search, and who asks.
+    """A search, and who asks."""
 
-    Attributes:
-        words: What to look for, as it was written.
-        folder: The folder to look in.
-        looks: Whether to look at names, texts or both.
-        limit: Most results.
-        access: What the asker may know.
-    """
-
-    words: str
+    words: str  # what to look for, as it was written
     folder: TreePath
-    looks: Looks
-    limit: int
+    looks: Looks  # whether to look at names, texts or both
+    limit: int  # most results
     access: Access
 
     def question(self, node: Node) -> Question:
-        """Return the question for the index.
-
-        Raises:
-            BadRequestError: There are no words, or too many.
-        """
+        """Return the question for the index."""
         return Question(
             words=parse_question(self.words),
             looks=self.looks,
@@ -105,14 +93,7 @@ class Asked:
 def answer_here(node: Node, index: Search, asked: Asked, after: str | None) -> SearchReply:
     """Return what this node finds. Blocking.
 
-    Args:
-        node: The node.
-        index: Its search.
-        asked: The search.
-        after: ``next`` of the page before; None or empty for the first page.
-
-    Raises:
-        BadRequestError: The question or ``after`` makes no sense.
+    ``after`` is ``next`` of the page before; None or empty for the first page.
     """
     positions = FeedPositions(node.seal_secret, asked.access)
     start = positions.open_sealed(_purpose(node), after, Place) if after else Place()

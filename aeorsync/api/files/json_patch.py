@@ -67,15 +67,10 @@ _locks: WeakValueDictionary[TreePath, asyncio.Lock] = WeakValueDictionary()
 
 @dataclass(frozen=True, slots=True)
 class _Old:
-    """The document that a patch is applied to.
+    """The document that a patch is applied to."""
 
-    Attributes:
-        entry: The entry at the path when it was read; None if there was none.
-        version: The version to patch; None if the patch creates the document.
-    """
-
-    entry: Entry | None
-    version: Version | None
+    entry: Entry | None  # the entry at the path when it was read; None if there was none
+    version: Version | None  # the version to patch; None if the patch creates the document
 
 
 async def merge(call: Call) -> Json[FileReply]:
@@ -173,11 +168,7 @@ def _read(tree: Revision, content: Content) -> bytes:
 
 
 def _plain(text: bytes, what: str) -> bytes:
-    """Return JSON in UTF-8 without a mark, in whatever Unicode encoding an editor saved it.
-
-    Raises:
-        BadRequestError: It is not JSON.
-    """
+    """Return JSON in UTF-8 without a mark, in whatever Unicode encoding an editor saved it."""
     plain = decode_text(text).encode()
     check_json(plain, what)
     return plain

@@ -100,11 +100,7 @@ class Options:
 
     @classmethod
     def read(cls, query: Query) -> "Options":
-        """Read the parameters.
-
-        Raises:
-            BadRequestError: One of them makes no sense.
-        """
+        """Read the parameters."""
         glob, name = query.text("glob"), query.text("name")
         words = query.text("words")
         if words and (name or query.text("depth")):
@@ -174,11 +170,7 @@ def list_folder(
 
 
 def _start(folder: TreePath, after: str) -> bytes:
-    """Return the key that a page begins after; empty for the first page.
-
-    Raises:
-        BadRequestError: ``after`` is a path outside the folder.
-    """
+    """Return the key that a page begins after; empty for the first page."""
     if after.startswith("/"):
         if not paths.is_inside(TreePath(after), folder):
             raise BadRequestError(f"after names nothing in {folder}")
@@ -223,11 +215,7 @@ def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator
 
 
 def asked_glob(text: str) -> Glob:
-    """Return the glob that a question states, for `is_wanted`.
-
-    Raises:
-        BadRequestError: It cannot be parsed, matches nothing, or takes too long to match.
-    """
+    """Return the glob that a question states, for `is_wanted`."""
     glob = (parse_stated if "/" in text else Glob.parse)(text)
     require_light([glob])
     return glob

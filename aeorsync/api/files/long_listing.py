@@ -2,7 +2,7 @@
 
     gather    Walks the folder once, and keeps only a sort key of each row. If there are too many
               keys, only those are kept that may be on the page. Else the next page uses the same
-              keys (`api.state.files`), until something in the folder changes.
+              keys (`SortedFolders`), until something in the folder changes.
     send      Reads the rows of the page again by their keys, some at a time, and sends them.
 
 The keys count as memory of the request. Only a few such walks run at a time (`Node.walks`). The
@@ -80,19 +80,12 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """The order of rows, and the page.
-
-    Attributes:
-        sort: The field to sort by; see `sort_key`.
-        is_descending: Whether the order is descending; folders always come first.
-        limit: Rows of the page; None for all.
-        offset: Rows before the page.
-    """
+    """The order of rows, and the page."""
 
     sort: str
-    is_descending: bool
-    limit: int | None
-    offset: int
+    is_descending: bool  # whether the order is descending; folders always come first
+    limit: int | None  # rows of the page; None for all
+    offset: int  # rows before the page
 
     @property
     def stop(self) -> int | None:
@@ -149,13 +142,8 @@ class _Keys:
 class LongListing(Response):
     """The answer that lists a long folder.
 
-    Args:
-        node: The node.
-        question: Identifies the rows in a view and their order; see `SortedFolders`.
-        rows: Yields all rows that a view has for this listing. Blocking.
-        order: The order of the rows, and the page.
-        item: Makes the item that the client gets for a row.
-        share: Memory of the request.
+    ``question`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
+    yields all of them, and blocks.
     """
 
     def __init__(  # all that a listing depends on
@@ -176,12 +164,7 @@ class LongListing(Response):
         self._share = share
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Gather the keys, then send the page; see `Response`.
-
-        Raises:
-            OverloadedError: There is no memory for it now.
-            TooLargeError: There are more rows than fit into one listing.
-        """
+        """Gather the keys, then send the page."""
         self._share.take(_SENDING)
         # A walk that is ended has opened its view all the same.
         with closing(_HeldView(self._node.tree)) as held:

@@ -21,7 +21,6 @@ class NameFilter:
     """Chooses the entries whose names contain a text."""
 
     def __init__(self, text: str) -> None:
-        """Begin to look for a text."""
         self.text = fold(text)
 
     def _may_have(self, key: str) -> bool:
@@ -35,9 +34,7 @@ class NameFilter:
     def rows(self, items: Iterable[tuple[bytes, bytes]], before: bytes) -> Iterator[Child]:
         """Yield the entries found, and the folders that exist only because they have contents.
 
-        Args:
-            items: Live items of the tree, in its order.
-            before: The key after which they begin.
+        ``items`` are live items of the tree in its order, after the key ``before``.
         """
         for key, data in items:
             folded = fold(key.decode())
@@ -65,11 +62,6 @@ class WordFilter(NameFilter):
     """
 
     def __init__(self, text: str) -> None:
-        """Begin to look for words.
-
-        Raises:
-            BadRequestError: There are none, or too many.
-        """
         words = fold(text).replace("/", " ").split()
         if not 0 < len(words) <= MAX_WORDS:
             raise BadRequestError(f"words takes 1 to {MAX_WORDS} words")

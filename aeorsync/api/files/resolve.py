@@ -17,18 +17,11 @@ from aeorsync.wire.limits import MAX_LINK_HOPS
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The entry that a path leads to.
-
-    Attributes:
-        asked: The path that the client asked for.
-        path: The path of the entry; it differs if and only if a symlink was followed.
-        entry: The entry; None for a folder that exists only because of entries inside.
-        sight: The visible versions of the entry.
-    """
+    """The entry that a path leads to."""
 
     asked: TreePath
-    path: TreePath
-    entry: Entry | None
+    path: TreePath  # the path of the entry; it differs if and only if a symlink was followed
+    entry: Entry | None  # the entry; None for a folder that exists only because of entries inside
     sight: Visible | None
 
     @property
@@ -47,12 +40,7 @@ def find(
 ) -> Found:
     """Return the entry at a path.
 
-    Args:
-        view: The tree.
-        asked: The path.
-        follow: Whether to follow symlinks.
-        folder: Whether only a folder counts, even if a file has the same path.
-        access: What the caller may read and list.
+    With ``folder`` only a folder counts, even if a file has the same path.
 
     Raises:
         NotFoundError: There is nothing, no folder, or a symlink that leads nowhere.

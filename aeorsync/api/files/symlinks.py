@@ -121,12 +121,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
 
 
 def check_target(path: TreePath, target: str) -> Content:
-    """Check a target, and return the content of a symlink at ``path`` that points at it.
-
-    Raises:
-        BadRequestError: The target is empty, too long, has control characters, or is the link.
-        NotFoundError: It lies in the system namespace.
-    """
+    """Check a target, and return the content of a symlink at ``path`` that points at it."""
     if _FORBIDDEN.search(target):
         raise BadRequestError("target has control characters or is not Unicode text")
     data = target.encode()

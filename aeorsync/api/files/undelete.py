@@ -24,12 +24,7 @@ from aeorsync.wire.limits import MAX_PAGE
 
 
 async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
-    """Restore what was deleted last at a path, and everything below it that went with it.
-
-    Raises:
-        NotFoundError: Nothing was deleted there.
-        ConflictError: A file is at the path now, or a folder that was not deleted before.
-    """
+    """Restore what was deleted last at a path, and everything below it that went with it."""
     node, access = call.node, call.caller.access
     found, is_there = await bridge.run(_find, node, path, access)
     wanted = [one for one in found if access.may(one[0], Op.CREATE)]

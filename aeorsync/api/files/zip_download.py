@@ -107,12 +107,7 @@ class _Plan:
     members: list[_Member] = field(default_factory=list)
 
     def add(self, path: TreePath, top: str) -> None:
-        """Add the entry at a path, and everything below it, under the name ``top``.
-
-        Raises:
-            NotFoundError: There is nothing that the caller may see.
-            TooLargeError: The archive would be too large.
-        """
+        """Add the entry at a path, and everything below it, under the name ``top``."""
         found = resolve.find(self.view, path, follow=False, access=self.caller.access)
         if _is_hidden(path):
             raise missing(path)

@@ -67,9 +67,7 @@ async def ready(call: Call) -> Json[ReadyReply]:
 
     While it starts and stops, `api.web.startup_gate` answers.
 
-    Raises:
-        UnavailableError: Its cluster has shut it out, or it lacks packs or its folder, so
-            balancers had better ask another one.
+    Balancers had better ask another node then.
     """
     if reason := call.node.member.shut_out.reason:
         raise UnavailableError(f"not ready: {reason}")

@@ -184,12 +184,7 @@ JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
 
 
 def check_job(task_type: str, args: dict[str, Any]) -> None:
-    """Check the type and the arguments of a task.
-
-    Raises:
-        BadRequestError: There is no such type.
-        InvalidFieldError: The type has no such arguments.
-    """
+    """Check the type and the arguments of a task."""
     if task_type not in JOBS:
         raise BadRequestError(f"task_type must be one of {', '.join(sorted(JOBS))}")
     fit(args, JOBS[task_type][0], "args.")

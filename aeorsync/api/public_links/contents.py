@@ -148,11 +148,7 @@ def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[Sha
 
 
 def _find(view: View, here: Visit) -> Found:
-    """Return what is at the path.
-
-    Raises:
-        NotFoundError: The link shows nothing there.
-    """
+    """Return what is at the path."""
     try:
         found = resolve.find(view, here.path, access=here.call.caller.access)
     except AeorError as error:
@@ -200,15 +196,11 @@ def _item(name: str, version: Version) -> SharedItem:
 
 @dataclass(frozen=True, slots=True)
 class _Figures:
-    """Number and size of the files in the folders of a folder, by the names of these.
-
-    Attributes:
-        is_whole: Whether all were counted.
-    """
+    """Number and size of the files in the folders of a folder, by the names of these."""
 
     files: Counter[str] = field(default_factory=Counter)
     sizes: Counter[str] = field(default_factory=Counter)
-    is_whole: bool = True
+    is_whole: bool = True  # whether all were counted
 
     @classmethod
     def of(cls, view: View, folder: TreePath, access: Access) -> "_Figures":

@@ -104,17 +104,11 @@ async def hand_in(call: Call) -> Json[HandedIn]:
 
 @dataclass(frozen=True, slots=True)
 class _File:
-    """A file that has arrived.
+    """A file that has arrived."""
 
-    Attributes:
-        kind: Its media type.
-        mtime: See `FileState`.
-        store: Returns its content; the writer thread calls it.
-    """
-
-    kind: str
+    kind: str  # its media type
     mtime: int | None
-    store: Callable[[], Content]
+    store: Callable[[], Content]  # returns its content; the writer thread calls it
 
 
 class _Body(Body):
@@ -130,11 +124,7 @@ class _Body(Body):
 
 
 class _Adding:
-    """Stores a file under a free name, and counts it; the writer thread calls it.
-
-    Attributes:
-        path: Where it is.
-    """
+    """Stores a file under a free name, and counts it; the writer thread calls it."""
 
     def __init__(self, here: Visit, file: _File) -> None:
         self._here = here

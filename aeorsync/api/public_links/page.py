@@ -39,13 +39,10 @@ _HINT: Final = (
 
 
 def page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Response:
-    """Return the page.
+    """Return the page of a link.
 
-    Args:
-        title: What the link is called.
-        state: ``open``, ``password``, or why there is nothing to be seen: ``ended``,
-            ``nothing``, ``later``.
-        status: Status of the answer.
+    ``state`` is ``open``, ``password``, or why there is nothing to be seen: ``ended``,
+    ``nothing``, ``later``.
     """
     styles = "\n".join(
         f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLES

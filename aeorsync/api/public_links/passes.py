@@ -15,14 +15,7 @@ _CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 
 def make_pass(seal: bytes, key_id: UUID, purpose: str, now_ms: int) -> str:
-    """Return a new pass.
-
-    Args:
-        seal: `Node.seal_secret`.
-        key_id: The link.
-        purpose: What it is good for.
-        now_ms: Milliseconds since the Unix epoch.
-    """
+    """Return a new pass of a link; ``seal`` is `Node.seal_secret`."""
     until = now_ms // 1000 + LIFE_S
     return f"{until}.{_proof(seal, key_id, purpose, until)}"
 

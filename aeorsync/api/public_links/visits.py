@@ -52,33 +52,20 @@ _COOKIE: Final = "aeorsync-link"
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """Somebody at a public link.
+    """Somebody at a public link."""
 
-    Attributes:
-        call: The request; its caller is the link.
-        key: The link as a key.
-        link: What it shows.
-        home: Its address on this node, without a slash at its end.
-        below: The path below what is shared, without a slash at either end; empty for itself.
-        is_paid: Whether the request goes on with a download that was counted.
-        cookie: What the answer has to set, so that the password is not asked for again.
-    """
-
-    call: Call
+    call: Call  # the request; its caller is the link
     key: KeyRecord
     link: PublicLink
-    home: str
-    below: str
-    is_paid: bool = False
+    home: str  # its address on this node, without a slash at its end
+    below: str  # the path below what is shared, without a slash at either end; empty for itself
+    is_paid: bool = False  # whether the request goes on with a download that was counted
+    # What the answer has to set, so that the password is not asked for again.
     cookie: str | None = None
 
     @property
     def path(self) -> TreePath:
-        """The path in the tree.
-
-        Raises:
-            BadRequestError: It is not a valid path.
-        """
+        """The path in the tree."""
         return paths.parse(f"{self.link.path}/{self.below}")
 
     def make_pass(self, purpose: str) -> str:
@@ -101,14 +88,7 @@ def nothing_here() -> NotFoundError:
 
 
 async def visit(call: Call) -> Visit:
-    """Return the visit that a request makes.
-
-    Raises:
-        NotFoundError: There is no such link, or nothing behind it now.
-        EndedError: It has ended.
-        UnauthorizedError: It has a password.
-        RateLimitedError: Too many wrong ones were given.
-    """
+    """Return the visit that a request makes, or refuse it as the table above says."""
     node = call.node
     secret, _, below = call.raw_path.partition("/")
     found = await bridge.run(_find, node, secret)

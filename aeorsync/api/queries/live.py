@@ -75,17 +75,7 @@ class Left(msgspec.Struct, frozen=True):
 
 
 def listen(call: Call, question: Question, last: str | None) -> Response:
-    """Open the stream of a query.
-
-    Args:
-        call: The call.
-        question: The query.
-        last: Id of the last event that the client has; None if it has none.
-
-    Raises:
-        BadRequestError: It asks for another revision than the present.
-        OverloadedError: Too many streams are open.
-    """
+    """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_present:
         raise BadRequestError("only the present changes: leave out snapshot, version and fork")
     require_room(call)
@@ -131,27 +121,17 @@ class _Sight:
 
 @dataclass(slots=True)
 class _Way:
-    """The way of a client from one tree to a later one.
+    """The way of a client from one tree to a later one."""
 
-    Attributes:
-        end: The later tree.
-        trees: The trees that have to be read for it; none if all that differs was read.
-        changes: What differs and was not looked at yet.
-        before: What the client could be told at its beginning.
-        after: What it can be told now.
-        name: Names both trees in event ids.
-        told: Events that were made.
-        known: Events that the client had when it came back.
-    """
-
-    end: Head
+    end: Head  # the later tree
+    # The trees that have to be read for it; none if all that differs was read.
     trees: tuple[Head, ...]
-    changes: Iterator[Changed]
-    before: _Sight
-    after: _Sight
-    name: str
-    told: int = 0
-    known: int = 0
+    changes: Iterator[Changed]  # what differs and was not looked at yet
+    before: _Sight  # what the client could be told at its beginning
+    after: _Sight  # what it can be told now
+    name: str  # names both trees in event ids
+    told: int = 0  # events that were made
+    known: int = 0  # events that the client had when it came back
 
 
 class _Client:
@@ -180,11 +160,7 @@ class _Client:
         return f"{2 * self._sight.name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
-        """Find out where the client goes on; returns the first events. Blocking.
-
-        Args:
-            last: Id of the last event that the client has; None if it has none.
-        """
+        """Find out where the client goes on; returns the first events. Blocking."""
         present = self._steps.present()
         if last is None:
             self._way = self._between(None, present)

@@ -2,7 +2,7 @@
 
     by name, ascending    reads the tree from the cursor on, up to the end of the page
     any other order       walks the folder once and sorts it. The sorted keys are kept for the next
-                          pages (`api.state.files`), until something in the folder
+                          pages (`SortedFolders`), until something in the folder
                           changes. Of very many only those are kept that come next; after some
                           hundred thousand of them, the folder is walked again.
 
@@ -107,13 +107,7 @@ async def query(call: Call) -> Json[Listing] | Response:
 def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
     """Return the folder to look in; symlinks are followed.
 
-    Args:
-        call: The call.
-        text: Its path.
-        is_known: Whether the client has found it before. Then it may be gone by now.
-
-    Raises:
-        NotFoundError: There is none, or none for this caller.
+    If the client has found it before (``is_known``), it may be gone by now.
     """
     path = paths.parse(text)
     with call.node.tree.view() as view:
@@ -127,28 +121,18 @@ def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
 
 @dataclass(frozen=True, slots=True)
 class _Page:
-    """The page that a client asks for.
-
-    Attributes:
-        sort: The field to sort by.
-        is_descending: Whether the order is descending.
-        limit: Entries on the page.
-        after: Sort key of the last entry of the page before; for the first page, the end at which
-            it begins.
-    """
+    """The page that a client asks for."""
 
     sort: str
     is_descending: bool
     limit: int
+    # Sort key of the last entry of the page before; for the first page, the end at which it
+    # begins.
     after: bytes
 
     @classmethod
     def read(cls, request: QueryRequest) -> "_Page":
-        """Read the part of a request that is about the page.
-
-        Raises:
-            BadRequestError: The limit is no positive number, or the cursor is of another query.
-        """
+        """Read the part of a request that is about the page."""
         limit = ROWS if request.limit is None else request.limit
         if limit < 1:
             raise BadRequestError("limit must be a whole number of at least 1")
@@ -178,8 +162,7 @@ class _Page:
     def choose(self, keys: list[bytes]) -> list[bytes] | None:
         """Return the keys of the page, and one more if there is another page.
 
-        Args:
-            keys: Ascending keys that follow one another; the page may need others, then None.
+        ``keys`` ascend and follow one another; None if the page needs others.
         """
         if self.is_descending:
             stop = bisect_left(keys, self.after)
@@ -238,11 +221,7 @@ def _sorted_page(node: Node, question: Question, page: _Page, share: Share) -> L
 def _sorted_keys(
     view: View, question: Question, page: _Page, share: Share
 ) -> tuple[list[bytes], int]:
-    """Return the sorted keys of all that matches, of very much those from the page on; their size.
-
-    Raises:
-        OverloadedError: There is no memory for them.
-    """
+    """Return the sorted keys of all matches, of very many those from the page on; their size."""
     keys = [_START, _END]
     first, last = keys
     size = taken = 0

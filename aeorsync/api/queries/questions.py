@@ -80,22 +80,14 @@ class QueryRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A query as one caller asks it.
-
-    Attributes:
-        folder: The folder to look in.
-        glob: What paths or names have to match; None for all.
-        kind: The kind of entries; None for all.
-        media_type: What the media types of files have to match, in lower case; None for all.
-        ranges: Facts, each with its least and greatest value.
-        access: What the caller may see.
-    """
+    """A query as one caller asks it."""
 
     folder: TreePath
-    glob: Glob | None
-    kind: Kind | None
+    glob: Glob | None  # what paths or names have to match; None for all
+    kind: Kind | None  # the kind of entries; None for all
+    # What the media types of files have to match, in lower case; None for all.
     media_type: Glob | None
-    ranges: tuple[tuple[Fact, float, float], ...]
+    ranges: tuple[tuple[Fact, float, float], ...]  # facts, each with its least and greatest value
     access: Access
     _first: bytes = field(init=False, repr=False)
     _stop: bytes | None = field(init=False, repr=False)
@@ -107,11 +99,7 @@ class Question:
 
     @classmethod
     def read(cls, request: QueryRequest, folder: TreePath, access: Access) -> Self:
-        """Read a request whose folder was found.
-
-        Raises:
-            BadRequestError: The glob or the type makes no sense, or nothing can match.
-        """
+        """Read a request whose folder was found."""
         glob, kind = request.glob, _KINDS.get(request.type or "")
         media_type = request.type if kind is None else None
         if media_type is not None and "/" not in media_type:

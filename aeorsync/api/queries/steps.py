@@ -36,15 +36,10 @@ class LostTreeError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The way from one tree to a later one.
-
-    Attributes:
-        head: The later one.
-        changes: What differs; None if that is too much to be kept for all.
-    """
+    """The way from one tree to a later one."""
 
     head: Head
-    changes: list[Changed] | None
+    changes: list[Changed] | None  # what differs; None if that is too much to be kept for all
 
 
 class Steps:

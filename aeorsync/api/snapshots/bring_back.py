@@ -27,11 +27,7 @@ from aeorsync.wire.conflicts import Kept
 
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
-    """Return what refuses a change if the path is not what the headers of the request say.
-
-    Raises:
-        BadRequestError: They cannot be read.
-    """
+    """Return what refuses a change if the path is not what the headers of the request say."""
     path, headers = call.path, dict(call.request.scope["headers"])
     conditions = etag_headers.conditions(call.node, path, headers)
     if conditions == NO_CONDITIONS:
@@ -42,13 +38,7 @@ def unless_changed(call: Call) -> Callable[[Draft], object]:
 async def bring_back(
     call: Call, path: TreePath, version_id: str
 ) -> Json[RestoredPathReply] | None:
-    """Restore a version of a path; None if no version with this id is kept there.
-
-    Raises:
-        NotFoundError: The caller may not write there.
-        PreconditionError: Something else is there than the request names.
-        UnavailableError: No node that can be reached has its bytes.
-    """
+    """Restore a version of a path; None if no version with this id is kept there."""
     node, access = call.node, call.caller.access
     if not access.may(path, Op.READ):
         return None
@@ -82,15 +72,7 @@ async def bring_back(
 
 
 async def have_here(node: Node, find: Callable[[], Iterable[Content]]) -> None:
-    """Fetch those files that are not here, as before a restore.
-
-    Args:
-        node: This node.
-        find: Returns all files that have to be here. Blocking.
-
-    Raises:
-        UnavailableError: No reachable node has all of them.
-    """
+    """Fetch what ``find`` returns in a thread; refuse if no reachable node has all of it."""
     if await bring_here(node, find):
         raise bytes_not_here()
 

@@ -151,11 +151,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
 
 
 def _require_holders(node: Node) -> None:
-    """Check that each file that other nodes keep is on one that can be reached. Blocking.
-
-    Raises:
-        UnavailableError: One is not.
-    """
+    """Check that each file that other nodes keep is on one that can be reached. Blocking."""
     links = active_nodes(node.member.links.all.values())
     reached = {link.record.node_id for link in links} | {node.member.node_id}
     with node.repository.view() as view:
@@ -218,13 +214,7 @@ async def import_(call: Call) -> Json[ImportReply]:
 
 
 async def _receive(call: Call, path: Path) -> None:
-    """Write the body to a file.
-
-    Raises:
-        BadRequestError: The body was cut off.
-        TooLargeError: The body is over the limit.
-        FullError: There is no room for it on the disk.
-    """
+    """Write the body to a file."""
     room = call.node.repository.store.room
     call.share.take(2 * _PIECE)
     length = call.request.headers.get("content-length", "")

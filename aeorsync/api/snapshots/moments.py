@@ -37,19 +37,10 @@ _MOST: Final = 1000
 async def restore_at(
     call: Call, path: TreePath, when_ms: int, *, is_dry: bool, after: str = ""
 ) -> Json[MomentReply]:
-    """Restore a path to a moment, or only tell what would change.
+    """Restore a path to a moment, or with ``is_dry`` only tell what would change.
 
-    Args:
-        call: The request.
-        path: The path.
-        when_ms: The moment, in milliseconds since the Unix epoch.
-        is_dry: Whether only to tell.
-        after: The path after which to begin to tell.
-
-    Raises:
-        BadRequestError: The moment is still to come.
-        NotFoundError: The caller may not write to one of the paths; nothing was changed.
-        UnavailableError: No node that can be reached has the bytes of any of the files.
+    It tells of what comes ``after`` a path. Nothing changes if the caller may not write to one of
+    the paths.
     """
     node, access = call.node, call.caller.access
     # Versions have later times than the clock while that of a peer is ahead.

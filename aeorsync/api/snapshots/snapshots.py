@@ -208,11 +208,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
 
 
 def _one_of(**fields: str | None) -> tuple[str, str]:
-    """Return the name and the value of the one field that says what to restore.
-
-    Raises:
-        BadRequestError: No field is set, or several are.
-    """
+    """Return the name and the value of the one field that says what to restore."""
     given = [(word, text) for word, text in fields.items() if text]
     if len(given) != 1:
         words = " or ".join((", ".join([*fields][:-1]), [*fields][-1]))
