@@ -80,46 +80,31 @@ LARGEST_INLINE: Final = 4 * KIB
 
 
 class Page(msgspec.Struct, frozen=True):
-    """One page of changes.
-
-    Attributes:
-        items: Pairs of a tree key and the entry's bytes as stored.
-        cursor: The reader's cursor once it has taken the page.
-        has_more: Whether more pages follow.
-        head: The head that was read.
-        fresh: The first files, about `MOST_INLINE`, that were written on this node since the
-            reader's cursor. They are sent inline, since the reader can seldom have them yet.
-        kept_back: Whether the filters of this node hid any change from the reader.
-    """
+    """One page of changes."""
 
     items: list[Item]
-    cursor: Cursor
+    cursor: Cursor  # the reader's cursor once it has taken the page
     has_more: bool
     head: Head
+    # The first files, about `MOST_INLINE`, that were written on this node since the reader's
+    # cursor. They are sent inline, since the reader can seldom have them yet.
     fresh: list[Content] = []
-    kept_back: bool = False
+    kept_back: bool = False  # whether the filters of this node hid any change from the reader
 
 
 class ReaderFilter(msgspec.Struct, frozen=True):
-    """Decides which changes a reader gets.
+    """Decides which changes a reader gets."""
 
-    Attributes:
-        wanted: The filter that the reader asks for.
-        shows_system: Whether the reader gets the system namespace. No filter hides it then, except
-            for snapshots and forks.
-        asker: Node id of the reader, which does not get back the changes that it sent; 0 to send
-            these as well.
-        shows_graves: Whether a listing includes tombstones.
-        access: What the reader's key allows it to read.
-        given: What the filters of this node allow the reader to get.
-    """
-
-    wanted: Filter = _EVERYTHING
+    wanted: Filter = _EVERYTHING  # the filter that the reader asks for
+    # Whether the reader gets the system namespace. No filter hides it then, except for snapshots
+    # and forks.
     shows_system: bool = False
+    # Node id of the reader, which does not get back the changes that it sent; 0 to send these as
+    # well.
     asker: int = 0
-    shows_graves: bool = False
-    access: Access = EVERYTHING
-    given: PeerScope = ALL
+    shows_graves: bool = False  # whether a listing includes tombstones
+    access: Access = EVERYTHING  # what the reader's key allows it to read
+    given: PeerScope = ALL  # what the filters of this node allow the reader to get
 
     @property
     def rules(self) -> Access:
@@ -147,18 +132,10 @@ def read_page(
 ) -> Page:
     """Read the next page from one view. Blocking.
 
-    Args:
-        repository: This node's files.
-        cursor: The reader's cursor. With None, or one that is no longer usable, a listing of all
-            entries begins.
-        reader_filter: Decides which changes the reader gets.
-        max_content: End the page before its files have more than so many bytes together; a single
-            file may have more. None for no such limit.
-        held: Hex roots of the reader's own trees, of live entries and of tombstones. If this node
-            has the same, no listing is needed, and the reader goes on in the feed.
-
-    Raises:
-        StaleError: The feed was trimmed meanwhile; the request can be repeated.
+    Without a usable cursor, a listing of all entries begins; but not if this node's trees are
+    those that the reader has (``held``: hex roots of live entries and of tombstones). The files of
+    a page have at most ``max_content`` bytes together, unless it is a single one. After a
+    StaleError the request can be repeated.
     """
     items: list[Item] = []
     fresh: list[Content] = []
@@ -213,42 +190,26 @@ def contents_of(versions: Iterable[Version]) -> list[Content]:
 
 
 class FeedRange(msgspec.Struct, frozen=True):
-    """A span: all rows about one path in a range of the feed, put together.
-
-    Attributes:
-        key: The tree key of the path.
-        first: Number of the first row.
-        was: Kind of the entry before that row; 0 if there was none.
-        kinds: Every kind that the entry had before, between and after the rows.
-        via: Node id of the peer that sent the last change; 0 if it was made on this node.
-    """
+    """A span: all rows about one path in a range of the feed, put together."""
 
     key: bytes
-    first: int
-    was: int
-    kinds: frozenset[int]
-    via: int
+    first: int  # number of the first row
+    was: int  # kind of the entry before that row; 0 if there was none
+    kinds: frozenset[int]  # every kind that the entry had before, between and after the rows
+    via: int  # node id of the peer that sent the last change; 0 if it was made on this node
 
 
 class Step(msgspec.Struct, frozen=True, dict=True):
-    """One entry for the reader, or only a new cursor.
+    """One entry for the reader, or only a new cursor."""
 
-    Attributes:
-        cursor: The reader's cursor after this step.
-        key: Tree key of the entry; None if the step only moves the cursor.
-        span: The span of the feed about it; None in a listing.
-        stored: The bytes of the entry as stored, in a listing.
-        found: The present entry, in the feed; None also if it was deleted and its tombstone has
-            been dropped.
-        kept_back: Whether the filters of this node have hidden any change so far.
-    """
-
-    cursor: Cursor
-    key: bytes | None = None
-    span: FeedRange | None = None
-    stored: bytes | None = None
+    cursor: Cursor  # the reader's cursor after this step
+    key: bytes | None = None  # tree key of the entry; None if the step only moves the cursor
+    span: FeedRange | None = None  # the span of the feed about it; None in a listing
+    stored: bytes | None = None  # the bytes of the entry as stored, in a listing
+    # The present entry, in the feed; None also if it was deleted and its tombstone has been
+    # dropped.
     found: Entry | None = None
-    kept_back: bool = False
+    kept_back: bool = False  # whether the filters of this node have hidden any change so far
 
     @cached_property
     def entry(self) -> Entry | None:
@@ -339,10 +300,8 @@ def walk(
     """Yield what a reader gets from ``cursor`` on, reading at most `MAX_SCAN` entries or rows.
 
     The last step only moves the cursor, and comes even if there was no entry for the reader. The
-    caller may stop after any step. Blocking.
-
-    Raises:
-        StaleError: The feed no longer reaches back to the cursor.
+    caller may stop after any step. Blocking. StaleError if the feed no longer reaches back to the
+    cursor.
     """
     # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
     cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)
@@ -412,17 +371,11 @@ def is_news(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool
 
 
 class InlineFiles(msgspec.Struct, frozen=True):
-    """The inline files of one page that were stored.
-
-    Attributes:
-        chunks: Number of their chunks.
-        bytes: Bytes of these chunks as they were sent.
-        is_all: Whether all files that the page needs are now here and proven.
-    """
+    """The inline files of one page that were stored."""
 
     chunks: int = 0
-    bytes: int = 0
-    is_all: bool = False
+    bytes: int = 0  # as they were sent
+    is_all: bool = False  # whether all files that the page needs are now here and proven
 
 
 NO_INLINE: Final = InlineFiles()
@@ -447,13 +400,8 @@ def store_inline(
 
     On any error the result is `NO_INLINE`, and the chunks are requested like all others. If a page
     needs only a few small files, those that are stored here already are read and proven at once,
-    so that no request and no survey is left to do.
-
-    Args:
-        repository: Where the chunks are stored.
-        contents: Files that the page needs.
-        chunks: The chunks that came inline.
-        held: Files that this node's tree holds, which are proven.
+    so that no request and no survey is left to do. The files in ``held`` are in this node's tree,
+    and so are proven.
     """
     names = {chunk.id for chunk in chunks}
     inline = [content for content in contents if content.refs[:HASH_SIZE] in names]

@@ -82,24 +82,7 @@ _log = get_logger(__name__)
 
 
 class Member:
-    """This node as a member of its cluster. Belongs to one event loop.
-
-    Attributes:
-        node_id: This node's id.
-        versionless: Speaks with peers that tell no versions.
-        links: The links to all peers.
-        mesh: Makes links to other members.
-        roster: The nodes that belong to the cluster.
-        absence: Knows whether this node was away for so long that it has to ask its peers what
-            was deleted before it exchanges anything.
-        shut_out: Knows whether the cluster refuses this node for good.
-        roles: What each node is there for.
-        rights: Knows where each node may write.
-        guarantees: Lets clients wait until other nodes hold what they wrote.
-        past: Fetches missing trees of snapshots, and base trees of forks, from the peers.
-        placed: The content of folders that limit their copies.
-        source: Brings chunks that somebody reads and that are not here.
-    """
+    """This node as a member of its cluster. Belongs to one event loop."""
 
     def __init__(  # noqa: PLR0913  # a node is put together here, by name
         self,
@@ -123,23 +106,9 @@ class Member:
     ) -> None:
         """Create all parts; `start` runs them.
 
-        Args:
-            repository: This node's files.
-            mint: Makes a sync token that every node of the cluster accepts.
-            wall: The clock.
-            sync_interval_s: Seconds between two pulls from a peer that reports no news.
-            versionless: Speaks with peers that tell no versions.
-            own_url: Base URL of this node, if it is known.
-            answers_at: The address that this node tells its peers, see `wire.headers.AT_HEADER`.
-            facts: What this node says about itself; None to say nothing.
-            grave_retention_s: Seconds after which a tombstone may be forgotten; None for never.
-            commits: Publishes local commits; None to push at intervals only.
-            dial: Makes a `Remote` for an address, without connecting.
-            jitter: Returns a random number from 0 to 1.
-            stats: Counts the cycles; None for counts that are lost when the process ends.
-            defaults: What this node's settings say about all links.
-            role: What they say of what this node is there for.
-            terms: What they say about consistency.
+        ``answers_at`` is the address that this node tells its peers (`wire.headers.AT_HEADER`).
+        Without ``facts`` it says nothing about itself, without ``grave_retention_s`` it never
+        forgets a tombstone, and without ``commits`` it pushes at intervals only.
         """
         self.node_id = repository.head.node
         self.roster = Roster(repository, facts)
@@ -175,6 +144,7 @@ class Member:
             return self.links.all
 
         self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
+        # Brings chunks that somebody reads and that are not here.
         self.source = Source(repository, self.connections)
         placement = repository.placement
         self.holdings = Holdings(repository, placement, links, wall)
@@ -183,6 +153,7 @@ class Member:
         )
         self.leaving = Leaving(self._context, placement, self.holdings, self.guarantees, links)
         whole = Source(repository, partial(self.connections, is_whole=True))
+        # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)
         self.versionless = versionless
         self.links = LinkRegistry(self._context, self.roster, self.ways, versionless)
@@ -258,15 +229,9 @@ class Member:
     ) -> PeerState:
         """Link to the node at an address. If that node has a link already, change its address.
 
-        Args:
-            address: Base URL of the node.
-            terms: Settings of the link; of an existing link, only the given ones change.
-            node_id: Id of the node at the address; None to ask it.
-
-        Raises:
-            BadRequestError: The address or a setting is malformed.
-            ConflictError: The address leads to this node itself.
-            RemovedError: The node was removed from the cluster.
+        Of an existing link, only the given ``terms`` change. Without ``node_id``, the node is
+        asked for it. This node itself is refused (ConflictError), and so is one that was removed
+        from the cluster (RemovedError).
         """
         address, changes = parse_address(address), parse_terms(terms, self._context.wall.now_ms())
         self._refuse_own(address)
@@ -294,12 +259,8 @@ class Member:
         """Change settings of a link, all or none; durable on return.
 
         Settings that need no new connection take effect with the next cycle at the latest. Wider
-        filters bring the files that were skipped; narrower ones delete nothing.
-
-        Raises:
-            BadRequestError: A setting is malformed; nothing was changed.
-            ConflictError: Another node answers at the new address; nothing was changed.
-            NotFoundError: No such peer.
+        filters bring the files that were skipped; narrower ones delete nothing. ConflictError if
+        another node answers at the new address.
         """
         changes = parse_terms(terms, self._context.wall.now_ms())
         answering = None
@@ -315,9 +276,7 @@ class Member:
     async def agree(self, node_id: int, terms: PeerTerms) -> PeerState:
         """Change settings of a link, and its direction at the other end, too.
 
-        Raises:
-            AeorError: The peer does not answer, or a setting is malformed; nothing was changed.
-            NotFoundError: No such peer.
+        If the peer does not answer, nothing is changed.
         """
         parse_terms(terms, self._context.wall.now_ms())
         if isinstance(terms.direction, str):
@@ -329,13 +288,7 @@ class Member:
         return await self.change_peer(node_id, terms)
 
     async def admit(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
-        """Link to a node that joined through this node, or through which this node joined.
-
-        Raises:
-            BadRequestError: The address or a setting is malformed.
-            ConflictError: The address leads to this node itself.
-            RemovedError: The node was removed from the cluster.
-        """
+        """Link to a node that joined through this node, or through which this node joined."""
         if node_id is not None:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)
@@ -344,9 +297,6 @@ class Member:
         """Remove the link to a peer, then ask the peer to do the same, for at most `LEAVE_S`.
 
         No mesh makes the link again, before somebody does.
-
-        Raises:
-            NotFoundError: No such peer.
         """
         await self.mesh.part(self.links.found(node_id).record.peer_id, Remover.HERE)
         record = await self.links.forget(node_id)
@@ -357,8 +307,7 @@ class Member:
     async def forget_peer(self, node_id: int) -> LinkRecord | None:
         """Remove the link to a peer that has removed its link to this node; durable on return.
 
-        Returns:
-            The record of the link; None when there was no link to that node.
+        Returns its record; None when there was no link to that node.
         """
         await self.mesh.part(node_id, Remover.THERE)
         return await self.links.forget(node_id)
@@ -372,23 +321,14 @@ class Member:
     ) -> TriggerReport:
         """Run a cycle over every active link now and wait for its end, at most 60 s each.
 
-        Args:
-            force_activate: First activate the other links, even if their clocks are off.
-            node_id: Only the link to this peer; None for all links.
-            is_push: Push instead of pull.
-
-        Raises:
-            NotFoundError: No such peer.
+        With ``node_id``, only the link to that peer is used. ``force_activate`` first activates
+        links that are not active, even if their clocks are off.
         """
         links = self.links.meant(node_id)
         return await run_cycles(links, force_activate=force_activate, is_push=is_push)
 
     def stop_cycles(self, node_id: int | None = None) -> list[CycleStopped]:
-        """Stop the running cycles with a peer, or with all; what they have taken stays.
-
-        Raises:
-            NotFoundError: No such peer.
-        """
+        """Stop the running cycles with a peer, or with all; what they have taken stays."""
         peers = [link.record.peer_id for link in self.links.meant(node_id)]
         return [
             CycleStopped(peer, way) for peer in peers for way in self._context.stats.stop(peer)
@@ -407,12 +347,9 @@ class Member:
     def wake(self, node_id: int, *, repair: bool = False, address: str | None = None) -> None:
         """Pull from a peer that reported news, without waiting for the next interval.
 
-        Links whose node id is not known yet are woken too, since they may lead to that peer.
-
-        Args:
-            node_id: The peer.
-            repair: Compare the trees as well: the peer's feed may not contain all of the news.
-            address: The address that the peer says it answers at; None if it gave none.
+        Links whose node id is not known yet are woken too, since they may lead to that peer. With
+        ``repair`` the trees are compared as well, since the peer's feed may not contain all of the
+        news. ``address`` is where the peer says it answers.
         """
         if address is not None:
             self.links.discovery.hear(node_id, address)
@@ -424,11 +361,7 @@ class Member:
                     link.repairs.ask()
 
     async def repair(self, node_id: int | None = None) -> Repaired:
-        """Compare trees with every active peer, or with one, now, and wait for the results.
-
-        Raises:
-            NotFoundError: No such peer.
-        """
+        """Compare trees with every active peer, or with one, now, and wait for the results."""
         return await repair_all(self.links.meant(node_id))
 
     def silenced(self) -> list[Remote]:
@@ -447,8 +380,7 @@ class Member:
     def connections(self, *, is_whole: bool = False) -> list[Remote]:
         """Return the connections of the links to the same peers, nearest first.
 
-        Args:
-            is_whole: Only the peers whose links have no filter.
+        With ``is_whole``, only those of links without a filter.
         """
         return [
             link.remote
@@ -458,11 +390,7 @@ class Member:
         ]
 
     def _refuse_own(self, address: str) -> None:
-        """Refuse an address that is this node's own.
-
-        Raises:
-            ConflictError: The address is this node's own.
-        """
+        """Refuse an address that is this node's own."""
         if address == self._own_url:
             raise ConflictError(f"{address} is this node itself; nothing was changed")
 

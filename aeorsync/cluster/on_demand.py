@@ -71,10 +71,7 @@ async def run_cycles(
 ) -> TriggerReport:
     """Run a cycle over every active link and wait for it, at most `TRIGGER_S` each.
 
-    Args:
-        links: The links to use.
-        force_activate: First activate the links that are not active, even if clocks are off.
-        is_push: Push instead of pull.
+    ``force_activate`` first activates the links that are not active, even if clocks are off.
     """
     able = [link for link in links if _allows(link, is_push=is_push)]
     asleep = [link for link in able if not link.is_active]
@@ -134,15 +131,10 @@ async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
 
 @dataclass(frozen=True, slots=True)
 class Repaired:
-    """The results of repairs over several links.
-
-    Attributes:
-        results: One for each link that was repaired.
-        skipped: The links that were not: inactive ones, and those to versionless peers.
-    """
+    """The results of repairs over several links."""
 
     results: list[RepairResult]
-    skipped: list[PeerAside]
+    skipped: list[PeerAside]  # inactive links, and those to versionless peers
 
 
 async def repair_all(links: Sequence[Link]) -> Repaired:

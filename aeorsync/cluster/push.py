@@ -109,16 +109,11 @@ _MAX_TEXT: Final = 500
 
 
 class Pushed(Report, frozen=True):
-    """What a push cycle did, and whether the peer needs pushes.
+    """What a push cycle did, and whether the peer needs pushes."""
 
-    Attributes:
-        is_linked: Whether the peer pulls from this node by itself.
-        takes: Whether the peer accepts any changes from this node.
-        taken: How far the peer has taken this node's changes; None if it does not say so.
-    """
-
-    is_linked: bool = False
-    takes: bool = True
+    is_linked: bool = False  # whether the peer pulls from this node by itself
+    takes: bool = True  # whether the peer accepts any changes from this node
+    # How far the peer has taken this node's changes; None if it does not say so.
     taken: Taken | None = None
 
 
@@ -127,14 +122,9 @@ async def run_push(
 ) -> Pushed:
     """Send every change that the peer lacks.
 
-    Args:
-        context: This node and the peer.
-        ahead: Go on from this cursor, which an earlier, partial cycle reached, instead of the
-            recorded one, and record nothing: what the peer did not take must be offered again.
-        is_asked_for: Push even if the peer pulls by itself, because a person asked for it.
-
-    Raises:
-        AeorError: The peer broke the protocol or cannot be reached.
+    ``ahead`` is a cursor that an earlier, partial cycle reached: this one goes on from there, and
+    records nothing, since what the peer did not take must be offered again. If a person asked for
+    it, it pushes even if the peer pulls by itself.
     """
     mark = await bridge.run(_recorded, context)
     push = _Push(context, mark, ahead, is_asked_for=is_asked_for)
@@ -166,13 +156,7 @@ async def run_push(
 
 
 class _Push:
-    """One running push cycle. Belongs to one task and those it starts.
-
-    Attributes:
-        cursor: Where the next page begins.
-        reader_filter: Decides which changes are offered.
-        report: What was sent so far.
-    """
+    """One running push cycle. Belongs to one task and those it starts."""
 
     def __init__(
         self,
@@ -183,7 +167,7 @@ class _Push:
         is_asked_for: bool,
     ) -> None:
         begin = ahead or (None if mark is None else mark.cursor)
-        self.cursor = None if begin is None else parse_cursor(begin)
+        self.cursor = None if begin is None else parse_cursor(begin)  # where the next page begins
         self.reader_filter = _filter(context)
         self.report = Pushed()
         self._context = context
@@ -195,12 +179,7 @@ class _Push:
         self._bytes = 0
 
     async def offer(self, page: Page, known: Knowledge) -> tuple[OfferReply, int]:
-        """Offer a page and send its chunks; return the last answer and the number of chunks.
-
-        Raises:
-            UnavailableError: Another node, or another database, answers at this address now, or
-                the peer requests chunks again that it was sent.
-        """
+        """Offer a page and send its chunks; return the last answer and the number of chunks."""
         context = self._context
         remote, link = context.remote, context.link
         header = OfferHeader(
@@ -263,9 +242,6 @@ class _Push:
         """Return whether everything has to be offered again; if so, go back to the beginning.
 
         That is so when the peer lost data or changed its filters.
-
-        Raises:
-            UnavailableError: Beginning again did not help before.
         """
         has_changed = self._receipt is not None and _taken(reply) != self._taken
         if reply.known and not has_changed:
@@ -321,21 +297,13 @@ class _Push:
 
 @dataclass(frozen=True, slots=True)
 class _Batch:
-    """Chunks to send together.
+    """Chunks to send together."""
 
-    Attributes:
-        frames: The frames of the chunks in parts, to be joined once.
-        missing: Ids of chunks that are missing here.
-        read: How many of the requested ids were dealt with.
-        bytes: Bytes of the chunks as they are sent.
-        size: Bytes of the chunks.
-    """
-
-    frames: list[Buffer]
+    frames: list[Buffer]  # in parts, to be joined once
     missing: list[bytes]
-    read: int
-    bytes: int = 0
-    size: int = 0
+    read: int  # how many of the requested ids were dealt with
+    bytes: int = 0  # as they are sent
+    size: int = 0  # plain
 
 
 def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
@@ -377,11 +345,7 @@ def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
 
 
 def _names(texts: Sequence[str]) -> list[bytes]:
-    """Parse the chunk ids that a peer sent.
-
-    Raises:
-        BadRequestError: One is malformed, or there are too many.
-    """
+    """Parse the chunk ids that a peer sent."""
     if len(texts) > MAX_LACKING:
         raise BadRequestError(f"a peer asks for more than {MAX_LACKING} chunks at a time")
     return list(dict.fromkeys(map(parse_hash, texts)))
@@ -436,51 +400,34 @@ def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
 
 
 class PushPolicy(msgspec.Struct, frozen=True):
-    """What this node accepts from a peer that pushes.
+    """What this node accepts from a peer that pushes."""
 
-    Attributes:
-        is_linked: Whether this node has an active link to the peer, and so pulls by itself.
-        takes: Whether this node accepts any changes from the peer.
-        sync_paths: Globs of the paths it accepts; None for all.
-        excludes: Globs of exceptions, which it does not accept; None for no exception.
-    """
-
+    # Whether this node has an active link to the peer, and so pulls by itself.
     is_linked: bool = False
-    takes: bool = True
-    sync_paths: tuple[str, ...] | None = None
-    excludes: tuple[str, ...] | None = None
+    takes: bool = True  # whether this node accepts any changes from the peer
+    sync_paths: tuple[str, ...] | None = None  # globs of the paths it accepts; None for all
+    excludes: tuple[str, ...] | None = None  # globs of exceptions
 
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """One page as it was sent.
-
-    Attributes:
-        header: Names the sender, and its state and filters.
-        parts: msgpack arrays of `wire.sync.Item`, not decoded yet.
-        missing: Ids of requested chunks that the sender does not have.
-    """
+    """One page as it was sent."""
 
     header: OfferHeader
-    parts: Sequence[bytes]
-    missing: Collection[bytes] = ()
+    parts: Sequence[bytes]  # msgpack arrays of `wire.sync.Item`, not decoded yet
+    missing: Collection[bytes] = ()  # ids of requested chunks that the sender does not have
 
 
 class PushReceiver:
     """Takes offers and their chunks from all peers. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        """Begin without requested chunks."""
         self._expected: dict[int, frozenset[bytes]] = {}
 
     async def take(self, repository: Repository, offer: Offer, policy: PushPolicy) -> OfferReply:
         """Apply an offer, or request the missing chunks first.
 
         If the offer was applied, that is durable on return.
-
-        Raises:
-            BadRequestError: The page breaks the protocol.
-            ConflictError: The sender is this node itself.
         """
         sender, head = offer.header.node_id, repository.head
         if sender == head.node:
@@ -526,9 +473,7 @@ class PushReceiver:
     ) -> OfferedChunksReply:
         """Check and store chunks while they arrive.
 
-        Raises:
-            BadRequestError: The frames break the protocol; chunks stored before that stay.
-            StaleError: A chunk was not requested; chunks stored before that stay.
+        StaleError for a chunk that was not requested. After any error, chunks stored before stay.
         """
         intake: _Intake | None = None
         async for batch in frames:
@@ -556,12 +501,7 @@ class PushReceiver:
 
 
 async def read_offer(frames: AsyncIterator[list[Frame]]) -> Offer:
-    """Collect the frames of an offer.
-
-    Raises:
-        BadRequestError: They break the protocol.
-        TooLargeError: They are larger than a page may be.
-    """
+    """Collect the frames of an offer."""
     found: list[Frame] = []
     size = 0
     async for batch in frames:
@@ -578,11 +518,7 @@ async def read_offer(frames: AsyncIterator[list[Frame]]) -> Offer:
 
 
 def parse_header(frames: Sequence[Frame]) -> OfferHeader:
-    """Decode the first of some frames as a header.
-
-    Raises:
-        BadRequestError: It is no header.
-    """
+    """Decode the first of some frames as a header."""
     if not frames or frames[0].kind is not Kind.HEADER:
         raise BadRequestError("the frames do not begin with a header")
     try:
@@ -601,31 +537,18 @@ def is_known(repository: Repository, receipt: str | None) -> bool:
 
 @dataclass(slots=True)
 class _Intake:
-    """Collects the chunks of one request. Belongs to one task.
-
-    Attributes:
-        repository: Where they are stored.
-        expected: Ids of the requested chunks.
-        size: Bytes that wait to be stored.
-        stored: Number of chunks that were stored.
-        refused: Ids of chunks whose bytes were wrong.
-    """
+    """Collects the chunks of one request. Belongs to one task."""
 
     repository: Repository
     expected: frozenset[bytes]
-    size: int = 0
+    size: int = 0  # bytes that wait to be stored
     stored: int = 0
-    refused: list[bytes] = field(default_factory=list)
+    refused: list[bytes] = field(default_factory=list)  # ids of chunks whose bytes were wrong
     _seen: set[bytes] = field(default_factory=set)
     _waiting: list[Chunk] = field(default_factory=list)
 
     def add(self, chunk: Chunk) -> None:
-        """Add a chunk to those that wait to be stored.
-
-        Raises:
-            BadRequestError: The chunk was sent twice.
-            StaleError: The chunk was not requested.
-        """
+        """Add a chunk to those that wait to be stored."""
         if chunk.id not in self.expected:
             raise StaleError("a chunk was not asked for; offer the entries that need it first")
         if chunk.id in self._seen:

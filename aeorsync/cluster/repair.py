@@ -63,31 +63,19 @@ _FEW: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class RepairReport:
-    """What a repair did.
+    """What a repair did."""
 
-    Attributes:
-        round_trips: Requests for tree nodes.
-        nodes: Tree nodes received.
-        bytes: Bytes of those requests and answers.
-        compared: Entries of either node that were compared.
-        regained: Missing nodes of this node's own tree that were fetched.
-        pulled: The entries that were taken over, and those that were refused.
-        is_equal: Whether both nodes have the same trees now.
-        is_ahead: Whether the peer seems to lack entries of this node.
-        asked_peer: Whether the peer was asked to run a repair itself.
-        taken: Roots of the peer's trees, live entries and tombstones, of which this node has
-            everything that passes its filter; None if something was refused.
-    """
-
-    round_trips: int = 0
+    round_trips: int = 0  # requests for tree nodes
     nodes: int = 0
-    bytes: int = 0
-    compared: int = 0
-    regained: int = 0
+    bytes: int = 0  # of those requests and their answers
+    compared: int = 0  # entries of either node that were compared
+    regained: int = 0  # missing nodes of this node's own tree that were fetched
     pulled: Report = NOTHING_PULLED
     is_equal: bool = False
-    is_ahead: bool = False
-    asked_peer: bool = False
+    is_ahead: bool = False  # whether the peer seems to lack entries of this node
+    asked_peer: bool = False  # whether the peer was asked to run a repair itself
+    # Roots of the peer's trees, live entries and tombstones, of which this node has everything
+    # that passes its filter; None if something was refused.
     taken: Roots | None = None
 
 
@@ -100,16 +88,10 @@ async def run_repair(
 ) -> RepairReport:
     """Compare the trees of both nodes, and take over every entry of the peer that differs.
 
-    Args:
-        context: This node and the peer.
-        is_gentle: Pause between two steps for as long as a step took.
-        asks_peer: If the peer lacks entries of this node, ask it to run a repair itself.
-        most: Give up after so many differences.
-
-    Raises:
-        NotFoundError: The peer gives this node no tree nodes.
-        BadRequestError: The peer sent bytes that are no part of its tree; none were stored.
-        AeorError: The peer cannot be reached, or the disk reported an error.
+    A gentle repair pauses between two steps for as long as a step took. With ``asks_peer``, a peer
+    that lacks entries of this node is asked to run a repair itself. After ``most`` differences it
+    gives up. NotFoundError if the peer gives this node no tree nodes; BadRequestError if it sends
+    bytes that are no part of its tree, and none are stored.
     """
     work = _Repair(context, is_gentle=is_gentle, most=most)
     report = await work.run()
@@ -264,11 +246,7 @@ class _Repair:
         self.report = replace(self.report, pulled=pulled)
 
     async def _regain(self, lost: _LostNodeError) -> None:
-        """Fetch a missing node of this node's own tree from the peer.
-
-        Raises:
-            CorruptError: The peer does not hold it, or too many are missing.
-        """
+        """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
         answer = await self._ask([lost.name])
         body = answer.bodies.get(lost.name)
         if body is None or self.report.regained >= _MAX_LOST:

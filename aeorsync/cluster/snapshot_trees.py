@@ -44,12 +44,7 @@ class SnapshotTrees:
     """Completes the trees that must stay readable. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, source: Source) -> None:
-        """Prepare; `run` fetches the trees.
-
-        Args:
-            repository: This node's files.
-            source: Fetches files from the peers that may be asked for trees, too.
-        """
+        """The peers of ``source`` are asked for trees, too."""
         self._repository = repository
         self._source = source
         self._seen: bytes | None = None
@@ -80,8 +75,7 @@ class SnapshotTrees:
     async def bring(self, contents: Sequence[Content]) -> None:
         """Fetch files that are in no current tree: those of deleted and of given-up versions.
 
-        Raises:
-            UnavailableError: No reachable peer has all of them.
+        UnavailableError if no reachable peer has all of them.
         """
         if not (await bridge.run(self._repository.touch, contents))[0]:
             return
@@ -125,11 +119,7 @@ class SnapshotTrees:
         return {root: name for root, name in roots.items() if root.hex() not in whole}
 
     async def _complete(self, root: bytes) -> None:
-        """Complete one tree.
-
-        Raises:
-            UnavailableError: No reachable peer has all of it.
-        """
+        """Complete one tree."""
         descent = Descent(root)
         while names := descent.wanted(BATCH):
             began = asyncio.get_running_loop().time()
@@ -180,12 +170,7 @@ class SnapshotTrees:
         trees.put(bodies)
 
     def _enter(self, descent: Descent, names: Sequence[bytes]) -> list[Content]:
-        """Descend through tree nodes that are here; return the files that their entries need.
-
-        Raises:
-            CorruptError: A tree node is damaged.
-            BadRequestError: A tree node is no part of that tree, or has a malformed entry.
-        """
+        """Descend through tree nodes that are here; return the files that their entries need."""
         found: list[Content] = []
         with self._repository.view() as view:
             ours, _ = self._repository.trees.ours(view.head)

@@ -62,19 +62,10 @@ _log = get_logger(__name__)
 
 
 class Source:
-    """Brings chunks and files. Belongs to one event loop.
-
-    Attributes:
-        peers: Returns the connections to the nodes that may be asked now, nearest first.
-    """
+    """Brings chunks and files. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, peers: Callable[[], Sequence[Remote]]) -> None:
-        """Prepare; `run` is the background task.
-
-        Args:
-            repository: This node's files.
-            peers: See above; the connections belong to the links.
-        """
+        """``peers`` returns the links' connections to those that may be asked, nearest first."""
         self.peers = peers
         self._repository = repository
         self._coming: dict[bytes, asyncio.Future[bool]] = {}
@@ -127,12 +118,8 @@ class Source:
     ) -> tuple[list[Content], str | None]:
         """Fetch files to keep them; ask one node after the other for what is still missing.
 
-        Args:
-            contents: The files.
-            is_own: Whether the nodes give only what they have themselves.
-
-        Returns:
-            The files that nobody gave, and the last thing that went wrong, but for missing chunks.
+        With ``is_own``, the nodes give only what they have themselves. Returns the files that
+        nobody gave, and the last thing that went wrong, but for missing chunks.
         """
         left, problem = list(contents), None
         for remote in self.peers():
@@ -154,9 +141,7 @@ class Source:
     async def bring(self, names: Collection[bytes], ahead: Sequence[bytes] = ()) -> bool:
         """Bring chunks that are not here; return whether all of them can be read now.
 
-        Args:
-            names: The chunks.
-            ahead: Those that will be needed next; they may be here already.
+        Those in ``ahead`` will be needed next, and may be here already.
         """
         has_room = self._repository.borrowed.room > _ROOM
         fresh = await self._fresh([*names, *ahead[:_WINDOW]] if has_room else names)
@@ -223,9 +208,7 @@ class Source:
     ) -> None:
         """Ask one node after the other for chunks, and a further one beside a silent one.
 
-        Args:
-            waiting: The chunks; those that are here leave it.
-            kept: Those of them that stay here.
+        Chunks that are here leave ``waiting``; those in ``kept`` are stored.
         """
         now = asyncio.get_running_loop().time
         asked = set[asyncio.Task[None]]()

@@ -41,11 +41,7 @@ class SrvState(msgspec.Struct, frozen=True):
 
 
 class SrvPeers:
-    """Looks for nodes by SRV records. Belongs to one event loop.
-
-    Attributes:
-        state: What is known; None where no records name nodes.
-    """
+    """Looks for nodes by SRV records. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -55,15 +51,8 @@ class SrvPeers:
         interval_s: float,
         scheme: str,
     ) -> None:
-        """Prepare; `run` looks.
-
-        Args:
-            member: This node.
-            service: The service that the nodes offer; None for none.
-            wall: The clock.
-            interval_s: Seconds between two looks; 0 to look only once.
-            scheme: ``http`` or ``https``, by which the nodes are called.
-        """
+        """With an ``interval_s`` of 0 it looks only once; ``scheme`` is ``http`` or ``https``."""
+        # None where no records name nodes.
         self.state: SrvState | None = None if service is None else SrvState(service.name)
         self._member = member
         self._service = service
@@ -105,8 +94,7 @@ class SrvPeers:
     async def _link(self, address: str) -> int | None:
         """Link to the node at an address, unless it has a link or somebody removed that.
 
-        Returns:
-            The id of the node; None if none answers.
+        Returns the id of the node; None if none answers.
         """
         member = self._member
         node_id = await member.identify(address)

@@ -29,12 +29,8 @@ async def ask_about(
 ) -> tuple[Answer | None, str | None]:
     """Return the answer to a write, as its client would have got it, and who has it: an address.
 
-    Both are None if no peer has one.
-
-    Args:
-        remotes: The peers to ask; they are closed afterwards.
-        owner: 16 bytes that identify the client that sent the write.
-        name: The id that the client gave the write.
+    Both are None if no peer has one. ``owner`` is the 16 bytes that identify the client, and
+    ``name`` the id that it gave the write. The ``remotes`` are closed afterwards.
     """
     path = f"/sync/commits/{owner.hex()}/{quote(name, safe='')}"
     answers = await asyncio.gather(*(_ask(remote, path) for remote in remotes))

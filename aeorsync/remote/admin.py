@@ -23,17 +23,8 @@ async def ask(  # what a call consists of
 ) -> dict[str, Any]:
     """Make one call and return the JSON object of its answer; a list comes as its ``items``.
 
-    Args:
-        url: Base URL of the node.
-        bearer: API key or token; None to send none.
-        method: HTTP method.
-        path: Path and query, percent-encoded.
-        body: Sent as JSON; None for no body.
-        authorities: PEM file of the certificate authorities to trust; None for the system's.
-        deadline_s: Longest time until the whole answer has arrived, in seconds.
-
-    Raises:
-        AeorError: See `remote.connection`; BadRequestError when the answer is no JSON object.
+    ``path`` is percent-encoded, and ``body`` is sent as JSON. ``authorities`` is a PEM file of
+    those to trust instead of the system's. For errors, see `remote.connection`.
     """
     trust = None if authorities is None else load_trust(authorities)
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)

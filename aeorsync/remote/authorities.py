@@ -20,9 +20,6 @@ async def ask_authority(address: str) -> str | None:
     """Return the certificate (PEM) of the authority by which a node shows who it is.
 
     None if the node does not say it, or shows a certificate that another authority signed.
-
-    Raises:
-        AeorError: The node does not answer.
     """
     try:
         body = await _look(address, PATH, any_certificate())
@@ -36,12 +33,7 @@ async def ask_authority(address: str) -> str | None:
 async def read_authority(address: str, authorities: Path | None) -> str:
     """Return the certificate (PEM) of the authority of a node whose certificate is trusted.
 
-    Args:
-        address: Base URL of the node.
-        authorities: PEM file of the authorities to trust; None for the system's.
-
-    Raises:
-        AeorError: The node does not answer, or its certificate is not trusted.
+    ``authorities`` is a PEM file of those to trust instead of the system's.
     """
     trust = None if authorities is None else load_trust(authorities)
     return (await _look(address, PATH, trust)).decode("ascii", "replace")
@@ -50,11 +42,8 @@ async def read_authority(address: str, authorities: Path | None) -> str:
 async def shows(address: str, authority: str) -> bool:
     """Whether a node proves that it belongs to the cluster of an authority (PEM).
 
-    False if it has a certificate that the system trusts, as behind a proxy.
-
-    Raises:
-        UntrustedError: It proves neither.
-        AeorError: It does not answer.
+    False if it has a certificate that the system trusts, as behind a proxy. UntrustedError if it
+    proves neither.
     """
     try:
         await _look(address, "/system/health", trust_cluster(authority))

@@ -68,14 +68,10 @@ class Connection:
     ) -> None:
         """Prepare; nothing is connected yet.
 
-        Args:
-            address: Base URL without a trailing slash.
-            mint: Makes the bearer token, which is used for two minutes; None to send none.
-            transport: Replaces the network, for tests.
-            trust: Decides which certificates are trusted; None for the system's authorities.
-            size: Most requests at a time; others wait.
-            is_node: Whether this is a connection between nodes. These use a proxy only for TLS,
-                and only if the node cannot be reached directly.
+        ``address`` is a base URL without a trailing slash. Each token of ``mint`` is used for two
+        minutes. ``transport`` replaces the network, for tests. Without ``trust``, the system's
+        authorities are trusted. At most ``size`` requests run at a time. Connections between nodes
+        use a proxy only for TLS, and only if the node cannot be reached directly.
         """
         self.address = address
         self._mint = mint
@@ -101,11 +97,8 @@ class Connection:
     ) -> None:
         """Say with every request from now on which node calls.
 
-        Args:
-            node_id: Id of the calling node.
-            run: Id of its run; see `cluster.members.roster`.
-            at: Its address, see `wire.headers.AT_HEADER`; None to send none.
-            certificate: Serial of its certificate; None if it has none of its own.
+        For ``run``, see `cluster.members.roster.DuplicateNodes`, and for ``at``
+        `wire.headers.AT_HEADER`. ``certificate`` is the serial of its own, if it has one.
         """
         fields = {FROM_HEADER: str(node_id), RUN_HEADER: f"{run:x}"}
         if at is not None:
@@ -136,11 +129,7 @@ class Connection:
         deadline_s: float = CALL_S,
         fields: Mapping[str, str] | None = None,
     ) -> bytes:
-        """Send a request, by default with a JSON body, and return the body of a small JSON answer.
-
-        Raises:
-            AeorError: See the top of this module.
-        """
+        """Send a request, by default with a JSON body, and return that of a small JSON answer."""
         headers = {"Content-Type": content_type, "Accept": "application/json", **(fields or {})}
         async with (
             self.deadline(deadline_s),
@@ -155,11 +144,7 @@ class Connection:
             return bytes(answer)
 
     async def look(self, path: str, *, deadline_s: float) -> tuple[bytes, str | None]:
-        """Return the body of a small answer, and its ``Date`` header.
-
-        Raises:
-            AeorError: See the top of this module.
-        """
+        """Return the body of a small answer, and its ``Date`` header."""
         async with self.deadline(deadline_s):
             with self._translated():
                 response = await self._send(lambda: self._client.build_request("GET", path))
@@ -195,13 +180,7 @@ class Connection:
     async def exchange(self, asked: Request, pace: Pace | None = None) -> AsyncIterator[Answer]:
         """Send a request and yield its answer, the body of which is read as it arrives.
 
-        Args:
-            asked: The request.
-            pace: Called with the size of each piece, as it was sent over the network; the next
-                piece is read when this returns.
-
-        Raises:
-            AeorError: See the top of this module.
+        ``pace`` gets the size of each piece as it was sent; the next is read when it returns.
         """
         with self._translated():
             headers = dict(asked.headers)
@@ -232,11 +211,7 @@ class Connection:
 
     @asynccontextmanager
     async def deadline(self, seconds: float) -> AsyncIterator[asyncio.Timeout]:
-        """Limit the time of the ``with`` block; the block can move the deadline.
-
-        Raises:
-            SilentError: The block took longer.
-        """
+        """Limit the time of the ``with`` block (SilentError); the block can move the deadline."""
         try:
             async with asyncio.timeout(seconds) as timer:
                 yield timer

@@ -37,11 +37,6 @@ class Forwarder:
     """Connections to another process. Belongs to one event loop; `close` closes them."""
 
     def __init__(self, trust: Callable[[], ssl.SSLContext | MemberTrust] = system_trust) -> None:
-        """Begin without connections.
-
-        Args:
-            trust: Returns what decides which certificates are trusted.
-        """
         self._trust = trust
         self._client: httpx.AsyncClient | None = None
         self._address = ""
@@ -59,15 +54,8 @@ class Forwarder:
     ) -> AsyncIterator[tuple[int, Fields, AsyncIterator[bytes]]]:
         """Send a request, and yield status, header fields and pieces of its answer.
 
-        Args:
-            address: Base URL of the process.
-            method: HTTP method.
-            path: Path and query, as they came.
-            fields: Header fields, as they came.
-            body: The body.
-
-        Raises:
-            UnavailableError: The process does not answer.
+        ``path``, with its query, and ``fields`` go on as they came. UnavailableError if the
+        process does not answer.
         """
         request = httpx.Request(
             method,

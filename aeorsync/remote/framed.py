@@ -25,9 +25,7 @@ async def frames(
 ) -> AsyncGenerator[list[Frame], None]:
     """Send a request, and yield the frames of its answer as they arrive.
 
-    Raises:
-        BadRequestError: The answer breaks the protocol, or has no end.
-        UnavailableError: It broke off.
+    BadRequestError if it breaks the protocol or has no end, UnavailableError if it breaks off.
     """
     decoder = Decoder()
     async with connection.exchange(request, pace) as answer:
@@ -53,18 +51,8 @@ async def chunks(  # what is asked for, and how
     """Fetch chunks, and yield them as they arrive, each once; close the iterator to stop.
 
     Those that the node does not have, or does not give to us, are left out. The bytes are not
-    checked against the ids yet.
-
-    Args:
-        connection: The connection to the node.
-        ids: Which.
-        bases: Delta bases that are here, by chunk id; the node may send deltas for these.
-        manner: How the node reads them.
-        encoding: How it compresses them.
-        pace: See `Connection.exchange`.
-
-    Raises:
-        AeorError: See `frames`.
+    checked against the ids yet. ``bases`` has delta bases that are here, by chunk id; the node may
+    send deltas for these.
     """
     wanted = set(ids)
     kind, body = IDS_TYPE, b"".join(ids)

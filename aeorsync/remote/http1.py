@@ -35,20 +35,7 @@ _NO_BODY: Final = (204, 304)
 
 
 class Http1Connection(asyncio.BufferedProtocol):
-    """One connection, with one exchange at a time. Belongs to one event loop.
-
-    Attributes:
-        origin: Scheme, host and port it leads to.
-        wire: Its socket.
-        since: When it was last returned to the pool, in seconds of the loop's clock.
-        is_used: Whether it was used for an earlier exchange.
-        heard_at: When data last arrived, in seconds of the loop's clock.
-        is_promised: Whether the server has sent ``100 Continue``.
-        status: Status of the answer.
-        fields: Header fields of the answer.
-        proxy: The HTTP proxy at the other end; None if that is the server itself.
-        serial: Serial of the server's certificate, if it is a member of this node's cluster.
-    """
+    """One connection, with one exchange at a time. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -57,13 +44,14 @@ class Http1Connection(asyncio.BufferedProtocol):
         wire: socket.socket,
         proxy: Proxy | None = None,
     ) -> None:
-        self.proxy = proxy
+        self.proxy = proxy  # the HTTP proxy at the other end; None if that is the server itself
+        # Serial of the server's certificate, if it is a member of this node's cluster.
         self.serial: int | None = None
-        self.origin = origin
+        self.origin = origin  # scheme, host and port it leads to
         self.wire = wire
-        self.since = 0.0
-        self.is_used = self.is_promised = False
-        self.heard_at = 0.0
+        self.since = 0.0  # when it was last returned to the pool, in seconds of the loop's clock
+        self.is_used = self.is_promised = False  # whether the server has sent ``100 Continue``
+        self.heard_at = 0.0  # when data last arrived, in seconds of the loop's clock
         self.status = 0
         self.fields: list[tuple[bytes, bytes]] = []
         self._buffer = buffer
@@ -116,13 +104,8 @@ class Http1Connection(asyncio.BufferedProtocol):
     ) -> None:
         """Send a request and wait for the head of its answer.
 
-        Args:
-            request: The request.
-            read_s: Longest silence, in seconds; None for no limit.
-            send_s: Longest time in which the peer accepts no data, in seconds; None for no limit.
-
-        Raises:
-            httpx.TransportError: The connection broke, or the answer is no HTTP.
+        ``read_s`` is the longest silence, ``send_s`` the longest time in which the peer accepts no
+        data; None is no limit. Here and in `body`, all failures are an ``httpx.TransportError``.
         """
         self._begin(request.method)
         await self._send(request, send_s)
@@ -130,11 +113,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             await self._wait(read_s, httpx.ReadTimeout)
 
     async def body(self, read_s: float | None) -> AsyncIterator[bytes]:
-        """Yield the pieces of the answer's body as they arrive.
-
-        Raises:
-            httpx.TransportError: The connection broke before its end.
-        """
+        """Yield the pieces of the answer's body as they arrive."""
         while True:
             while self._pieces:
                 if len(self._pieces) > _FEW:
@@ -340,11 +319,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     # Waiting
 
     async def _wait(self, seconds: float | None, late: type[httpx.TimeoutException]) -> None:
-        """Wait for the next event of the connection.
-
-        Raises:
-            httpx.TransportError: There was none in time, or the connection is lost.
-        """
+        """Wait for the next event of the connection."""
         if self._failure is not None:
             raise self._failure
         self._waiter = asyncio.get_running_loop().create_future()
@@ -374,8 +349,7 @@ _BREAKING: Final = (b"\r", b"\n", b"\0")
 def _head(request: httpx.Request, proxy: Proxy | None) -> bytes:
     """Return the request line and the header fields; an HTTP proxy gets the whole URL.
 
-    Raises:
-        httpx.LocalProtocolError: One of them has a line break, and would be read as several.
+    A line break in one of them is refused: it would be read as several.
     """
     before = b"" if proxy is None else b"http://" + request.url.netloc
     parts = [request.method.encode("ascii"), b" ", before, request.url.raw_path, b" HTTP/1.1\r\n"]

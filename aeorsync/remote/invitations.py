@@ -46,16 +46,9 @@ def is_too_old(error: AeorError) -> bool:
 
 
 async def take(address: str, code: Code, guest: Guest) -> Welcome:
-    """Use up a code.
+    """Use up a code at the node that made it; ``guest`` is this machine.
 
-    Args:
-        address: Base URL of the node that made it.
-        code: The code.
-        guest: This machine.
-
-    Raises:
-        UnauthorizedError: The code is wrong or has ended; the message says it to a person.
-        AeorError: See `remote.connection`.
+    If the code is wrong or has ended, the UnauthorizedError says that to a person.
     """
     connection = Connection(address, trust=any_certificate())
     try:

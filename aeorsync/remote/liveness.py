@@ -47,18 +47,12 @@ _PULSE: Final = PULSE.lower().encode()
 
 
 class Times(NamedTuple):
-    """For how long silence is normal, in seconds.
+    """For how long silence is normal, in seconds."""
 
-    Attributes:
-        again_s: On a connection that was used before, until the first sign of life.
-        first_s: On a new connection, until the answer begins.
-        beside_s: Until the small request over a new connection is answered.
-        lost_s: While sent data is not acknowledged by the other machine, and is sent again.
-    """
-
-    again_s: float = 1.5
-    first_s: float = 6.0
-    beside_s: float = 4.0
+    again_s: float = 1.5  # on a connection that was used before, until the first sign of life
+    first_s: float = 6.0  # on a new connection, until the answer begins
+    beside_s: float = 4.0  # until the small request over a new connection is answered
+    # While sent data is not acknowledged by the other machine, and is sent again.
     lost_s: float = 5.0
 
 
@@ -93,11 +87,7 @@ class _Case:
 
 
 class LivenessCheck:
-    """Checks the connections of one pool that are in use. Belongs to one event loop.
-
-    Attributes:
-        gives_signs: Whether the server has ever sent ``100 Continue``.
-    """
+    """Checks the connections of one pool that are in use. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -108,13 +98,10 @@ class LivenessCheck:
     ) -> None:
         """Begin without connections.
 
-        Args:
-            ask: Sends a small request over a new connection, and returns that once it is answered.
-            renew: Drops all idle connections, and keeps this one instead.
-            times: For how long silence is normal.
-            clock: The clock; None for that of this machine.
+        ``ask`` sends a small request over a new connection, and returns that once it is answered.
+        ``renew`` drops all idle connections, and keeps this one instead.
         """
-        self.gives_signs = False
+        self.gives_signs = False  # whether the server has ever sent ``100 Continue``
         self._asks_for_signs = True
         self._ask = ask
         self._renew = renew
@@ -144,9 +131,8 @@ class LivenessCheck:
     def hear(self, line: Http1Connection) -> None:
         """Check the status of an answer.
 
-        Raises:
-            httpx.ReadError: A proxy or server refused to send ``100 Continue``. The request has to
-                be repeated, and no longer asks for that.
+        If a proxy or server refuses to send ``100 Continue``, this raises ``httpx.ReadError``: the
+        request has to be repeated, and no longer asks for that.
         """
         if line.status == HTTPStatus.EXPECTATION_FAILED and self._asks_for_signs:
             self._asks_for_signs = False

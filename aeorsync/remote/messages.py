@@ -94,26 +94,19 @@ Stream = Callable[[], AsyncIterator[bytes | memoryview]]
 
 
 class Request(msgspec.Struct, frozen=True):
-    """A request to a node.
-
-    Attributes:
-        method: HTTP method.
-        path: Path and query, percent-encoded.
-        body: The whole body, or a function that returns its pieces.
-        headers: Header fields. With ``Accept-Encoding: gzip``, the answer is decompressed here.
-        may_repeat: Whether to send the request once more if the connection broke and it is unknown
-            whether the node received it.
-        idle_s: Longest silence in the middle of the exchange.
-        is_stream: Whether the answer may be read for any length of time, like an event stream. It
-            then does not keep other calls waiting.
-    """
+    """A request to a node."""
 
     method: str
-    path: str
+    path: str  # with the query, percent-encoded
     body: bytes | Stream = b""
+    # With ``Accept-Encoding: gzip``, the answer is decompressed here.
     headers: Mapping[str, str] = {}
+    # Whether to send the request once more if the connection broke and it is unknown whether the
+    # node received it.
     may_repeat: bool = True
-    idle_s: float = IDLE_S
+    idle_s: float = IDLE_S  # longest silence in the middle of the exchange
+    # Whether the answer may be read for any length of time, like an event stream. It then does not
+    # keep other calls waiting.
     is_stream: bool = False
 
 
@@ -131,28 +124,18 @@ def again(request: Request) -> Request:
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """A successful answer whose body has not been read yet.
+    """A successful answer whose body has not been read yet."""
 
-    Attributes:
-        status: 200 to 299.
-        headers: Header fields; their names are case-insensitive.
-        pieces: The body as it arrives.
-    """
-
-    status: int
-    headers: Mapping[str, str]
+    status: int  # 200 to 299
+    headers: Mapping[str, str]  # names are case-insensitive
     pieces: AsyncIterator[bytes]
 
 
 def refusal(address: str, status: int, wait: str, body: bytes, location: str = "") -> AeorError:
     """Return the error for an answer with a status of failure.
 
-    Args:
-        address: Address of the node.
-        status: The status.
-        wait: The ``Retry-After`` field; empty for none.
-        body: The body, or its beginning.
-        location: The ``Location`` field; empty for none.
+    ``wait`` and ``location`` are its fields ``Retry-After`` and ``Location``, or empty; ``body``
+    may be only the beginning.
     """
     told = _read_body(body)
     reason = told.error or told.message or _reason(status, body, location)
@@ -198,28 +181,20 @@ def broken(address: str, body: bytes, error: Exception) -> AeorError:
 
 
 class _Told(msgspec.Struct, frozen=True):
-    """The body of a refusal.
-
-    Attributes:
-        lines: What a person has to agree to before the request can be carried out.
-        fingerprint: That of an authority which a person has to trust before.
-        tries_left: How many more wrong codes end one; 0 if it has ended.
-        revoked_until: Keys of the caller that were made until then are revoked; seconds.
-        acknowledged_by: Ids of the nodes that hold a change.
-        missing_nodes: Ids of the nodes that should, and have not said so.
-    """
+    """The body of a refusal."""
 
     error: str = ""
     message: str = ""
     code: str = ""
     path: str | None = None
     missing: tuple[str, ...] = ()
+    # What a person has to agree to before the request can be carried out.
     lines: tuple[str, ...] = ()
-    fingerprint: str = ""
-    revoked_until: int = 0
-    tries_left: int | None = None
-    acknowledged_by: tuple[int, ...] = ()
-    missing_nodes: tuple[int, ...] = ()
+    fingerprint: str = ""  # that of an authority which a person has to trust before
+    revoked_until: int = 0  # keys of the caller that were made until then are revoked; seconds
+    tries_left: int | None = None  # how many more wrong codes end one; 0 if it has ended
+    acknowledged_by: tuple[int, ...] = ()  # ids of the nodes that hold a change
+    missing_nodes: tuple[int, ...] = ()  # ids of the nodes that should, and have not said so
 
 
 def _read_body(body: bytes) -> _Told:

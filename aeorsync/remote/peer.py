@@ -98,36 +98,22 @@ class _StatusReply(msgspec.Struct, frozen=True):
 
 
 class DiffPage(msgspec.Struct, frozen=True):
-    """One page of the changes of a peer.
-
-    Attributes:
-        header: Names the peer, its database and its filters.
-        parts: msgpack arrays of `wire.sync.Item`, not decoded yet.
-        end: The cursor after the page, and whether there are more pages.
-        chunks: Chunks of inline files, not checked against their ids yet.
-    """
+    """One page of the changes of a peer."""
 
     header: DiffHeader
-    parts: list[bytes]
+    parts: list[bytes]  # msgpack arrays of `wire.sync.Item`, not decoded yet
     end: DiffEnd
-    chunks: list[Chunk] = []
+    chunks: list[Chunk] = []  # chunks of inline files, not checked against their ids yet
 
 
 @dataclass(frozen=True, slots=True)
 class NodesAnswer:
-    """Tree nodes of a peer.
-
-    Attributes:
-        header: Names the peer and its roots.
-        bodies: The encoded tree nodes by id; only the ids are checked.
-        missing: Ids of tree nodes that the peer does not hold.
-        size: Bytes of the request and the answer.
-    """
+    """Tree nodes of a peer."""
 
     header: NodesHeader
-    bodies: dict[bytes, bytes]
+    bodies: dict[bytes, bytes]  # the encoded tree nodes by id; only the ids are checked
     missing: set[bytes]
-    size: int
+    size: int  # bytes of the request and the answer
 
 
 class Remote:
@@ -135,21 +121,16 @@ class Remote:
 
     They raise the errors of `remote.connection`, and BadRequestError for an answer that breaks the
     protocol.
-
-    Attributes:
-        address: Base URL of the peer.
-        throttle: Limits the rate of pages and chunks in both directions, and of nothing else.
-        encoding: How pages and chunks are compressed.
-        deltas: Whether the peer has said, with a page, that it accepts delta bases.
     """
 
     def __init__(self, connection: Connection) -> None:
         """Send all calls over ``connection``; `close` closes it."""
         self._connection = connection
         self.address = connection.address
+        # Limits the rate of pages and chunks in both directions, and of nothing else.
         self.throttle = Throttle()
         self.encoding = Encoding.ZSTD
-        self.deltas = False
+        self.deltas = False  # whether the peer has said, with a page, that it accepts delta bases
 
     @property
     def connection(self) -> Connection:
@@ -219,13 +200,9 @@ class Remote:
     ) -> DiffPage:
         """Request a page of the changes since ``cursor``.
 
-        Args:
-            cursor: The cursor of the page before; None for a listing of all entries.
-            paths: Globs of the paths to send; None for all.
-            asker: This node's id, to leave out changes that came from it; None to get these, too.
-            excludes: Globs of exceptions, which are not sent.
-            knowledge: Ask for the knowledge vector, too; a mark asks only if it has changed.
-            held: Roots of this node's trees: a peer with the same trees sends no entries.
+        Without a cursor, all entries are listed, unless the peer's trees are those in ``held``.
+        ``paths`` and ``excludes`` are globs. Changes that came from ``asker``, this node, are left
+        out. ``knowledge`` asks for the knowledge vector, too; a mark asks only if it has changed.
         """
         lists = held if cursor is None else None
         body = msgspec.json.encode(
@@ -263,14 +240,7 @@ class Remote:
     ) -> set[bytes]:
         """Fetch chunks; ``take`` gets them as they arrive, a few MiB at a time.
 
-        Args:
-            ids: Ids of the chunks.
-            take: Takes them.
-            manner: How the peer reads them.
-            bases: Delta bases that this node has, by chunk id; the peer may send deltas for these.
-
-        Returns:
-            Ids of the chunks that the peer does not hold.
+        Returns the ids of those that the peer does not hold. For the rest, see `framed.chunks`.
         """
         missing = set(ids)
         waiting: list[Chunk | Delta] = []
@@ -299,13 +269,7 @@ class Remote:
     async def offer(
         self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]
     ) -> OfferReply:
-        """Push a page of entries.
-
-        Args:
-            header: Names this node, and its state and filters.
-            entries: ENTRIES frames.
-            missing: Ids of chunks that the peer requested and that this node does not have.
-        """
+        """Push a page of ENTRIES frames, and name the requested chunks that are missing here."""
         lost = [framing.encode(Kind.MISSING, b"".join(missing))] if missing else []
         return await self._push("/sync/offer", header, [*entries, *lost], OfferReply)
 
@@ -329,8 +293,7 @@ class Remote:
     async def nodes(self, names: Sequence[bytes]) -> NodesAnswer:
         """Fetch tree nodes by id; without ids, only the roots are sent.
 
-        Returns:
-            The answer. Tree nodes that are neither in it nor missing must be requested again.
+        Tree nodes that are neither in the answer nor missing must be requested again.
         """
         asked = set(names)
         headers = {"Content-Type": IDS_TYPE}
@@ -342,13 +305,9 @@ class Remote:
     ) -> AsyncGenerator[Event, None]:
         """Yield the peer's events until the iterator is closed.
 
-        Args:
-            node_id: This node's id; commits with nothing but its own changes are not reported.
-            heartbeat_s: How often to ask for a sign of life.
-            hear: Called with each sign of life; gets the seconds until the next one is due.
-
-        Raises:
-            UnavailableError: The stream ended, or was silent for `SILENCE_S`.
+        Commits with nothing but changes of ``node_id``, this node, are not reported. ``hear`` is
+        called with each sign of life, and gets the seconds until the next one is due.
+        UnavailableError if the stream ends, or is silent for `SILENCE_S`.
         """
         decoder = EventDecoder()
         headers = {**LISTENS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
@@ -367,11 +326,7 @@ class Remote:
     async def _page(
         self, path: str, body: bytes, headers: dict[str, str]
     ) -> tuple[list[Frame], int]:
-        """Return all frames of an answer, and the memory that they take.
-
-        Raises:
-            BadRequestError: It is too long.
-        """
+        """Return all frames of an answer, and the memory that they take."""
         found: list[Frame] = []
         size = 0
         request = Request("POST", path, body, {"Accept": FRAMES_TYPE, **headers})
@@ -400,11 +355,7 @@ def _weigh(chunk: Chunk | Delta) -> int:
 
 
 def read_same(frames: Sequence[Frame]) -> Same | None:
-    """Return the short answer for "nothing changed"; None if the frames are a full page.
-
-    Raises:
-        BadRequestError: The answer is malformed.
-    """
+    """Return the short answer for "nothing changed"; None if the frames are a full page."""
     if len(frames) != 1 or frames[0].kind is not Kind.END:
         return None
     try:
@@ -414,11 +365,7 @@ def read_same(frames: Sequence[Frame]) -> Same | None:
 
 
 def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
-    """Return the page in some frames; the decoder has checked that END is the last of them.
-
-    Raises:
-        BadRequestError: The page is malformed.
-    """
+    """Return the page in some frames; the decoder has checked that END is the last of them."""
     if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
         raise BadRequestError(f"{address} sent a page without a header")
     try:
@@ -436,17 +383,7 @@ def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
 def read_nodes(
     address: str, frames: Sequence[Frame], asked: AbstractSet[bytes], size: int
 ) -> NodesAnswer:
-    """Return the tree nodes in an answer.
-
-    Args:
-        address: Address of the peer, for error messages.
-        frames: All frames of the answer; the last is END.
-        asked: The requested ids.
-        size: Bytes of the frames.
-
-    Raises:
-        BadRequestError: The answer is malformed, or does not match the request.
-    """
+    """Return the tree nodes in frames of ``size`` bytes; refuse any that were not asked for."""
     if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
         raise BadRequestError(f"{address} sent tree nodes without a header")
     try:

@@ -62,18 +62,7 @@ _room: Final = _Room()
 
 
 class ConnectionPool(httpx.AsyncBaseTransport):
-    """The connections of one `Connection`. Belongs to one event loop.
-
-    Attributes:
-        size: Most exchanges at a time, and most idle connections kept; streams do not count.
-        keep_s: Seconds after which an idle connection is not used again.
-
-    Args:
-        trust: Decides which certificates are trusted.
-        times: For how long silence is normal.
-        clock: The clock; None for that of this machine.
-        proxy: The proxy to use; None for direct connections.
-    """
+    """The connections of one `Connection`. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -84,8 +73,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         clock: WallClock | None = None,
         proxy: Proxy | None = None,
     ) -> None:
+        # Most exchanges at a time, and most idle connections kept; streams do not count.
         self.size = size
-        self.keep_s = keep_s
+        self.keep_s = keep_s  # seconds after which an idle connection is not used again
         self._members: MemberTrust | None = None
         self._trusts: list[ssl.SSLContext] = []
         if isinstance(trust, MemberTrust):
@@ -102,11 +92,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._liveness = LivenessCheck(self._ask_beside, self._renew, times, clock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send a request; see `httpx.AsyncBaseTransport`.
-
-        Raises:
-            httpx.TransportError: No connection could be made, or it broke.
-        """
+        """Send a request; see `httpx.AsyncBaseTransport`."""
         limits: dict[str, float | None] = request.extensions.get("timeout", {})
         room = self._free_streams if request.extensions.get(STREAM) else self._free
         try:
@@ -344,11 +330,7 @@ def _drop(task: "asyncio.Task[Http1Connection]") -> None:
 
 
 async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, Place]]:
-    """Return the addresses of a host, best first.
-
-    Raises:
-        OSError: The host has none.
-    """
+    """Return the addresses of a host, best first; OSError if it has none."""
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     if any(_has_lost_scope(place) for *_, place in found):
@@ -362,11 +344,7 @@ def _has_lost_scope(place: Place) -> bool:
 
 
 async def connect(wire: socket.socket, place: Place) -> None:
-    """Connect a non-blocking socket.
-
-    Raises:
-        OSError: No connection could be made.
-    """
+    """Connect a non-blocking socket."""
     result = wire.connect_ex(place)
     if result == errno.EINPROGRESS:
         loop = asyncio.get_running_loop()

@@ -40,25 +40,15 @@ _REASONS: Final = {
 
 
 class Proxy(NamedTuple):
-    """One proxy.
+    """One proxy."""
 
-    Attributes:
-        kind: ``http``, ``socks5`` (this machine resolves names) or ``socks5h`` (the proxy does).
-        host: Its host.
-        port: Its port.
-        user: User name for its login; empty for no login.
-        password: Password for its login.
-        variable: The environment variable that names it.
-        is_last: Whether it is only used for servers that cannot be reached directly.
-    """
-
-    kind: str
+    kind: str  # ``http``, ``socks5`` (this machine resolves names) or ``socks5h`` (the proxy does)
     host: str
     port: int
-    user: str
+    user: str  # empty for no login
     password: str
-    variable: str
-    is_last: bool = False
+    variable: str  # the environment variable that names it
+    is_last: bool = False  # whether it is only used for servers that cannot be reached directly
 
     def __str__(self) -> str:
         return f"the proxy {self.kind}://{self.host}:{self.port} of {self.variable}"
@@ -77,11 +67,7 @@ class Proxy(NamedTuple):
         return b"Proxy-Authorization: Basic " + token + b"\r\n"
 
     async def open(self, wire: socket.socket, host: str, port: int) -> None:
-        """Open a tunnel to a server, over a connection to the proxy.
-
-        Raises:
-            OSError: The proxy refused, or cannot reach the server.
-        """
+        """Open a tunnel to a server, over a connection to the proxy; OSError if that fails."""
         if self.relays:
             await self._connect(wire, host, port)
         else:
@@ -139,12 +125,7 @@ class Proxy(NamedTuple):
 def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Proxy | None:
     """Return the proxy for a server; None if it is reached directly.
 
-    Args:
-        address: Base URL of the server.
-        environment: The environment variables.
-
-    Raises:
-        BadRequestError: A variable has a malformed address, or one of an unknown kind of proxy.
+    BadRequestError if a variable has a malformed address, or one of an unknown kind of proxy.
     """
     parts = urlsplit(address)
     scheme, host = parts.scheme.lower(), parts.hostname or ""
@@ -196,11 +177,7 @@ def _is_spared(host: str, spared: str) -> bool:
 
 
 async def _read(wire: socket.socket, size: int) -> bytes:
-    """Read exactly ``size`` bytes.
-
-    Raises:
-        OSError: The connection ended before.
-    """
+    """Read exactly ``size`` bytes."""
     data = b""
     while len(data) < size:
         piece = await asyncio.get_running_loop().sock_recv(wire, size - len(data))

@@ -16,8 +16,7 @@ _DEADLINE_S: Final = 5.0
 async def hosts_of(service: Service) -> list[tuple[str, int]]:
     """Return hosts and ports of a service: lowest priority first, then highest weight.
 
-    Raises:
-        UnavailableError: No name server answered, or there is no such service.
+    UnavailableError if no name server answers, or there is no such service.
     """
     try:
         resolver = Resolver(configure=service.server is None)

@@ -22,31 +22,19 @@ _LINE_END = re.compile(rb"\r\n|\n|\r")
 
 
 class ServerEvent(NamedTuple):
-    """One event.
+    """One event."""
 
-    Attributes:
-        name: Its name; ``message`` if the sender gave none.
-        data: Its data lines, joined by LF.
-    """
-
-    name: str
-    data: bytes
+    name: str  # its name; ``message`` if the sender gave none
+    data: bytes  # its data lines, joined by LF
 
 
 class EventDecoder:
-    """Decodes one stream; keeps at most one unfinished event.
-
-    Args:
-        limit: Longest line, and longest event, in bytes.
-
-    Attributes:
-        marks: For each event of the last `feed`, the event id from which to go on after it.
-        mark: The last event id, even if it came without an event; empty without one.
-    """
+    """Decodes one stream; keeps at most one unfinished event."""
 
     def __init__(self, limit: int = MAX_EVENT) -> None:
+        # For each event of the last `feed`, the event id from which to go on after it.
         self.marks: list[str] = []
-        self.mark = ""
+        self.mark = ""  # the last event id, even if it came without an event; empty without one
         self._next_mark = ""
         self._limit = limit
         self._rest = bytearray()
@@ -58,8 +46,7 @@ class EventDecoder:
     def feed(self, data: bytes) -> list[ServerEvent]:
         """Return the events that ``data`` completes, in order.
 
-        Raises:
-            BadRequestError: A line or an event is too long.
+        BadRequestError if a line or an event has more bytes than the limit.
         """
         events: list[ServerEvent] = []
         self.marks = []

@@ -41,8 +41,7 @@ def system_trust() -> ssl.SSLContext:
 def load_trust(authorities: Path) -> ssl.SSLContext:
     """Return a context that trusts a file of authorities (PEM) instead of the system's.
 
-    Raises:
-        StartupError: The file cannot be read, or holds no certificate.
+    StartupError if the file cannot be read, or holds no certificate.
     """
     try:
         trust = ssl.create_default_context(cafile=authorities)
@@ -79,11 +78,7 @@ def any_certificate() -> ssl.SSLContext:
 def trust_cluster(authority: str) -> ssl.SSLContext:
     """Return a context that trusts the members of one cluster and nobody else.
 
-    Args:
-        authority: Certificate of the cluster's authority, in PEM form.
-
-    Raises:
-        ssl.SSLError: It is no certificate.
+    ``authority`` is its certificate in PEM form; ``ssl.SSLError`` if it is none.
     """
     trust = ssl.create_default_context(cadata=authority)
     trust.check_hostname = False
@@ -91,28 +86,22 @@ def trust_cluster(authority: str) -> ssl.SSLContext:
 
 
 class MemberTrust:
-    """Trusts the members of this node's cluster, and peers with certificates of others.
-
-    Attributes:
-        members: For certificates that the cluster's authority signed.
-        others: For all others.
-        vet: Called with the serial of a member's certificate before each request; raises an error
-            if it was revoked.
-    """
+    """Trusts the members of this node's cluster, and peers with certificates of others."""
 
     def __init__(self, authority: str, others: ssl.SSLContext, vet: Callable[[int], None]) -> None:
         """Trust the cluster whose authority has this certificate (PEM)."""
+        # For certificates that the cluster's authority signed.
         self.members = trust_cluster(authority)
-        self.others = others
+        self.others = others  # for all others
+        # Called with the serial of a member's certificate before each request; raises an error if
+        # it was revoked.
         self.vet = vet
 
 
 def distrust(address: str, error: BaseException) -> UntrustedError | None:
     """Return the error for a failure of TLS; None if a connection failed for another reason.
 
-    Args:
-        address: Base URL of the server.
-        error: The error that was raised; its causes are checked, too.
+    The causes of ``error`` are checked, too.
     """
     for cause in _causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError):

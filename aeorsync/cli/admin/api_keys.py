@@ -191,11 +191,7 @@ def known(node: Target) -> Reply:
 
 
 def _find(node: Target, name: str) -> dict[str, Any]:
-    """Return the key that the user named, which may be revoked or expired.
-
-    Raises:
-        CommandError: The name fits no key, or several.
-    """
+    """Return the key that the user named, which may be revoked or expired."""
     keys: list[dict[str, Any]] = known(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
     by_start = [

@@ -40,10 +40,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     """Have a stopped node begin with another signing key.
 
     The data learns first which key comes, and at the end that it came: after a crash in between,
-    the node can start with what is there.
-
-    Raises:
-        StartupError: The node runs, the data or the files cannot be used, or nobody agreed.
+    the node can start with what is there. A node that runs is refused.
     """
     log.set_up("pretty")  # else warnings of the stores would go to standard output
     folder, file = DataFolder(settings.data), settings.identity_file

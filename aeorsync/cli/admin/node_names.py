@@ -22,11 +22,7 @@ _DEADLINE_S: Final = 3.0
 
 
 def find(node: Target, name: str, among: str = PEERS) -> Reply:
-    """Return the peer or member that the user named.
-
-    Raises:
-        CommandError: The name fits none, or several.
-    """
+    """Return the peer or member that the user named."""
     nodes = [one for one in ask(node, "GET", among)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
     kind, command = _LIST_OF[among]

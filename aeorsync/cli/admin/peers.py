@@ -101,11 +101,7 @@ class LinkTerms:
     ] = None
 
     def given(self) -> dict[str, Any]:
-        """Return what was given, by its names in the protocol.
-
-        Raises:
-            CommandError: A glob or the limit cannot be used.
-        """
+        """Return what was given, by its names in the protocol."""
         terms = {
             "label": self.label,
             "sync_paths": _globs("--path", self.path),

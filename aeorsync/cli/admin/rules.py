@@ -51,11 +51,7 @@ class Rules:
     ] = None
 
     def stated(self) -> list[dict[str, str]] | None:
-        """Return the rules that the options state; None when none was given.
-
-        Raises:
-            CommandError: A rule has no flags, or a path is none.
-        """
+        """Return the rules that the options state; None when none was given."""
         if self == Rules():
             return None
         stated = [_as_it_is(text) for text in self.rule or ()]

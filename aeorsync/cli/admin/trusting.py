@@ -47,12 +47,7 @@ UNENCRYPTED: Final = (
 
 
 def trusted_authority(address: str, flag: str | None) -> Path | None:
-    """Return the file with the authority to trust for a server; None for the system's.
-
-    Raises:
-        CommandError: The authority is not the one that was given, or nobody can be asked.
-        StartupError: The user does not trust it.
-    """
+    """Return the file with the authority to trust for a server; None for the system's."""
     given = fingerprint_given(flag)
     if not address.startswith("https:"):
         if flag is not None:
@@ -104,15 +99,10 @@ def _ask(address: str, found: str, before: str | None) -> None:
 
 
 class Arrival(msgspec.Struct, frozen=True):
-    """What a code was traded for.
+    """What a code was traded for."""
 
-    Attributes:
-        node: The node, with the new key, and whom to trust there.
-        fingerprint: That of the trusted authority; None for the system's, and without HTTPS.
-        welcome: What the node said.
-    """
-
-    node: Target
+    node: Target  # the node, with the new key, and whom to trust there
+    # That of the trusted authority; None for the system's, and without HTTPS.
     fingerprint: str | None
     welcome: Welcome
 
@@ -120,8 +110,7 @@ class Arrival(msgspec.Struct, frozen=True):
 def parse_code(text: str) -> Code:
     """Return the code that somebody typed; nothing is sent.
 
-    Raises:
-        CommandError: It is none; the text says which word was probably meant.
+    The error says which word was probably meant.
     """
     try:
         return Code.parse(text)
@@ -132,13 +121,7 @@ def parse_code(text: str) -> Code:
 def redeem(address: str, code: Code) -> Arrival:
     """Use up a code, and find out how to trust the node from then on.
 
-    Args:
-        address: A URL, or a host, at which HTTPS is tried first.
-        code: The code.
-
-    Raises:
-        CommandError: It is wrong or has ended, or nothing answers.
-        StartupError: The address cannot be one, or the authority cannot be stored.
+    ``address`` is a URL, or a host, at which HTTPS is tried first.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
     urls = [values.parse_url(values.Given(complete(address, one), "ADDRESS")) for one in schemes]

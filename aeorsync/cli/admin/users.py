@@ -124,11 +124,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> Non
 
 
 def user_id(node: Target, name: str) -> str:
-    """Return the id of the user with this name or id.
-
-    Raises:
-        CommandError: The name fits no user, or several.
-    """
+    """Return the id of the user with this name or id."""
     users = ask(node, "GET", "/auth/keys/users")["items"]
     for field in ("user_id", "username"):
         found = [one for one in users if str(one[field]).casefold() == name.casefold()]

@@ -289,11 +289,7 @@ def _join(  # one parameter a flag
     is_merging: bool,
     as_json: bool,
 ) -> None:
-    """Let a node join the cluster of the one at an address.
-
-    Raises:
-        CommandError: It did not join; nothing was changed.
-    """
+    """Let a node join the cluster of the one at an address."""
     url = _url(address, node)
     if url == node.url:
         raise CommandError(
@@ -307,11 +303,7 @@ def _join(  # one parameter a flag
 
 
 def _admit(node: Target, address: str, secret: str | None, *, as_json: bool) -> None:
-    """Let the node at an address join the cluster of another one.
-
-    Raises:
-        CommandError: It did not join; nothing was changed.
-    """
+    """Let the node at an address join the cluster of another one."""
     url = _url(address, node)
     other = Target(url, _key_for(url, secret), target(url, None).cluster_ca)
     ours, theirs = ask(node, "GET", "/sync/status"), ask(other, "GET", "/sync/status")
@@ -411,13 +403,7 @@ def _stay(node: Target, *, as_json: bool) -> None:
 
 
 def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
-    """Have a node leave, and wait until others have everything that only it had.
-
-    Args:
-        node: The node.
-        removes: Whether it is removed from the cluster at the end.
-        as_json: Print its last state as one JSON object.
-    """
+    """Have a node leave, and wait until others have everything that only it had."""
     state = ask(node, "PUT", LEAVING)
     try:
         with console(err=True).status(words(state)) as shown:

@@ -43,14 +43,9 @@ _NOBODY: Final = (UnavailableError, SilentError)
 def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool) -> Iterator[None]:
     """Have a node answer during the block, and afterwards if a service can run it.
 
-    Args:
-        node: The node that commands of this user talk to.
-        may_start: Whether to start one if it does not answer, and is to be on this machine.
-        is_named: Whether this command says which one that is.
-        has_service: Whether one may be set up; else this returns when the node is stopped.
-
-    Raises:
-        CommandError: The node is another machine's, and does not answer; or it does not start.
+    With ``may_start``, one is started if it does not answer, and is to be on this machine.
+    ``is_named`` says whether this command names it. Where no service may be set up, the block ends
+    when the node is stopped.
     """
     if asyncio.run(_answers(node.url)):
         yield

@@ -46,25 +46,17 @@ _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Kept(msgspec.Struct, frozen=True):
-    """A folder that is kept equal from now on.
-
-    Attributes:
-        folder: As it is listed.
-        stays: What keeps it after a restart.
-        files: Files in it now.
-    """
+    """A folder that is kept equal from now on."""
 
     folder: SyncFolder
-    stays: Stays
-    files: int
+    stays: Stays  # what keeps it after a restart
+    files: int  # files in it now
 
 
 def require_place(local: Path) -> None:
     """Refuse a place for a folder that cannot be one, before anything is sent.
 
-    Raises:
-        CommandError: It is a file.
-        StartupError: It lies in a folder that is listed already, or has one in it.
+    That is a file, or what lies in a listed folder or has one in it.
     """
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was sent", Exit.USAGE)
@@ -83,18 +75,9 @@ def keep(
 ) -> Kept:
     """Have a folder kept equal to a path on a server.
 
-    Args:
-        node: The server, and the key for that path.
-        path: The path there.
-        local: The folder; made if it is missing.
-        may_write: Whether changes here go there.
-        has_service: Whether it is to stay so after a restart of this machine.
-        quiet: Whether standard output belongs to a program.
-        cluster: Name of the server's cluster, if it has proved that.
-
-    Raises:
-        CommandError: The folder is listed for something else, or the first pass could not be made.
-        StartupError: The login or the list of folders cannot be written.
+    The folder is made if it is missing. With ``has_service`` it stays so after a restart of this
+    machine. ``quiet`` says that standard output belongs to a program. ``cluster`` is the name of
+    the server's cluster, if it has proved that.
     """
     wanted = SyncFolder(
         local=local,

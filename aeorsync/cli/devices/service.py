@@ -39,15 +39,10 @@ class Stays(Enum):
 
 
 class Service(msgspec.Struct, frozen=True):
-    """A command that is to go on running.
+    """A command that is to go on running."""
 
-    Attributes:
-        name: That of its unit, which `aeorsync.cli.devices` has as a file.
-        arguments: What follows ``aeorsync``.
-    """
-
-    name: str
-    arguments: tuple[str, ...]
+    name: str  # that of its unit, which `aeorsync.cli.devices` has as a file
+    arguments: tuple[str, ...]  # what follows ``aeorsync``
 
 
 KEEPER: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))

@@ -81,11 +81,7 @@ def _is_discarded() -> bool:
 
 
 def _keep_key(ready: Ready) -> Path:
-    """Write a new root key into the data folder, where only its owner can read it.
-
-    Raises:
-        StartupError: The disk refused.
-    """
+    """Write a new root key into the data folder, where only its owner can read it."""
     path = DataFolder(ready.data).root_key
     try:
         write_once(path, f"{ready.root_key}\n".encode())

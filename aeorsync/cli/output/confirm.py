@@ -24,11 +24,7 @@ def agrees(question: str) -> bool:
 
 
 def confirm(question: str, *, is_agreed: bool) -> None:
-    """Return if the user agrees, or has agreed by a flag.
-
-    Raises:
-        StartupError: The user does not agree, or there is no terminal to ask at.
-    """
+    """Return if the user agrees, or has agreed by a flag; else, or without a terminal, fail."""
     if is_agreed:
         return
     if not sys.stdin.isatty():
@@ -39,10 +35,6 @@ def confirm(question: str, *, is_agreed: bool) -> None:
 
 
 def confirm_at_terminal(question: str, *, is_agreed: bool) -> None:
-    """Return if the user agrees, has agreed by a flag, or there is no terminal to ask at.
-
-    Raises:
-        StartupError: The user does not agree.
-    """
+    """Return if the user agrees, has agreed by a flag, or there is no terminal to ask at."""
     if sys.stdin.isatty():
         confirm(question, is_agreed=is_agreed)

@@ -130,16 +130,11 @@ class Offer(NamedTuple):
 
 
 class Typed(NamedTuple):
-    """A line up to the cursor.
-
-    Attributes:
-        last: The word at the cursor, without its quotes; empty after a blank.
-        start: Where the word at the cursor begins.
-    """
+    """A line up to the cursor."""
 
     words: list[str]
-    last: str
-    start: int
+    last: str  # the word at the cursor, without its quotes; empty after a blank
+    start: int  # where the word at the cursor begins
 
 
 def follow(words: Sequence[str]) -> tuple[Any, list[str]]:

@@ -37,43 +37,25 @@ _MAX_COMMITS: Final = 4096
 
 
 class Terms(msgspec.Struct, frozen=True):
-    """What this node's settings say about consistency.
+    """What this node's settings say about consistency."""
 
-    Attributes:
-        level: The level of writes that name none.
-        timeout_s: How long a client waits for other nodes at most.
-    """
-
-    level: Level = "eventual"
-    timeout_s: float = 5.0
+    level: Level = "eventual"  # of writes that name none
+    timeout_s: float = 5.0  # longest wait of a client for other nodes
 
 
 EVENTUAL: Final = Terms()
 
 
 class PeerProgress(msgspec.Struct, frozen=True):
-    """How far behind one peer is.
+    """How far behind one peer is."""
 
-    Attributes:
-        queue_size: Changes of this node that it has not acknowledged, at most `MAX_QUEUE`.
-        lag_ms: Milliseconds since the oldest of them was made; 0 without any.
-        pending_acks: Requests whose clients wait, and that it has not acknowledged.
-    """
-
-    queue_size: int = 0
-    lag_ms: int = 0
-    pending_acks: int = 0
+    queue_size: int = 0  # changes of this node that it has not acknowledged, at most `MAX_QUEUE`
+    lag_ms: int = 0  # milliseconds since the oldest of them was made; 0 without any
+    pending_acks: int = 0  # requests whose clients wait, and that it has not acknowledged
 
 
 class Guarantees:
-    """The guarantees of one node. Belongs to its event loop.
-
-    Attributes:
-        terms: What this node's settings say.
-        positions: How far the peers are.
-        vote: Whether this node votes.
-        writers: The requests that wait.
-    """
+    """The guarantees of one node. Belongs to its event loop."""
 
     def __init__(
         self,
@@ -83,15 +65,7 @@ class Guarantees:
         roles: Roles,
         terms: Terms = EVENTUAL,
     ) -> None:
-        """Begin without acknowledgements, and let the links tell and hear them.
-
-        Args:
-            context: The dependencies of this node's links.
-            roster: The members of the cluster.
-            links: Returns the links.
-            roles: What each node is there for.
-            terms: What this node's settings say.
-        """
+        """Begin without acknowledgements, and let the links tell and hear them."""
         own = context.node_id
         self.terms = terms
         self.positions = Positions(context.repository, self._is_there)
@@ -142,17 +116,10 @@ class Guarantees:
     ) -> WaitingWriter | None:
         """Begin a request that changes something; return None if its client need not wait.
 
-        Args:
-            level: What the client asked for; None if it did not say. Then policies and settings
-                hold for files. Records of the cluster wait for nobody: by changing them, a person
-                helps a cluster that has lost its majority.
-            path: What it changes; None if only its body says that.
-            may_be_done: Returns whether it may have been carried out before.
-            is_about_files: Whether it changes files, not only records.
-
-        Raises:
-            OverloadedError: Too many wait already.
-            QuorumError: Too few nodes can be reached; nothing was changed.
+        ``level`` is None if the client did not say. Then policies and settings hold for files.
+        Records of the cluster wait for nobody: by changing them, a person helps a cluster that has
+        lost its majority. ``path`` is None if only the body says what changes. Raises what
+        `Writers.begin` does.
         """
         if level is not None:
             if level == "eventual":
@@ -224,10 +191,7 @@ class Guarantees:
     async def acknowledged(self, node_id: int, taken: Taken, run: int = 0) -> None:
         """Take in how far a peer has taken this node's changes, as it says itself.
 
-        Args:
-            node_id: The peer.
-            taken: How far it is.
-            run: Its run; 0 where it did not name one.
+        ``run`` is 0 where the peer did not name its run.
         """
         records = [link.record for link in self._links().values()]
         scope = self._rights.given(scope_of_links(node_id, records))
@@ -241,12 +205,8 @@ class Guarantees:
     async def catch_up(self, path: TreePath | None, timeout_s: float) -> None:
         """Take over what a majority of the voters has, so that reading here misses no write of it.
 
-        Args:
-            path: What is read, with all that is below it; None for anything.
-            timeout_s: How long to wait at most.
-
-        Raises:
-            QuorumError: Too few answered.
+        ``path`` is read with all that is below it; None stands for anything. QuorumError if too
+        few answer in time.
         """
         done = set[int]()
         asked = [link for link in self._links().values() if link.is_active and link.record.pulls]
@@ -273,23 +233,13 @@ class Guarantees:
     async def spread(self, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority has what was just read here.
 
-        Otherwise a later reader, at another node, could still find an older version.
-
-        Args:
-            path: What was read, with all that is below it; None for anything.
-            timeout_s: How long to wait at most.
-
-        Raises:
-            QuorumError: The time is over.
+        Otherwise a later reader, at another node, could still find an older version. ``path`` and
+        the error are as in `catch_up`.
         """
         await self.writers.spread(self._repository.head.seq, path, timeout_s)
 
     async def pull_from(self, address: str) -> None:
-        """Take over all that the peer at an address has.
-
-        Raises:
-            AeorError: It could not be reached, or not everything could be taken.
-        """
+        """Take over all that the peer at an address has."""
         links = self._links().values()
         link = next((one for one in links if one.record.address == address), None)
         if link is None or (await link.pulled()).is_partial:
@@ -332,7 +282,6 @@ class CommitTimes:
     """When the last commits were made. The writer thread adds them, any thread reads them."""
 
     def __init__(self, wall: WallClock) -> None:
-        """Begin without any."""
         self._wall = wall
         self._began = wall.monotonic()
         self._times: deque[tuple[int, float]] = deque(maxlen=_MAX_COMMITS)

@@ -40,14 +40,10 @@ _log = get_logger(__name__)
 
 
 class Gaps(NamedTuple):
-    """Which nodes do not count as usual for some paths.
+    """Which nodes do not count as usual for some paths."""
 
-    Attributes:
-        absent: They cannot hold them, and have no vote.
-        unsure: They may hold them or not: they have a vote, but no acknowledgement of them counts.
-    """
-
-    absent: Nodes = _NOBODY
+    absent: Nodes = _NOBODY  # they cannot hold them, and have no vote
+    # They may hold them or not: they have a vote, but no acknowledgement of them counts.
     unsure: Nodes = _NOBODY
 
 
@@ -55,23 +51,18 @@ NO_GAPS = Gaps()
 
 
 class Voters(msgspec.Struct, frozen=True):
-    """The nodes that vote on what is written here.
-
-    Attributes:
-        own: This node.
-        members: All members that were not removed, this node included.
-        filtered: For nodes that get only some paths: what the filters of either end let pass.
-        is_joining: Whether this node has just joined, so that what it holds does not count yet.
-        writable: Where this node may change files; elsewhere the others take nothing from it.
-        keepers: Returns the nodes that keep the content of a path, or None for all; itself None
-            where no folder limits its copies.
-    """
+    """The nodes that vote on what is written here."""
 
     own: int
-    members: Nodes
+    members: Nodes  # all members that were not removed, this node included
+    # For nodes that get only some paths: what the filters of either end let pass.
     filtered: Mapping[int, tuple[PeerScope, ...]]
+    # Whether this node has just joined, so that what it holds does not count yet.
     is_joining: bool = False
+    # Where this node may change files; elsewhere the others take nothing from it.
     writable: PeerScope = ALL
+    # Returns the nodes that keep the content of a path, or None for all; itself None where no
+    # folder limits its copies.
     keepers: Callable[[TreePath], Sequence[int] | None] | None = None
 
     @property
@@ -137,13 +128,7 @@ def voters_of(
 ) -> Voters:
     """Return the voters.
 
-    Args:
-        own: This node.
-        members: All members that were not removed.
-        links: The links of this node.
-        told: The filters that peers have named with their acknowledgements.
-        is_joining: Whether this node does not vote yet.
-        writable: Where this node may change files.
+    ``told`` has the filters that peers have named with their acknowledgements.
     """
     scopes: dict[int, tuple[PeerScope, ...]] = {}
     for link in links:
@@ -162,37 +147,23 @@ def voters_of(
 
 
 class Position(msgspec.Struct, frozen=True):
-    """How far one peer has taken this node's feed.
+    """How far one peer has taken this node's feed."""
 
-    Attributes:
-        run: The run of the peer that said so.
-        seq: It holds what was written up to this change.
-        filters: What it takes.
-        age: `Positions.age` when it began to take that.
-        votes: Whether it votes.
-        members: The members that it knows.
-        is_stuck: Whether it could not take everything when it last tried.
-        mark: The mark of what this node gave it then (`PeerScope.mark`).
-        hears: The nodes whose changes it takes from themselves.
-    """
-
-    run: int
-    seq: int
-    filters: Filters
-    age: int
+    run: int  # the run of the peer that said so
+    seq: int  # it holds what was written up to this change
+    filters: Filters  # what it takes
+    age: int  # `Positions.age` when it began to take that
     votes: bool
-    members: Nodes
-    is_stuck: bool = False
-    mark: str = ""
-    hears: Nodes = frozenset()
+    members: Nodes  # the members that it knows
+    is_stuck: bool = False  # whether it could not take everything when it last tried
+    mark: str = ""  # the mark of what this node gave it then (`PeerScope.mark`)
+    hears: Nodes = frozenset()  # the nodes whose changes it takes from themselves
 
     def covers(self, seq: int, age: int) -> bool:
         """Return whether the peer holds what was written with a change.
 
-        Args:
-            seq: The change.
-            age: `Positions.age` when it was found out which peers take that. A peer whose filters
-                changed since then does not count.
+        ``age`` is `Positions.age` when it was found out which peers take that. A peer whose
+        filters changed since then does not count.
         """
         return self.votes and seq <= self.seq and self.age <= age
 
@@ -209,21 +180,13 @@ class Positions:
         the peer has restarted      it says anew how far it is: it may be an older copy of itself
         its filters have changed    the same, and who waits already does not count it
         this node has restarted     nothing is known until the peers say it again
-
-    Attributes:
-        age: How often the filters between this node and a peer have changed.
     """
 
     def __init__(self, repository: Repository, is_there: Callable[[int, bool], bool]) -> None:
-        """Begin without positions.
-
-        Args:
-            repository: This node's files.
-            is_there: Returns whether a peer gets changes now, given whether it listens to events.
-        """
+        """``is_there`` says whether a peer gets changes now, given whether it listens."""
         self._repository = repository
         self._is_there = is_there
-        self.age = 0
+        self.age = 0  # how often the filters between this node and a peer have changed
         self._known: dict[int, Position] = {}
         self._listening: Counter[int] = Counter()
 
@@ -239,11 +202,7 @@ class Positions:
     def hear(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
         """Take in what a peer says of itself.
 
-        Args:
-            node_id: The peer.
-            run: Its run.
-            taken: How far it is.
-            mark: The mark of the filters under which it gets changes (`PeerScope.mark`).
+        ``mark`` is that of the filters under which it gets changes (`PeerScope.mark`).
         """
         before = self._known.get(node_id)
         filters = taken.sync_paths, taken.excludes
@@ -346,15 +305,7 @@ class OwnVote:
         linked: Callable[[], Container[int]],
         tell: Callable[[], None],
     ) -> None:
-        """Prepare; the stored record is read when it is first needed.
-
-        Args:
-            repository: It holds the record.
-            roster: The members of the cluster.
-            positions: What the peers have said of their votes.
-            linked: Returns the nodes that this node has links to.
-            tell: Called when this node begins to vote, to let all peers know.
-        """
+        """``tell`` lets all peers know when this node begins to vote."""
         self._repository = repository
         self._roster = roster
         self._positions = positions

@@ -29,39 +29,24 @@ _MAX_GAPS: Final = 1000
 
 
 class WaitingWriter:
-    """One request whose client waits for other nodes. It sees all operations of the request.
-
-    Attributes:
-        level: What it has to wait for; the policies of the paths it changes may raise it.
-        age: `Positions.age` when it was found out which nodes vote.
-        seq: The last change of its commits; 0 while it has made none.
-        gaps: Which nodes cannot hold the paths it changed.
-    """
+    """One request whose client waits for other nodes. It sees all operations of the request."""
 
     def __init__(
         self, writers: "Writers", age: int, level: Level, level_at: LevelAt | None = None
     ) -> None:
-        """Begin without commits.
-
-        Args:
-            writers: All that wait.
-            age: See above.
-            level: What the client asked for.
-            level_at: Where the client did not ask: returns what holds at a path.
-        """
-        self.age = age
+        self.age = age  # `Positions.age` when it was found out which nodes vote
+        # What it has to wait for; the policies of the paths it changes may raise it.
         self.level = level
         self._level_at = level_at
-        self.seq = 0
-        self.gaps: set[Gaps] = set()
+        self.seq = 0  # the last change of its commits; 0 while it has made none
+        self.gaps: set[Gaps] = set()  # which nodes cannot hold the paths it changed
         self.released: asyncio.Future[None] | None = None
         self._writers = writers
 
     def check(self, draft: Draft) -> None:
         """See `Witness.check`.
 
-        Raises:
-            QuorumError: Too few nodes can be reached; the operation changes nothing.
+        After a QuorumError the operation changes nothing.
         """
         voters = self._writers.voters
         keys = list(draft.edited)
@@ -79,12 +64,7 @@ class WaitingWriter:
 
 
 class Writers:
-    """All requests that wait for other nodes. Belongs to the event loop, but for `require`.
-
-    Attributes:
-        voters: The nodes that vote, as of the last look at them.
-        asked: How often the peers were asked how far they are, besides at new changes.
-    """
+    """All requests that wait for other nodes. Belongs to the event loop, but for `require`."""
 
     def __init__(
         self,
@@ -93,19 +73,12 @@ class Writers:
         count: Callable[[], Awaitable[Voters]],
         wake: Callable[[], None],
     ) -> None:
-        """Begin without any.
-
-        Args:
-            positions: How far the peers are.
-            voters: The nodes that vote, as far as known.
-            count: Finds out which nodes vote.
-            wake: Wakes the event streams of all peers.
-        """
-        self.voters = voters
+        """``count`` finds out who votes; ``wake`` wakes the event streams of all peers."""
+        self.voters = voters  # as of the last look at them
         self._positions = positions
         self._count = count
         self._wake = wake
-        self.asked = 0
+        self.asked = 0  # how often the peers were asked how far they are, besides at new changes
         self._waiting: dict[WaitingWriter, None] = {}
 
     @property
@@ -128,15 +101,9 @@ class Writers:
     ) -> WaitingWriter:
         """Begin a request; `end` has to follow.
 
-        Args:
-            level: What it has to wait for, as far as known.
-            level_at: Returns what holds at a path; None if the client has said what it wants.
-            path: What it is about to write; None if only its body says that.
-            is_done: Whether it may have been carried out before, so that it must not be refused.
-
-        Raises:
-            OverloadedError: Too many wait already.
-            QuorumError: Too few nodes can be reached.
+        ``level_at`` is None if the client has said what it wants. A request that may have been
+        carried out before (``is_done``) is not refused for lack of nodes; others get QuorumError.
+        OverloadedError if too many wait already.
         """
         if len(self._waiting) >= MAX_WAITING:
             raise OverloadedError(
@@ -155,11 +122,7 @@ class Writers:
         self._waiting.pop(writer, None)
 
     def require(self, level: Level, gaps: set[Gaps]) -> None:
-        """Check that enough nodes can be reached. Any thread may call this.
-
-        Raises:
-            QuorumError: They are too few.
-        """
+        """Raise QuorumError if too few nodes can be reached. Any thread may call this."""
         voters = self.voters
         reachable = self._positions.reachable() | voters.here
         for gap in gaps:
@@ -176,24 +139,14 @@ class Writers:
     async def wait(self, writer: WaitingWriter, timeout_s: float) -> Nodes:
         """Wait until enough nodes hold what a request wrote, and return them.
 
-        Raises:
-            UnconfirmedError: The time is over. What was written stays, and goes on to the others.
+        UnconfirmedError when the time is over: what was written stays, and goes on to the others.
         """
         is_old = not writer.gaps  # no commit of this request will tell the peers
         writer.gaps = writer.gaps or {self.voters.unsure}
         return await self._wait(writer, timeout_s, is_old=is_old)
 
     async def spread(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
-        """Wait until a majority holds what this node has up to a change.
-
-        Args:
-            seq: The change.
-            path: Where, with all that is below it; None for anything.
-            timeout_s: How long to wait at most.
-
-        Raises:
-            QuorumError: The time is over.
-        """
+        """Wait until a majority holds all at and below a path, up to a change; else QuorumError."""
         age, self.voters = self._positions.age, await self._count()
         writer = WaitingWriter(self, age, "quorum")
         writer.seq, writer.gaps = seq, {self.voters.gaps_of_reading(path)}

@@ -23,44 +23,28 @@ from aeorsync.wire.peers import Taken
 
 @dataclass(slots=True)
 class LinkContext:
-    """Dependencies shared by all links of a node; there is one, and no copy.
-
-    Attributes:
-        repository: This node's files.
-        node_id: This node's id.
-        wall: The clock.
-        dial: Makes a `Remote` for an address, without connecting.
-        sync_interval_s: Seconds between two pulls from a peer that reports no news.
-        jitter: Returns a random number from 0 to 1.
-        stats: Counts the cycles.
-        commits: Publishes local commits; None to push at intervals only.
-        roster: The nodes that belong to the cluster; None to record no members.
-        absence: Knows whether this node was away for so long that it has to ask its peers what
-            was deleted before it exchanges anything; None to skip that check.
-        shut_out: Takes in that the cluster refuses this node; None for nobody.
-        knowledge_s: Seconds after which a peer is asked again for its knowledge vector.
-        defaults: What this node's settings say about all links.
-        rights: Knows where each node may write.
-        take: Returns what to tell a peer after a cycle with it; None to acknowledge nothing.
-            `Guarantees` sets this and the next one, since they need the links themselves.
-        hear: Takes in how far a peer has taken what was pushed to it.
-        heard: Returns the nodes whose changes all come straight from them; `LinkRegistry` sets it.
-    """
+    """Dependencies shared by all links of a node; there is one, and no copy."""
 
     repository: Repository
     node_id: int
     wall: WallClock
-    dial: Callable[[str], Remote]
-    sync_interval_s: float
-    jitter: Callable[[], float]
+    dial: Callable[[str], Remote]  # makes a `Remote` for an address, without connecting
+    sync_interval_s: float  # seconds between two pulls from a peer that reports no news
+    jitter: Callable[[], float]  # returns a random number from 0 to 1
     stats: SyncStats = field(default_factory=SyncStats)
+    # Publishes local commits; None to push at intervals only.
     commits: Bus[Committed] | None = None
-    roster: Roster | None = None
-    absence: Absence | None = None
+    roster: Roster | None = None  # None to record no members
+    absence: Absence | None = None  # None to skip the check
     shut_out: ShutOut | None = None
+    # Seconds after which a peer is asked again for its knowledge vector.
     knowledge_s: float = 3600.0
     defaults: LinkDefaults = field(default_factory=LinkDefaults)
     rights: WriteRights = WRITES_ALL
+    # Returns what to tell a peer after a cycle with it; None to acknowledge nothing. `Guarantees`
+    # sets this and the next one, since they need the links themselves.
     take: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
+    # Takes in how far a peer has taken what was pushed to it.
     hear: Callable[[int, Taken], Awaitable[None]] | None = None
+    # Returns the nodes whose changes all come straight from them; `LinkRegistry` sets it.
     heard: Callable[[], set[int]] = set

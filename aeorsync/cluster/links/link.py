@@ -54,25 +54,7 @@ _log = get_logger(__name__)
 
 
 class Link:
-    """The link to one peer. Belongs to one event loop.
-
-    Attributes:
-        context: Dependencies shared with the other links.
-        record: The stored record.
-        status: State, clock and statistics.
-        presence: Whether the peer is there.
-        pusher: Pushes this node's changes to the peer.
-        repairs: Compares the peer's trees with this node's.
-        throttle: Limits the rate of what is fetched and sent.
-        versionless: What is known of the peer by whoever speaks with it, while it is connected
-            and tells no versions (`cluster.links.versionless`); None for all others.
-        remote: The connection to the peer; None while there is none.
-        failures: Connections lost in a row since the last successful cycle.
-        is_forced: Whether a person lets data flow although the clocks do not agree.
-        may_be_https: Whether the peer seems to speak HTTPS at its ``http`` address.
-        news: Set when the peer has news.
-        worked: Cleared when the connection is lost, set when a cycle succeeds.
-    """
+    """The link to one peer. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -80,24 +62,21 @@ class Link:
         record: LinkRecord,
         claim: "Callable[[Link, int], Awaitable[None]]",
     ) -> None:
-        """Make a link that is not connected.
-
-        Args:
-            context: Dependencies shared with the other links.
-            record: The stored record.
-            claim: Called when another node than the recorded one answers; raises ConflictError
-                if this link may not lead to that node.
-        """
+        """``claim`` raises ConflictError if this link may not lead to the node that answers."""
         self.record = record
         self.status = LinkStatus(context.wall, is_paused=not record.enabled)
         self.presence = PeerPresence(context.defaults.detector, self._note_presence)
         self.pusher = PushLoop(context)
         self.repairs = RepairLoop(self.status.note_failure, auto_sync=context.defaults.auto_sync)
+        # What is known of the peer by whoever speaks with it, while it is connected and tells no
+        # versions (`cluster.links.versionless`); None for all others.
         self.versionless: object | None = None
-        self.remote: Remote | None = None
-        self.failures = 0
+        self.remote: Remote | None = None  # None while there is no connection
+        self.failures = 0  # connections lost in a row since the last successful cycle
+        # Whether the peer seems to speak HTTPS at its ``http`` address.
         self.is_forced = self.may_be_https = False
         self.news = asyncio.Event()
+        # Cleared when the connection is lost, set when a cycle succeeds.
         self.worked = asyncio.Event()
         self.worked.set()
         self.context = context
@@ -170,8 +149,7 @@ class Link:
     async def pulled(self) -> Report:
         """Wait for a whole pull cycle that begins after this call, and return its report.
 
-        Raises:
-            AeorError: The cycle failed, or the connection was lost.
+        AeorError if the cycle fails, or the connection is lost.
         """
         waiter = self._waiters.add()
         self.news.set()
@@ -191,12 +169,8 @@ class Link:
     async def note_given(self, given: Filters, *, kept_back: bool) -> None:
         """Store the filters that the peer applies to what it sends this node; durable on return.
 
-        Args:
-            given: The peer's filters.
-            kept_back: Whether they have just hidden anything from this node.
-
-        Raises:
-            BadRequestError: The peer sent a malformed filter.
+        ``kept_back`` says whether they have just hidden anything. BadRequestError if one is
+        malformed.
         """
         record = self.record
         is_filtered = any(given)
@@ -231,11 +205,7 @@ class Link:
             self._tell_change()
 
     async def meet(self, node_id: int) -> None:
-        """Check and record which node answers at the address.
-
-        Raises:
-            ConflictError: This node itself answers, or one that this link may not lead to.
-        """
+        """Record which node answers at the address, unless `LinkRegistry.claim` refuses it."""
         if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)
             await self.amend(node_id=node_id)
@@ -243,8 +213,8 @@ class Link:
     def judge(self, reason: str | None) -> bool:
         """Activate the link, or put it back into its honeymoon; return whether data may flow.
 
-        Args:
-            reason: Why data should not flow; None if it may. A forced link is activated anyway.
+        ``reason`` says why data should not flow, and is None if it may. A forced link is activated
+        anyway.
         """
         if reason is None:
             self.is_forced = False
@@ -258,9 +228,7 @@ class Link:
     def lose(self, error: AeorError, *, is_ours: bool = False) -> None:
         """Record that the connection is lost, and raise the error in all waiting callers.
 
-        Args:
-            error: The reason.
-            is_ours: Whether this node closed the connection; the status then shows no failure.
+        If this node closed the connection (``is_ours``), the status shows no failure.
         """
         self.failures += 1
         self.may_be_https = isinstance(error, PlainError)
@@ -288,13 +256,7 @@ class Link:
     async def pull(self, cycle: Cycle, attend: Callable[[], Awaitable[None]]) -> None:
         """Run a cycle at news, at every interval and for waiting callers, until one fails.
 
-        Args:
-            cycle: Runs the cycle.
-            attend: Called instead, if nobody waits and files are exchanged only on request.
-
-        Raises:
-            ClockOffError: The clocks no longer agree.
-            AeorError: Anything else that ends the connection.
+        ``attend`` is called instead, if nobody waits and files are exchanged only on request.
         """
         self._ahead = None
         auto_sync = self.context.defaults.auto_sync
@@ -411,14 +373,7 @@ class FullPullTimer:
         *,
         seeks_room: bool = True,
     ) -> None:
-        """Begin with a connection; a full pull is due an interval after the last.
-
-        Args:
-            repository: This node's files.
-            status: The status of the link.
-            interval_s: Returns the seconds between two full pulls.
-            seeks_room: Whether one is due as soon as there is room for files that wait for it.
-        """
+        """With ``seeks_room``, a full pull is due as soon as there is room for files that wait."""
         self._seeks_room = seeks_room
         self._repository = repository
         self._status = status

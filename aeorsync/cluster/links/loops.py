@@ -74,21 +74,13 @@ _log = get_logger(__name__)
 
 
 class PushLoop:
-    """Pushes over one link. Belongs to one event loop.
-
-    Attributes:
-        pushed_at: When the peer last acknowledged everything this node has, in milliseconds since
-            the Unix epoch; None if it never did, or pulls itself.
-        error: Why the last push failed or was incomplete; None when nothing is wrong.
-    """
+    """Pushes over one link. Belongs to one event loop."""
 
     def __init__(self, context: LinkContext) -> None:
-        """Prepare; `run` pushes.
-
-        Args:
-            context: Dependencies shared by all links.
-        """
+        # When the peer last acknowledged everything this node has, in milliseconds since the Unix
+        # epoch; None if it never did, or pulls itself.
         self.pushed_at: int | None = None
+        # Why the last push failed or was incomplete; None when nothing is wrong.
         self.error: str | None = None
         self._context = context
         self._rests = True
@@ -105,8 +97,7 @@ class PushLoop:
     async def pushed(self) -> Report:
         """Wait for a whole push cycle that begins after this call, and return its report.
 
-        Raises:
-            AeorError: The cycle failed, or the connection was lost.
+        AeorError if the cycle fails, or the connection is lost.
         """
         waiter = self._waiters.add()
         self._news.set()
@@ -251,22 +242,13 @@ class PushLoop:
 
 
 class RepairLoop:
-    """Collects the reasons to repair over one link, and repairs. Belongs to one event loop.
-
-    Attributes:
-        report: What the last repair did.
-    """
+    """Collects the reasons to repair over one link, and repairs. Belongs to one event loop."""
 
     def __init__(self, note_failure: Callable[[str], None], *, auto_sync: bool = True) -> None:
-        """Begin without a reason to repair.
-
-        Args:
-            note_failure: Called with the complaint when a repair left something out.
-            auto_sync: Whether to repair also when the peer asks, and as a routine.
-        """
+        """Without ``auto_sync``, neither the peer's wish nor routine is a reason to repair."""
         self._auto_sync = auto_sync
         self._note_failure = note_failure
-        self.report: RepairReport | None = None
+        self.report: RepairReport | None = None  # of the last repair
         self._wish = asyncio.Event()
         self._is_doubted = False
         self._peer_asks = False
@@ -288,8 +270,7 @@ class RepairLoop:
     async def repaired(self) -> RepairReport:
         """Wait for a whole repair that begins after this call, and return its report.
 
-        Raises:
-            AeorError: The repair failed, or the connection was lost.
+        AeorError if the repair fails, or the connection is lost.
         """
         waiter = self._waiters.add()
         self._wish.set()
@@ -300,14 +281,7 @@ class RepairLoop:
         self._waiters.take().fail(error)
 
     async def run(self, begin: Begin) -> None:
-        """Repair whenever there is a reason to, until a repair fails.
-
-        Args:
-            begin: Returns the context for a repair that begins now.
-
-        Raises:
-            AeorError: A repair failed.
-        """
+        """Repair whenever there is a reason to, until a repair fails."""
         if self._began is None:
             self._began = asyncio.get_running_loop().time()
         while True:
@@ -328,11 +302,7 @@ class RepairLoop:
         return request
 
     async def _serve(self, request: "_Request", peer: PeerContext) -> None:
-        """Run one repair.
-
-        Raises:
-            AeorError: The repair failed; its reasons are kept for the next run.
-        """
+        """Run one repair; if it fails, its reasons are kept for the next run."""
         is_gentle = not request.waiters
         # A node that was asked by its peer must not ask back: two that cannot agree would go on
         # for ever.

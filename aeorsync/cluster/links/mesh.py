@@ -52,14 +52,9 @@ _log = get_logger(__name__)
 
 @dataclass(slots=True)
 class _Search:
-    """The search for a member without a link.
+    """The search for a member without a link."""
 
-    Attributes:
-        due_at: When it is looked for next, in seconds of the event loop.
-        failures: How often it was not found.
-    """
-
-    due_at: float
+    due_at: float  # in seconds of the event loop
     failures: int = 0
 
 
@@ -73,14 +68,7 @@ class Mesh:
         roster: Roster,
         leaving: Callable[[], frozenset[int]] = frozenset,
     ) -> None:
-        """Prepare; `run` makes the links.
-
-        Args:
-            context: Dependencies shared by all links.
-            links: The links of this node.
-            roster: The members, and what they say about themselves.
-            leaving: Returns the nodes that are leaving the cluster.
-        """
+        """``leaving`` returns the nodes that are leaving the cluster."""
         self._context = context
         self._links = links
         self._roster = roster

@@ -72,12 +72,7 @@ _log = get_logger(__name__)
 
 
 class LinkRegistry:
-    """The links of one node. Belongs to its event loop.
-
-    Attributes:
-        all: All links by the id of their record, oldest first.
-        discovery: Finds the new addresses of nodes that moved.
-    """
+    """The links of one node. Belongs to its event loop."""
 
     def __init__(
         self,
@@ -86,15 +81,8 @@ class LinkRegistry:
         helpers: Callable[[], list[Remote]],
         versionless: VersionlessPeers,
     ) -> None:
-        """Begin without links; `start` reads the stored ones.
-
-        Args:
-            context: Dependencies shared by all links.
-            roster: The nodes that belong to the cluster.
-            helpers: Returns a new `Remote` for each active peer; the caller closes them.
-            versionless: Speaks with peers that tell no versions.
-        """
-        self.all: dict[int, Link] = {}
+        """``helpers`` returns a new `Remote` for each active peer; the caller closes them."""
+        self.all: dict[int, Link] = {}  # by the id of their record, oldest first
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
         context.heard = self.heard
@@ -166,22 +154,14 @@ class LinkRegistry:
         return self.known(node_id) or next(stand_in, None)
 
     def found(self, node_id: int) -> Link:
-        """Return the link that `find` finds.
-
-        Raises:
-            NotFoundError: No such peer.
-        """
+        """Return the link that `find` finds; NotFoundError without one."""
         link = self.find(node_id)
         if link is None:
             raise NotFoundError(f"there is no peer {node_id}")
         return link
 
     def meant(self, node_id: int | None) -> list[Link]:
-        """Return the link to one peer, or with None all links.
-
-        Raises:
-            NotFoundError: No such peer.
-        """
+        """Return the link to one peer, as `found` does, or with None all links."""
         return list(self.all.values()) if node_id is None else [self.found(node_id)]
 
     async def add(
@@ -189,10 +169,7 @@ class LinkRegistry:
     ) -> PeerState:
         """Link to a node, or change the link to it if there is one.
 
-        Args:
-            address: The node's address.
-            changes: Fields of the record.
-            node_id: Id of the node that answers there; None when none answers.
+        ``changes`` are fields of the record; ``node_id`` is None if no node answers there.
         """
         async with self._lock:
             link = self._at(address) if node_id is None else self._meant(address, node_id)
@@ -211,17 +188,10 @@ class LinkRegistry:
     async def change(
         self, node_id: int, changes: dict[str, object], there: int | None
     ) -> PeerState:
-        """Change a link.
+        """Change fields of a link's record, all or none.
 
-        Args:
-            node_id: The peer that it leads to.
-            changes: Fields of the record.
-            there: Id of the node that answers at the new address; None if the address does not
-                change or no node answers.
-
-        Raises:
-            ConflictError: Another node answers at the new address; nothing was changed.
-            NotFoundError: No such peer.
+        ``there`` is the node that answers at the new address, if there is a new one and any does.
+        ConflictError if the link may not lead to it.
         """
         async with self._lock:
             link = self.found(node_id)
@@ -247,9 +217,7 @@ class LinkRegistry:
     async def claim(self, link: Link, node_id: int) -> None:
         """Check that a link may lead to the node that answers at its address.
 
-        Raises:
-            ConflictError: The link leads to another node, or that node has a link already. The
-                task `_follow` then moves links to where their nodes answer.
+        After a ConflictError, the task `_follow` moves links to where their nodes answer.
         """
         if not await self._may_be(link, node_id):
             self._met[link.record.address] = node_id
@@ -429,12 +397,6 @@ class PeerDiscovery:
     """
 
     def __init__(self, context: LinkContext, helpers: Callable[[], list[Remote]]) -> None:
-        """Begin without known addresses.
-
-        Args:
-            context: Dependencies shared by all links.
-            helpers: Returns a new `Remote` for each active peer; the caller closes them.
-        """
         self._context = context
         self._helpers = helpers
         self._heard: dict[int, str] = {}
@@ -449,9 +411,7 @@ class PeerDiscovery:
     async def find(self, link: LinkRecord, vacant: list[str]) -> str | None:
         """Return an address at which the node of a link answers; None if none is found.
 
-        Args:
-            link: The link.
-            vacant: Addresses at which the nodes of other links answered, but no longer do.
+        At the addresses in ``vacant``, the nodes of other links answered, but no longer do.
         """
         if link.node_id is None:
             return None
@@ -544,12 +504,8 @@ def seen_back(direction: str) -> str:
 async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
     """Have a peer set its link to this node to the same direction, seen from there.
 
-    Nothing is to be done if it has no such link.
-
-    Args:
-        remote: The peer.
-        node_id: This node.
-        direction: The direction of the link here.
+    Nothing is to be done if it has no such link. ``node_id`` and ``direction`` are those of this
+    node.
     """
     body = msgspec.json.encode(PeerPatch(direction=seen_back(direction)))
     with suppress(NotFoundError):
@@ -583,13 +539,7 @@ class PresenceWatch:
         wall: WallClock,
         heartbeat_s: int,
     ) -> None:
-        """Prepare; `run` watches.
-
-        Args:
-            links: Returns the links of this node.
-            wall: The clock; it goes on while this machine is suspended, unlike the monotonic one.
-            heartbeat_s: Seconds between two looks.
-        """
+        """The wall clock goes on while this machine is suspended, unlike the monotonic one."""
         self._links = links
         self._wall = wall
         self._heartbeat_s = heartbeat_s

@@ -96,13 +96,7 @@ _log = get_logger(__name__)
 
 
 async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) -> None:
-    """Connect a link, and again whenever the connection is lost; runs until cancelled.
-
-    Args:
-        link: The link.
-        find: Called after each failure, to find the node's new address.
-        versionless: Speaks with peers that tell no versions.
-    """
+    """Connect a link, and again whenever the connection is lost; runs until cancelled."""
     mark = await bridge.run(LinkBook(link.context.repository).cursor, link.record)
     link.status.recall(mark.synced_at if mark else None)
     while True:
@@ -125,11 +119,7 @@ async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) 
 
 
 async def _connect(link: Link, versionless: VersionlessPeers) -> None:
-    """Run one session with the node at the address of a link, until the connection ends.
-
-    Raises:
-        AeorError: The reason why it ended.
-    """
+    """Run one session with the node at the address of a link, until the connection ends."""
     remote = link.context.dial(link.record.address)
     remote.throttle = link.throttle
     link.remote = remote
@@ -172,9 +162,7 @@ class NodeSession:
     async def unsettled(self) -> str | None:
         """Check which node answers and compare the clocks; return why data may not flow, or None.
 
-        Raises:
-            NotFoundError: The node knows no clock probe; it may tell no versions.
-            AeorError: The peer does not answer, or another node answers.
+        NotFoundError says that the node knows no clock probe: it may tell no versions.
         """
         link, absence = self._link, self._context.absence
         try:
@@ -192,12 +180,7 @@ class NodeSession:
         return reason
 
     async def exchange(self) -> None:
-        """Exchange files for as long as the clocks agree.
-
-        Raises:
-            ClockOffError: The clocks no longer agree.
-            AeorError: Anything else that ends the connection.
-        """
+        """Exchange files until the connection ends, or the clocks disagree (`ClockOffError`)."""
         link, context = self._link, self._context
         self._asks_at = asyncio.get_running_loop().time()
         self._wants_echo = True
@@ -428,23 +411,14 @@ class PeerClock:
         self._samples.clear()
 
     def rests(self, told_ms: int) -> bool:
-        """Take in a heartbeat; return whether the clock needs no probe now.
-
-        Args:
-            told_ms: What the peer's clock showed.
-        """
+        """Take in the time that a heartbeat tells; return whether the clock needs no probe now."""
         self._beats += 1
         ahead_ms = told_ms - self._wall.now_ms()
         is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
         return is_expected and self._beats < REST_BEATS
 
     async def probe(self, remote: Remote) -> ClockReply:
-        """Compare the clocks once; return the answer, which names the peer's node id.
-
-        Raises:
-            UnavailableError: The peer did not answer in time.
-            BadRequestError: The answer makes no sense.
-        """
+        """Compare the clocks once; return the answer, which names the peer's node id."""
         self._beats = REST_BEATS  # until it is answered
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
         reply = await remote.clock(int(sent))
@@ -469,7 +443,6 @@ class CycleNotes:
     """
 
     def __init__(self) -> None:
-        """Begin without any."""
         self._waiting: deque[CycleTold] = deque(maxlen=MAX_CYCLES)
         self._taken: Taken | None = None
         self._told: Taken | None = None

@@ -41,18 +41,6 @@ class LinkStatus:
     """The status of one link, in memory only. Belongs to the event loop.
 
     Times are milliseconds since the Unix epoch.
-
-    Attributes:
-        state: Its state.
-        clock: Estimated offset, round trip and jitter of the peer's clock.
-        cycles: Counts and times of its cycles.
-        synced_at: When this node last had everything of the peer's; None if never.
-        behind_since: Since when this node may lack changes of the peer's; None while it has all.
-        is_forced: Whether the link is active only because a person forced it.
-        offered_at: When this node last took everything that the peer pushed; None if the peer did
-            not push.
-        awaited: Free bytes needed for the smallest file that did not fit on this node's disk; 0
-            if all fitted.
     """
 
     def __init__(self, wall: WallClock, *, is_paused: bool) -> None:
@@ -60,12 +48,17 @@ class LinkStatus:
         self.state = LinkState.PAUSED if is_paused else LinkState.DISCONNECTED
         self.clock = ClockEstimate()
         self.cycles = SyncStatus()
+        # When this node last had everything of the peer's; None if never.
         self.synced_at: int | None = None
-        self.is_forced = False
+        self.is_forced = False  # whether the link is active only because a person forced it
+        # When this node last took everything that the peer pushed; None if the peer did not push.
         self.offered_at: int | None = None
+        # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
+        # fitted.
         self.awaited = 0
         self._wall = wall
         self._since = wall.now_ms()
+        # Since when this node may lack changes of the peer's; None while it has all.
         self.behind_since: int | None = self._since
         self._news_at: int | None = None
         self._is_trying = False
@@ -74,10 +67,7 @@ class LinkStatus:
     def step(self, record: LinkRecord, event: LinkEvent, reason: str | None = None) -> None:
         """Change the state as `next_state` says; events that do not fit the state are ignored.
 
-        Args:
-            record: The record of the link, for the log.
-            event: The event.
-            reason: Why the link is not active afterwards, or why it would not be if not forced.
+        ``reason`` says why the link is not active afterwards, or would not be if not forced.
         """
         state = next_state(self.state, event)
         if state is None:
@@ -125,11 +115,8 @@ class LinkStatus:
     def note_room(self, record: LinkRecord, awaited: int, *, is_whole: bool) -> None:
         """Record how much room the files need that a cycle left out because the disk is full.
 
-        Args:
-            record: The record of the link, for the log.
-            awaited: Free bytes needed for the smallest of these files; 0 without any.
-            is_whole: Whether the cycle began at the recorded cursor. If not, files left out by
-                earlier cycles still wait.
+        Unless the cycle began at the recorded cursor (``is_whole``), files that earlier cycles
+        left out still wait.
         """
         before, others = self.awaited, 0 if is_whole else self.awaited
         self.awaited = min(filter(None, (awaited, others)), default=0)
@@ -260,10 +247,8 @@ class PeerPresence:
     def look(self, missed_s: float, *, is_connected: bool) -> None:
         """Judge the silence of the peer.
 
-        Args:
-            missed_s: Seconds up to now in which this node did not listen.
-            is_connected: Whether the peer has promised this node signs of life. They say more than
-                its calls, so these do not count.
+        In the last ``missed_s`` this node did not listen. A connected peer has promised signs of
+        life. They say more than its calls, so these do not count then.
         """
         now = self._now()
         if missed_s:

@@ -28,18 +28,11 @@ class Session(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StatesRequest:
-    """The request of a versionless peer for what changed here.
+    """The request of a versionless peer for what changed here."""
 
-    Attributes:
-        since: What it got in place of a root with the last answer, in hex; None to begin.
-        root: Its own root.
-        host: The IP address that the request came from.
-        reader_filter: What it asks for.
-    """
-
-    since: str | None
-    root: str
-    host: str
+    since: str | None  # what it got in place of a root with the last answer, in hex; None to begin
+    root: str  # its own root
+    host: str  # the IP address that the request came from
     reader_filter: ReaderFilter
 
 
@@ -49,10 +42,8 @@ class VersionlessPeers(Protocol):
     async def connect(self, link: Link, remote: Remote) -> Session:
         """Find out who answers at the address of a link, and begin a session.
 
-        It sets `Link.versionless`, which holds until the connection ends.
-
-        Raises:
-            AeorError: Nobody answers with whom files can be exchanged.
+        It sets `Link.versionless`, which holds until the connection ends. AeorError if nobody
+        answers with whom files can be exchanged.
         """
 
     async def tell(
@@ -60,14 +51,8 @@ class VersionlessPeers(Protocol):
     ) -> DiffReply | StatesRequest:
         """Return the answer to a request.
 
-        Args:
-            links: The links of this node.
-            rights: Where nodes may write.
-            request: The request.
-
-        Returns:
-            The answer. If no link leads to the peer, what to tell any client that asks: the
-            request, limited to what the peer is given.
+        If no link leads to the peer, return the request instead, limited to what the peer is
+        given: it is answered like that of any client.
         """
 
     async def doubt(self) -> None:

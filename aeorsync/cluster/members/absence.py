@@ -111,38 +111,24 @@ class Return(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The result of comparing this node with a peer.
+    """The result of comparing this node with a peer."""
 
-    Attributes:
-        entries: Entries that are live here, and that the peer deleted.
-        deletions: For those whose deletion it still has, what the author of that had seen.
-        outlived: Tombstones here that do not count, since the peer was in another cluster and has
-            the files.
-        is_sure: Whether the answer is reliable: the peer knows every version of this node, and was
-            not away for long itself.
-    """
-
+    # Entries that are live here, and that the peer deleted.
     entries: Entries = field(default_factory=dict)
+    # For those whose deletion it still has, what the author of that had seen.
     deletions: dict[bytes, Vector] = field(default_factory=dict)
+    # Tombstones here that do not count, since the peer was in another cluster and has the files.
     outlived: list[tuple[bytes, Entry]] = field(default_factory=list)
+    # Whether the answer is reliable: the peer knows every version of this node, and was not away
+    # for long itself.
     is_sure: bool = True
 
 
 class Absence:
-    """Checks whether this node was away for long. Belongs to one event loop.
-
-    Attributes:
-        is_over: Whether this node may exchange files.
-    """
+    """Checks whether this node was away for long. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, wall: WallClock, retention_s: float | None) -> None:
-        """Prepare; `begin` checks.
-
-        Args:
-            repository: This node's files.
-            wall: The clock.
-            retention_s: Seconds after which a tombstone may be dropped; None for never.
-        """
+        """Prepare; `begin` checks. Without ``retention_s``, tombstones are never dropped."""
         self._repository = repository
         self._wall = wall
         self._retention_s = retention_s
@@ -153,7 +139,7 @@ class Absence:
         self._found: Entries | None = None
         self._is_apart = False
         self._began = wall.monotonic()
-        self.is_over = True
+        self.is_over = True  # whether this node may exchange files
 
     async def begin(self) -> None:
         """Read when this node last ran and which decision is open, and check the clock."""
@@ -197,11 +183,9 @@ class Absence:
         return Return(self._since, len(paths), tuple(sorted(paths)[:EXAMPLES]), self._is_apart)
 
     async def require_over(self) -> None:
-        """Check that this node may exchange files.
+        """Raise AwayError if this node may not exchange files yet.
 
-        Raises:
-            AwayError: It may not yet. The text names no path, since the caller may not be allowed
-                to see all of them.
+        The text names no path, since the caller may not be allowed to see all of them.
         """
         await self.review()
         if not self.is_over:
@@ -213,9 +197,7 @@ class Absence:
     async def look(self, node_id: int, dial: Callable[[], Remote]) -> None:
         """If this node was away, ask a peer which files it deleted, before any exchange with it.
 
-        Raises:
-            AwayError: A person has to decide first, or another node has to answer.
-            AeorError: The peer does not answer.
+        AwayError if a person has to decide first, or another node has to answer.
         """
         await self.review()
         if self.is_over:
@@ -235,13 +217,8 @@ class Absence:
     async def decide(self, *, deletes: bool, author: int = NOBODY) -> int:
         """Carry out a person's decision and go on; return how many files were deleted.
 
-        Args:
-            deletes: Delete the files here that the others deleted; otherwise they come back on all
-                nodes.
-            author: Who decides; see `core.dots`.
-
-        Raises:
-            ConflictError: There is nothing to decide, or not yet.
+        Files that the others deleted are deleted here, too, or else come back on all nodes.
+        ConflictError if there is nothing to decide, or not yet.
         """
         if self.is_over:
             raise ConflictError("there is nothing to decide: this node exchanges files already")
@@ -398,15 +375,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
     `core.replication.deleted_elsewhere` decides about each. The vector is requested first, so
     every version it covers is in the trees that are compared afterwards. Nothing is taken over.
     Each request is marked as a *look*, which a peer answers even while it exchanges nothing
-    itself.
-
-    Args:
-        repository: This node's files.
-        remote: The peer.
-        apart: Whether the two were in different clusters until now.
-
-    Raises:
-        AeorError: The peer does not answer, or its trees change faster than they can be read.
+    itself. ``apart`` says that the two were in different clusters until now.
     """
     for attempt in range(_PASSES):
         await asyncio.sleep(attempt * _BREATH_S)
@@ -506,12 +475,7 @@ async def _descend(
 ) -> None:
     """Pass all differences between one of this node's trees and the peer's to ``take``.
 
-    Args:
-        repository: This node's files.
-        remote: The peer.
-        root: Root of the peer's tree.
-        take: Called in a thread with a view of this node and the differences.
-        which: 0 for the live tree, 1 for tombstones.
+    That is called in a thread. ``which`` is 0 for the live tree, and 1 for tombstones.
     """
     descent = Descent(root)
 

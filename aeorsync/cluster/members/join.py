@@ -67,33 +67,22 @@ _SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
 
 @dataclass(frozen=True, slots=True)
 class Joining:
-    """The node that wants to join.
-
-    Attributes:
-        node_id: This node's id.
-        own_url: Base URL at which the cluster can reach this node.
-        label: This node's name, for people.
-        name: The name that somebody chose for it; None if it is called like its host.
-    """
+    """The node that wants to join."""
 
     node_id: int
-    own_url: str
-    label: str | None = None
+    own_url: str  # base URL at which the cluster can reach this node
+    label: str | None = None  # this node's name, for people
+    # The name that somebody chose for it; None if it is called like its host.
     name: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class JoinResult:
-    """What a new member gets from the node it asked.
-
-    Attributes:
-        signing_key: The cluster's key.
-        responding_node_id: Id of the node that answered.
-        is_foreign: Whether that is a versionless peer, whose API keys are not valid here.
-    """
+    """What a new member gets from the node it asked."""
 
     signing_key: SigningKey
     responding_node_id: int
+    # Whether that is a versionless peer, whose API keys are not valid here.
     is_foreign: bool = False
 
 
@@ -105,8 +94,7 @@ def dial(address: str, mint: Mint | None) -> Remote:
 def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
     """Return a `dial` that trusts other certificates than the system's.
 
-    Args:
-        trust: Returns what decides that; called for ``https`` addresses only.
+    ``trust`` is called for ``https`` addresses only.
     """
 
     def dial(address: str, mint: Mint | None) -> Remote:
@@ -119,14 +107,8 @@ def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
 async def join(target: str, secret: str, joining: Joining, dial: Dial = dial) -> JoinResult:
     """Join the cluster of the node at ``target``.
 
-    Args:
-        target: Base URL of that node.
-        secret: A root API key, or a root token.
-        joining: This node.
-        dial: Makes a `Remote` for an address.
-
-    Raises:
-        StartupError: The cluster refused this node, or did not answer.
+    ``secret`` is a root API key, or a root token. StartupError if the cluster refuses this node,
+    or does not answer.
     """
     request = JoinRequest(joining.own_url, joining.label, joining.node_id)
     with refusals():
@@ -148,17 +130,9 @@ async def with_code(
 ) -> tuple[str, str | None]:
     """Trade a short code for what it takes to join; a key or a token comes back as it is.
 
-    Args:
-        address: Base URL of the node to join, which made the code.
-        secret: What was given to join with.
-        known: Fingerprint of the authority of its cluster, if it is known.
-        name: What this machine is called.
-
-    Returns:
-        A root token or key, and the fingerprint.
-
-    Raises:
-        StartupError: The code is wrong or has ended, or the node does not answer.
+    Returns a root token or key, and the fingerprint of the cluster's authority, which may be
+    ``known`` already. ``name`` is that of this machine. StartupError if the code is wrong or has
+    ended, or the node does not answer.
     """
     if not looks_like_code(secret):
         return secret, known
@@ -177,11 +151,7 @@ async def with_code(
 
 @contextmanager
 def refusals() -> Iterator[None]:
-    """Turn errors of requests to the cluster that is to be joined into startup errors.
-
-    Raises:
-        StartupError: The cluster refused, or did not answer.
-    """
+    """Turn errors of requests to the cluster that is to be joined into startup errors."""
     try:
         yield
     except UntrustedError as error:
@@ -221,8 +191,7 @@ async def _is_versionless(remote: Remote) -> bool:
 async def token_for(address: str, secret: str, dial: Dial) -> str:
     """Return a token for the node at ``address``; ``secret`` is one, or a key to get one with.
 
-    Raises:
-        UnauthorizedError: It can be neither, so nothing is sent.
+    If it can be neither, nothing is sent.
     """
     if not (secret.isascii() and secret.isprintable()):
         raise UnauthorizedError(f"what was given for {address} is no API key")
@@ -236,11 +205,7 @@ async def token_for(address: str, secret: str, dial: Dial) -> str:
 
 
 class MergeError(StartupError):
-    """Joining would merge two clusters.
-
-    Attributes:
-        lines: Sentences that tell a person what that means.
-    """
+    """Joining would merge two clusters; ``lines`` tell a person what that means."""
 
     def __init__(self, lines: Sequence[str]) -> None:
         self.lines = tuple(lines)
@@ -250,23 +215,14 @@ class MergeError(StartupError):
 
 @dataclass(frozen=True, slots=True)
 class ClusterContents:
-    """Counts of what a node has that a merge would share.
+    """Counts of what a node has that a merge would share."""
 
-    Attributes:
-        files: Files, folders and symlinks.
-        companions: Other members of its cluster.
-        users: Users.
-        keys: API keys.
-        snapshots: Snapshots.
-        linked: Addresses of the nodes it is linked to.
-    """
-
-    files: int
-    companions: int
+    files: int  # files, folders and symlinks
+    companions: int  # other members of its cluster
     users: int
     keys: int
     snapshots: int
-    linked: tuple[str, ...]
+    linked: tuple[str, ...]  # addresses of the nodes it is linked to
 
     @property
     def is_nothing(self) -> bool:
@@ -303,17 +259,11 @@ def contents_of_cluster(repository: Repository) -> ClusterContents:
 
 @dataclass(frozen=True, slots=True)
 class _Cluster:
-    """The cluster that is to be joined.
+    """The cluster that is to be joined."""
 
-    Attributes:
-        name: Its name; empty if the node does not send it.
-        names: Its present and former names.
-        is_ours: Whether it accepts tokens signed with this node's key.
-    """
-
-    name: str
-    names: frozenset[str]
-    is_ours: bool
+    name: str  # its name; empty if the node does not send it
+    names: frozenset[str]  # its present and former names
+    is_ours: bool  # whether it accepts tokens signed with this node's key
 
 
 async def require_consent(
@@ -324,19 +274,11 @@ async def require_consent(
     ours: Mint | None,
     dial: Dial,
 ) -> None:
-    """Check that joining would merge no two clusters.
+    """Raise `MergeError` if joining the node at ``target`` would merge two clusters.
 
-    Args:
-        repository: This node's files.
-        names: The present name of this node's cluster, then its former names.
-        target: Base URL of the node whose cluster is to be joined.
-        secret: A root key or root token of that cluster.
-        ours: Makes tokens that this node's own cluster accepts; None if it has no key yet.
-        dial: Makes a `Remote` for an address.
-
-    Raises:
-        MergeError: Joining would merge two clusters.
-        StartupError: The node to join does not answer, or refuses the key.
+    ``names`` are the present name of this node's cluster, then its former ones. ``secret`` is a
+    root key or token of the other cluster; ``ours`` makes tokens that this node's own accepts, and
+    is None if it has no key yet.
     """
     has = await bridge.run(contents_of_cluster, repository)
     if has.is_nothing:
@@ -348,11 +290,7 @@ async def require_consent(
 
 
 async def _look(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cluster:
-    """Ask a node for the name of its cluster; nothing changes there.
-
-    Raises:
-        AeorError: The node does not answer, or refuses the key.
-    """
+    """Ask a node for the name of its cluster; nothing changes there."""
     token = await token_for(address, secret, dial)
     remote = dial(address, lambda: token)
     try:

@@ -84,10 +84,6 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
     """Return what a node would leave behind if it left now.
 
     Blocking; where folders limit their copies, it reads the names of all files.
-
-    Args:
-        repository: The files.
-        node_id: The node that would leave.
     """
     placement = repository.placement
     gone = Members(repository).gone() | placement.roles.leaving() - {node_id}

@@ -62,22 +62,9 @@ _log = get_logger(__name__)
 
 
 class Roster:
-    """The members of the cluster. Belongs to one event loop.
-
-    Attributes:
-        node_id: This node's id.
-        twins: Detects copies of other nodes.
-        revocations: The certificates that were revoked.
-        facts: What the members say about themselves.
-    """
+    """The members of the cluster. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, own: NodeFacts | None = None) -> None:
-        """Read the members from a repository, and follow its changes.
-
-        Args:
-            repository: It holds the records of the members.
-            own: What this node says about itself.
-        """
         self.revocations = Revocations(repository)
         self._repository = repository
         self.facts = NodeFactsBook(repository, own)
@@ -97,9 +84,7 @@ class Roster:
     def introduce(self, remote: Remote, at: str | None) -> Remote:
         """Have all calls to a node say which node makes them, and return ``remote``.
 
-        Args:
-            remote: The other node.
-            at: The address of this one; see `wire.headers.AT_HEADER`.
+        For ``at``, see `wire.headers.AT_HEADER`.
         """
         shown = self.revocations.shown(self.node_id)
         return remote.introduce(self.node_id, self._repository.epoch, at, shown)
@@ -137,8 +122,7 @@ class Roster:
     async def admit(self, node_id: int) -> None:
         """Record a node, and this node, as members if they are not yet; durable on return.
 
-        Raises:
-            RemovedError: One of the two was removed from the cluster.
+        RemovedError if one of the two was removed from the cluster.
         """
         pair = (self.node_id, node_id)
         for node in pair:
@@ -156,11 +140,9 @@ class Roster:
         return member is not None and member.is_removed
 
     async def refuse_removed(self, node_id: int) -> None:
-        """Check that a node was not removed from the cluster, nor its certificate revoked.
+        """Raise RemovedError if a node was removed from the cluster.
 
-        Raises:
-            RemovedError: The node was removed.
-            RevokedError: Its certificate was revoked, and it has shown no newer one.
+        RevokedError if its certificate was revoked, and it has shown no newer one.
         """
         self.revocations.refuse(node_id, None)
         if await self.is_removed(node_id):
@@ -168,12 +150,7 @@ class Roster:
             raise RemovedError(f"{who} {_WAY_BACK}")
 
     async def remove(self, node_id: int, by: Intent = OURS) -> Membership:
-        """Remove a node from the cluster for ever; removing it again changes nothing.
-
-        Raises:
-            NotFoundError: The node is no member.
-            ConflictError: It is this node itself.
-        """
+        """Remove a node from the cluster for ever; removing it again changes nothing."""
         if node_id == self.node_id:
             raise ConflictError("a node cannot remove itself; ask another node of the cluster")
         known = await self.members()
@@ -194,21 +171,13 @@ class Roster:
 
 @dataclass(slots=True)
 class _Node:
-    """The runs of one node.
+    """The runs of one node."""
 
-    Attributes:
-        run: The accepted run.
-        since: When its first request came.
-        heard: When its last request came.
-        past: Earlier runs.
-        copies: Runs that are refused as copies.
-    """
-
-    run: int
-    since: float
-    heard: float
+    run: int  # the accepted one
+    since: float  # when its first request came
+    heard: float  # when its last request came
     past: list[int] = field(default_factory=list)
-    copies: set[int] = field(default_factory=set)
+    copies: set[int] = field(default_factory=set)  # runs that are refused as copies
 
 
 class DuplicateNodes:
@@ -235,20 +204,12 @@ class DuplicateNodes:
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
-        """Begin without known runs.
-
-        Args:
-            now: Returns the seconds of a monotonic clock.
-        """
+        """``now`` returns the seconds of a monotonic clock."""
         self._now = now
         self._nodes: dict[int, _Node] = {}
 
     def hear(self, node_id: int, run: int) -> None:
-        """Record that a run of a node sent a request.
-
-        Raises:
-            TwinError: The run is a copy.
-        """
+        """Record that a run of a node sent a request; TwinError if the run is a copy."""
         now = self._now()
         node = self._nodes.setdefault(node_id, _Node(run, now, now))
         if run in node.copies and now - node.heard > SILENT_S:

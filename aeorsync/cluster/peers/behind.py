@@ -27,16 +27,11 @@ PATIENCE_MS: Final = 60_000
 
 @dataclass(frozen=True, slots=True)
 class SyncHealth:
-    """How well this node keeps up with its peers.
+    """How well this node keeps up with its peers."""
 
-    Attributes:
-        unhealthy: Node ids of peers from which data should come, but does not.
-        laggy: Node ids of peers from which data comes too slowly.
-        mean_lag_ms: For how long this node is behind the peers from which data comes, on average.
-    """
-
-    unhealthy: tuple[int, ...]
-    laggy: tuple[int, ...]
+    unhealthy: tuple[int, ...]  # node ids of peers from which data should come, but does not
+    laggy: tuple[int, ...]  # node ids of peers from which data comes too slowly
+    # For how long this node is behind the peers from which data comes, on average.
     mean_lag_ms: int
 
     @property
@@ -57,11 +52,7 @@ def lag_ms(peer: PeerState, now_ms: int) -> int:
 def sync_health(peers: Iterable[PeerState], now_ms: int, started_ms: int) -> SyncHealth:
     """Rate the links of this node.
 
-    Args:
-        peers: The state of each link.
-        now_ms: The present time, in milliseconds since the Unix epoch.
-        started_ms: When this node was ready, in milliseconds since the Unix epoch. Earlier time
-            does not count, since no peer could reach it.
+    Time before this node was ready (``started_ms``) does not count: no peer could reach it.
     """
     unhealthy: list[int] = []
     laggy: list[int] = []
@@ -88,15 +79,9 @@ def pending_paths(
     """Return the paths of which a peer may have versions that it has not sent to this node yet.
 
     A folder client may hold a version that this node has never seen. Either a peer is about to
-    send it, or this node was restored from a backup and has lost it.
-
-    Args:
-        paths: Paths at which a client holds a version that this node has never seen.
-        peers: The state of this node's links.
-        now_ms: Milliseconds since the Unix epoch.
-        ahead: Those of the paths at which the client's version replaces all that this node has. If
-            only this node's own filters hide it, there is nothing to wait for: the client can
-            upload it.
+    send it, or this node was restored from a backup and has lost it. At the paths in ``ahead``,
+    the client's version replaces all that this node has. If only this node's own filters hide it,
+    there is nothing to wait for: the client can upload it.
     """
     if any(_has_more(peer, now_ms) for peer in peers):
         return list(paths)

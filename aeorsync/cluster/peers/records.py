@@ -53,50 +53,37 @@ class Direction(Enum):
 
 
 class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored record of a link.
+    """The stored record of a link."""
 
-    Attributes:
-        id: Id of the link on this node; stands in for the peer's node id until that is known.
-        address: Base URL of the peer without a trailing slash.
-        others: Earlier addresses of the peer, latest first.
-        node_id: The peer's node id; None until the peer has answered or a person has given it.
-        label: Name for people.
-        sync_paths: Globs of the paths that are pulled and pushed; None for all.
-        enabled: False while a person keeps the link paused.
-        added_at: When the link was added, in milliseconds since the Unix epoch.
-        excludes: Globs of exceptions, which are neither pulled nor pushed; None for no exception.
-        direction: Which way data moves.
-        compression: How the peer compresses its answers; None as this node's settings say.
-        bandwidth_limit: Thousands of bytes a second, pulled and pushed; 0 for no limit, None as
-            this node's settings say.
-        given_paths: Globs of the paths that the peer says it sends this node; None for all.
-        given_excludes: Globs of exceptions, which it does not send; None for no exception.
-        keeps_back: Whether these filters have hidden any entry from this node.
-        start_time: Files last written before it are not pulled at first, see `core.start_times`;
-            milliseconds since the Unix epoch, None for all files.
-        said_filters: In a link that was narrowed for a cycle (`cluster.peers.scope`) the filters
-            that a person gave it; None in a stored one.
-        meshed: Whether this node made the link by itself (`cluster.links.mesh`), and nobody has
-            said anything about it.
-    """
-
-    id: int
-    address: str
+    id: int  # id of the link on this node; stands in for the peer's node id until that is known
+    address: str  # base URL without a trailing slash
+    # The peer's node id; None until the peer has answered or a person has given it.
     node_id: int | None = None
     label: str | None = None
+    # Globs of the paths that are pulled and pushed; None for all.
     sync_paths: tuple[str, ...] | None = None
-    enabled: bool = True
-    added_at: int = 0
-    excludes: tuple[str, ...] | None = None
+    enabled: bool = True  # false while a person keeps the link paused
+    added_at: int = 0  # in milliseconds since the Unix epoch
+    excludes: tuple[str, ...] | None = None  # globs of exceptions
     direction: Direction = Direction.BOTH
-    compression: Encoding | None = None
+    compression: Encoding | None = None  # None as this node's settings say
+    # Thousands of bytes a second, pulled and pushed; 0 for no limit, None as this node's settings
+    # say.
     bandwidth_limit: int | None = None
+    # Globs of the paths that the peer says it sends this node; None for all.
     given_paths: tuple[str, ...] | None = None
+    # Globs of exceptions, which it does not send; None for no exception.
     given_excludes: tuple[str, ...] | None = None
-    others: tuple[str, ...] = ()
-    keeps_back: bool = False
+    others: tuple[str, ...] = ()  # earlier addresses of the peer, latest first
+    keeps_back: bool = False  # whether these filters have hidden any entry from this node
+    # Files last written before it are not pulled at first, see `core.start_times`; milliseconds
+    # since the Unix epoch, None for all files.
     start_time: int | None = None
+    # In a link that was narrowed for a cycle (`cluster.peers.scope`) the filters that a person
+    # gave it; None in a stored one.
     said_filters: Filters | None = None
+    # Whether this node made the link by itself (`cluster.links.mesh`), and nobody has said
+    # anything about it.
     meshed: bool = False
 
     @property
@@ -117,11 +104,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         return (to_glob(self.start_time), *(self.excludes or ()))
 
     def check(self) -> None:
-        """Check that the peer can read all exceptions.
-
-        Raises:
-            BadRequestError: There are too many.
-        """
+        """Raise BadRequestError if there are more exceptions than the peer can read."""
         if len(self.exceptions or ()) > MAX_FILTERS:
             text = f"a link with a start_time has at most {MAX_FILTERS - 1} excludes"
             raise BadRequestError(f"{text}; nothing was changed")
@@ -186,23 +169,14 @@ _TERMS: Final[dict[str, object]] = {
 
 
 class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """How far this node has pulled from a peer.
-
-    Attributes:
-        node_id: The peer's node id.
-        database: Id of the peer's database.
-        sync_paths: `LinkRecord.sync_paths` during these pulls.
-        cursor: The cursor that the peer issued.
-        synced_at: When it was recorded, in milliseconds since the Unix epoch.
-        excludes: `LinkRecord.exceptions` during these pulls.
-    """
+    """How far this node has pulled from a peer."""
 
     node_id: int
-    database: int
-    sync_paths: tuple[str, ...] | None
+    database: int  # id of the peer's
+    sync_paths: tuple[str, ...] | None  # `LinkRecord.sync_paths` during these pulls
     cursor: str
-    synced_at: int
-    excludes: tuple[str, ...] | None = None
+    synced_at: int  # in milliseconds since the Unix epoch
+    excludes: tuple[str, ...] | None = None  # `LinkRecord.exceptions` during these pulls
 
     def fits(self, link: LinkRecord, database: int) -> bool:
         """Return whether the next pull may go on from here; not if filters or database changed."""
@@ -214,25 +188,15 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """How far this node has pushed to a peer.
-
-    Attributes:
-        node_id: The peer's node id.
-        database: Id of the peer's database.
-        offered: This node's filters during these pushes.
-        taken: The peer's filters.
-        cursor: Position in this node's feed, or in a listing (`core.replication.cursors`).
-        receipt: The peer's receipt, by which it later recognises that it got so far.
-        pushed_at: When this was recorded, in milliseconds since the Unix epoch.
-    """
+    """How far this node has pushed to a peer."""
 
     node_id: int
-    database: int
-    offered: Filters
-    taken: Filters
-    cursor: str
-    receipt: str | None
-    pushed_at: int
+    database: int  # id of the peer's
+    offered: Filters  # this node's filters during these pushes
+    taken: Filters  # the peer's filters
+    cursor: str  # position in this node's feed, or in a listing (`core.replication.cursors`)
+    receipt: str | None  # the peer's receipt, by which it later recognises that it got so far
+    pushed_at: int  # in milliseconds since the Unix epoch
 
     def fits(self, link: LinkRecord, database: int) -> bool:
         """Return whether the next push may go on from here; not if filters or database changed."""
@@ -262,11 +226,7 @@ class LinkBook:
         return sorted(map(_read, notes), key=lambda record: (record.added_at, record.id))
 
     def save(self, link: LinkRecord) -> None:
-        """Store a link; durable on return.
-
-        Raises:
-            BadRequestError: It has too many filters.
-        """
+        """Store a link; durable on return. BadRequestError if it has too many filters."""
         link.check()
         fields = {name: value for name, value in asdict(link).items() if value is not None}
         _LINKS.at(str(link.id)).write(self._repository, fields | _FORM)
@@ -443,32 +403,23 @@ def is_id(number: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class LinkDefaults:
-    """What this node's settings say about all its links.
+    """What this node's settings say about all its links."""
 
-    Attributes:
-        compression: How a peer compresses its answers, if its link does not say.
-        bandwidth_limit: Thousands of bytes a second over a link that does not say; 0 for no limit.
-        auto_sync: Whether files are exchanged without anybody asking for it.
-        detector: The numbers by which a peer that is silent is suspected.
-        replace_after_s: Seconds after which others take over the copies of a node that is away.
-    """
-
+    # How a peer compresses its answers, if its link does not say.
     compression: Encoding = Encoding.ZSTD
+    # Thousands of bytes a second over a link that does not say; 0 for no limit.
     bandwidth_limit: int = 0
-    auto_sync: bool = True
+    auto_sync: bool = True  # whether files are exchanged without anybody asking for it
+    # The numbers by which a peer that is silent is suspected.
     detector: DetectorSettings = field(default_factory=DetectorSettings)
+    # Seconds after which others take over the copies of a node that is away.
     replace_after_s: float = 600.0
 
 
 def parse_terms(terms: PeerTerms, now_ms: int) -> dict[str, object]:
     """Return the fields of a `LinkRecord` that ``terms`` sets, with their values.
 
-    Args:
-        terms: What was said of the link.
-        now_ms: The time, in milliseconds since the Unix epoch.
-
-    Raises:
-        BadRequestError: A value is not allowed; the text names those that are.
+    The BadRequestError for a value that is not allowed names those that are.
     """
     parsers: dict[str, Callable[[Any], object]] = {
         **_PARSERS,
@@ -488,22 +439,14 @@ def news(record: LinkRecord, changes: dict[str, object]) -> dict[str, object]:
 
 
 def parse_label(text: str | None) -> str | None:
-    """Return a checked label; None for an empty one.
-
-    Raises:
-        BadRequestError: The label is too long or not printable.
-    """
+    """Return a checked label; None for an empty one."""
     if text is not None and not is_label(text):
         raise BadRequestError(f"a label has at most {MAX_LABEL} printable characters")
     return text or None
 
 
 def parse_filters(globs: Sequence[str] | None) -> tuple[str, ...] | None:
-    """Return checked globs; None and an empty list both mean all paths.
-
-    Raises:
-        BadRequestError: One is malformed, or there are too many.
-    """
+    """Return checked globs; None and an empty list both mean all paths."""
     if not globs:
         return None
     read = read_globs(globs)
@@ -549,17 +492,11 @@ _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Removal:
-    """The result of removing a link.
-
-    Attributes:
-        node_id: The peer's node id.
-        peer_told: Whether the peer has removed its link to this node, too.
-        reason: Why the peer could not be told; None if it was.
-    """
+    """The result of removing a link."""
 
     node_id: int
-    peer_told: bool
-    reason: str | None = None
+    peer_told: bool  # whether the peer has removed its link to this node, too
+    reason: str | None = None  # why the peer could not be told; None if it was
 
 
 class Remover(Enum):

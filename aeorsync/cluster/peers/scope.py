@@ -49,17 +49,12 @@ _writable = lru_cache(256)(writable)
 
 
 class PeerScope(msgspec.Struct, frozen=True, dict=True):
-    """The paths that one node may get.
+    """The paths that one node may get."""
 
-    Attributes:
-        sync_paths: Globs of these paths; None for all.
-        excludes: Globs of exceptions, which it does not get; None for no exception.
-        said_filters: The part of these globs that people said of links, where this node may not
-            write everywhere; None for all of them.
-    """
-
-    sync_paths: tuple[str, ...] | None = None
-    excludes: tuple[str, ...] | None = None
+    sync_paths: tuple[str, ...] | None = None  # globs, or None for all
+    excludes: tuple[str, ...] | None = None  # globs of exceptions
+    # The part of these globs that people said of links, where this node may not write everywhere;
+    # None for all of them.
     said_filters: Filters | None = None
 
     @property
@@ -94,9 +89,7 @@ ALL = PeerScope()
 def scope_of_links(node_id: int | None, links: Sequence[LinkRecord]) -> PeerScope:
     """Return the paths that a node may get, given the links of this node.
 
-    Args:
-        node_id: The node; None if it did not send its id.
-        links: All links of this node.
+    ``node_id`` is None if the node did not send its id.
     """
     known = [link for link in links if link.node_id is not None and link.node_id == node_id]
     since = min((link.added_at for link in known), default=None)
@@ -129,13 +122,7 @@ class WriteRights:
         policies: Callable[[], PolicyTable] = PolicyTable,
         roles: Callable[[], Mapping[int, Role]] = dict,
     ) -> None:
-        """Look up what holds at each call.
-
-        Args:
-            node_id: Id of this node.
-            policies: Returns the policies of all folders.
-            roles: Returns the roles of all nodes that have one.
-        """
+        """Look up policies and roles anew at each call."""
         self._node_id = node_id
         self._policies = policies
         self._roles = roles
@@ -167,10 +154,8 @@ WRITES_ALL: Final = WriteRights(0)
 def _narrowed(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
     """Return a link that also has the filter ``rights``.
 
-    Args:
-        link: The link.
-        rights: Where the node may write from which data comes.
-        others: Where the other one may write. If not everywhere, their trees may differ.
+    These say where the node may write from which data comes, and ``others`` where the other one
+    may. If that is not everywhere, their trees may differ.
     """
     if rights == others == EVERYTHING:
         return link

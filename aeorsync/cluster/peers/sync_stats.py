@@ -103,15 +103,9 @@ class PeerChanged(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class SyncEvent:
-    """The event of a cycle that changed something or failed, or of a link that changed.
+    """The event of a cycle that changed something or failed, or of a link that changed."""
 
-    Attributes:
-        number: 1, 2, 3, ... since the start.
-        kind: Type of the event.
-        at_ms: When it happened, in milliseconds since the Unix epoch.
-        payload: The fields of the event.
-    """
-
+    # 1, 2, 3, ... since the start.
     number: int
     kind: str
     at_ms: int
@@ -120,19 +114,12 @@ class SyncEvent:
 
 @dataclass(slots=True)
 class Sums:
-    """Sums of all cycles with one peer in one direction since the start.
-
-    Attributes:
-        cycles: Number of cycles by result.
-        bytes: Bytes of the chunks that were transferred.
-        files: Files that changed.
-        failures: Cycles that failed in a row, up to the last one.
-    """
+    """Sums of all cycles with one peer in one direction since the start."""
 
     cycles: dict[Status, int] = field(default_factory=dict)
-    bytes: int = 0
-    files: int = 0
-    failures: int = 0
+    bytes: int = 0  # of chunks
+    files: int = 0  # files that changed
+    failures: int = 0  # cycles that failed in a row, up to the last one
 
 
 class Progress:
@@ -140,16 +127,11 @@ class Progress:
 
     A cycle learns page by page which files it has to transfer, so the totals grow until the last
     page.
-
-    Attributes:
-        left: Bytes still to come of the files planned so far.
-        sent: Bytes of the chunks that were transferred, as they were sent.
     """
 
     def __init__(self) -> None:
-        """Begin without files."""
-        self.left = 0
-        self.sent = 0
+        self.left = 0  # bytes still to come of the files planned so far
+        self.sent = 0  # bytes of the chunks that were transferred, as they were sent
         self._total = 0
         self._before = 0
         self._keys: list[bytes] = []
@@ -189,8 +171,7 @@ class Progress:
     async def run(self, cycle: Callable[[], Awaitable[T]]) -> T:
         """Run the cycle, once, to its end or until `stop`.
 
-        Raises:
-            StoppedError: It was stopped. What it had taken stays.
+        Then it raises `StoppedError`; what the cycle had taken stays.
         """
         try:
             async with self._limit:
@@ -210,19 +191,13 @@ class Progress:
 
 
 class SyncStats:
-    """Counts the cycles of one node. Belongs to the event loop.
-
-    Attributes:
-        history: The sync history, with a row for each cycle.
-        sums: Sums by node id of the peer and direction.
-        told: The last events, oldest first.
-    """
+    """Counts the cycles of one node. Belongs to the event loop."""
 
     def __init__(self, history: SyncHistory | None = None, wall: WallClock | None = None) -> None:
         """Begin with empty sums; without a history, one is kept in memory."""
         self.history = history or SyncHistory(None)
-        self.sums: dict[tuple[int, Direction], Sums] = {}
-        self.told: deque[SyncEvent] = deque(maxlen=MAX_TOLD)
+        self.sums: dict[tuple[int, Direction], Sums] = {}  # by node id of the peer and direction
+        self.told: deque[SyncEvent] = deque(maxlen=MAX_TOLD)  # the last events, oldest first
         self._wall = wall or SystemClock()
         self._number = 0
         self._listeners: list[Callable[[], None]] = []
@@ -261,16 +236,9 @@ class SyncStats:
     ) -> R:
         """Run a cycle, record its result, and return its report or raise its error.
 
-        The row of the history is begun while the cycle runs, so the cycle does not wait for it.
-
-        Args:
-            link: The record of the link.
-            direction: Pull or push.
-            cycle: Runs the cycle.
-            progress: How far the cycle is; it is told to it, too.
-            is_enquiry: The cycle only asks whether there is anything to do. The history gets a row
-                only if there was.
-            tell: Called after a cycle that changed something, to tell the peer.
+        The row of the history is begun while the cycle runs, so the cycle does not wait for it. A
+        cycle that only asks whether there is anything to do (``is_enquiry``) gets a row only if
+        there was. ``tell`` tells the peer of a cycle that changed something.
         """
         rows: list[int] = []
         peer, began_ms = link.peer_id, self._wall.now_ms()
@@ -421,11 +389,7 @@ class Interrupted(msgspec.Struct, frozen=True):
 
 
 class StoppedError(AeorError):
-    """A person stopped the cycle.
-
-    Attributes:
-        report: What it had transferred.
-    """
+    """A person stopped the cycle; ``report`` says what it had transferred."""
 
     def __init__(self, files: int, size: int) -> None:
         super().__init__("stopped by a person; the next run goes on from there")

@@ -67,13 +67,7 @@ _log = get_logger(__name__)
 
 
 class Holdings:
-    """What this node keeps for others, and they for it. Belongs to one event loop.
-
-    Attributes:
-        has_spare: Whether there may be files here that can go.
-        lost: Deleted files and old versions that a node should keep and nobody could give it, as
-            the last answers tell.
-    """
+    """What this node keeps for others, and they for it. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -82,14 +76,6 @@ class Holdings:
         links: Callable[[], Mapping[int, Link]],
         wall: WallClock,
     ) -> None:
-        """Begin without promises.
-
-        Args:
-            repository: This node's files.
-            placement: Which node keeps what.
-            links: Returns the links to other nodes.
-            wall: The clock.
-        """
         self._repository = repository
         self._placement = placement
         self._links = links
@@ -97,7 +83,9 @@ class Holdings:
         self._lock = threading.Lock()
         self._released = NOTHING
         self._promised: dict[int, float] = {}
-        self.has_spare = False
+        self.has_spare = False  # whether there may be files here that can go
+        # Deleted files and old versions that a node should keep and nobody could give it, as the
+        # last answers tell.
         self.lost: set[Spare] = set()
         repository.listen(self._notice)
 
@@ -223,13 +211,7 @@ class Holdings:
     # Another node wants to, or to leave the cluster
 
     def whole(self, trees: Sequence[str]) -> list[int]:
-        """Return the positions of those trees that are here, with all files that belong here.
-
-        Blocking.
-
-        Args:
-            trees: Hex roots.
-        """
+        """Return the positions of the hex roots whose trees are here, with all they need here."""
         known = set(COMPLETE.all(self._repository))
         if not self._placement.owes:
             known.add(self._repository.head.root.hex())

@@ -91,12 +91,7 @@ NO_MOVES: Final = Moves()
 
 
 class Keeper:
-    """Brings content to this node. Belongs to one event loop.
-
-    Attributes:
-        moves: How far it is.
-        tell: Called when it has changed which nodes keep what, and when all of it is here.
-    """
+    """Brings content to this node. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -107,16 +102,7 @@ class Keeper:
         source: Source,
         replace_after_s: float,
     ) -> None:
-        """Prepare; `run` is the background task.
-
-        Args:
-            repository: This node's files.
-            placement: Which node keeps what.
-            links: Returns the links to other nodes.
-            holdings: Is told of files that may go.
-            source: Fetches files.
-            replace_after_s: Seconds after which others take over the copies of a missing node.
-        """
+        """After ``replace_after_s``, others take over the copies of a missing node."""
         self._repository = repository
         self._placement = placement
         self._links = links
@@ -127,6 +113,7 @@ class Keeper:
         self._told: str | None = None
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
+        # Called when it has changed which nodes keep what, and when all of it is here.
         self.tell: Callable[[str, Moves], object] = lambda *_: None
 
     async def run(self) -> None:
@@ -267,13 +254,6 @@ class PastKeeper:
     """
 
     def __init__(self, repository: Repository, placement: Placement, source: Source) -> None:
-        """Prepare.
-
-        Args:
-            repository: This node's files.
-            placement: Which node keeps what.
-            source: Fetches files.
-        """
         self._repository = repository
         self._placement = placement
         self._source = source
@@ -284,8 +264,7 @@ class PastKeeper:
     async def look(self, digest: str) -> None:
         """Bring what is missing, if it is time to look; the present is here.
 
-        Args:
-            digest: `Placement.digest` for which it is.
+        That is so for the placement with this `Placement.digest`.
         """
         now = asyncio.get_running_loop().time
         if not digest or (digest == self._digest and now() < self._again_at):

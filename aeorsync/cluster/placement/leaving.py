@@ -99,15 +99,6 @@ class Leaving:
         guarantees: Guarantees,
         links: Callable[[], Mapping[int, Link]],
     ) -> None:
-        """Prepare; `run` finds out how far the others are.
-
-        Args:
-            context: Dependencies shared with the links.
-            placement: Which node keeps what.
-            holdings: Asks other nodes what they keep.
-            guarantees: Knows how far the others are.
-            links: Returns the links to other nodes.
-        """
         self._repository, self._node_id = context.repository, context.node_id
         self._rights, self._dial = context.rights, context.dial
         self._placement = placement
@@ -137,8 +128,7 @@ class Leaving:
     async def begin(self, by: Intent = OURS) -> None:
         """Say that this node is leaving; durable on return. Saying it again changes nothing.
 
-        Raises:
-            ConflictError: The others are too few; nothing was changed.
+        ConflictError if the others are too few; nothing is changed then.
         """
         if await bridge.run(self._is_leaving):
             return
@@ -158,9 +148,7 @@ class Leaving:
     async def be_removed(self) -> bytes:
         """Have another node remove this one from the cluster for ever; return its answer.
 
-        Raises:
-            AeorError: It refuses.
-            ConflictError: This node may not be switched off yet; nothing was changed.
+        ConflictError if this node may not be switched off yet.
         """
         keeper = next(iter(await self._keepers() if self._now.done else ()), None)
         link = next((x for x in self._links().values() if x.record.node_id == keeper), None)
@@ -188,11 +176,7 @@ class Leaving:
         return self._placement.is_leaving
 
     def _require_enough(self) -> None:
-        """Check that the others can keep as many copies as the folders ask for. Blocking.
-
-        Raises:
-            ConflictError: They cannot.
-        """
+        """Check that the others can keep as many copies as the folders ask for. Blocking."""
         for folder, rule in self._placement.rules().items():
             holders = self._placement.map(rule, frozenset((self._node_id,))).partitions
             left, wanted = min(map(len, holders)), rule[0] or 1
@@ -219,11 +203,7 @@ class Leaving:
     async def _look(self, confirmed: str | None) -> str | None:
         """Find out how far the others are.
 
-        Args:
-            confirmed: The placement for which they have confirmed their files; None for none.
-
-        Returns:
-            The same, as of now.
+        Takes and returns the placement for which they have confirmed their files; None for none.
         """
         digest = await bridge.run(lambda: self._placement.digest)
         try:
@@ -318,12 +298,6 @@ class Handover:
     only once others have confirmed it, and a node that is leaving confirms nothing. But a file
     that is moved or copied meanwhile, on another node, may belong to others than before, who have
     to fetch it from here. So everything is compared again until nobody has to be waited for.
-
-    Attributes:
-        files: Files that are not confirmed yet, as far as counted.
-        size: Their bytes.
-        deleted: Deleted files and old versions that not all have who should keep them.
-        problem: Why nobody confirms the next file; None if that is only a matter of time.
     """
 
     def __init__(
@@ -333,14 +307,6 @@ class Handover:
         holdings: Holdings,
         links: Callable[[], Mapping[int, Link]],
     ) -> None:
-        """Begin without any.
-
-        Args:
-            repository: This node's files.
-            placement: Which node keeps what.
-            holdings: Asks other nodes what they keep.
-            links: Returns the links to other nodes.
-        """
         self._repository = repository
         self._placement = placement
         self._holdings = holdings
@@ -348,7 +314,9 @@ class Handover:
         self._sure: set[bytes] = set()
         self._digest = ""
         self._left: dict[Spare, None] = {}
-        self.files = self.size = self.deleted = 0
+        # Deleted files and old versions that not all have who should keep them.
+        self.files = self.size = self.deleted = 0  # not confirmed yet, as far as counted
+        # Why nobody confirms the next file; None if that is only a matter of time.
         self.problem: str | None = None
 
     def forget(self, digest: str) -> None:
@@ -361,8 +329,7 @@ class Handover:
     async def complete(self, digest: str) -> bool:
         """Compare everything, and wait until others keep what they should.
 
-        Returns:
-            Whether that was so at once; if not, this has to be called again.
+        Returns whether that was so at once; if not, this has to be called again.
         """
         if digest != self._digest:
             self.forget(digest)
@@ -384,8 +351,7 @@ class Handover:
     async def _reduce(self, most: int, seconds: float = inf) -> bool:
         """Ask until at most so many files are left, or the time is over, or the placement changes.
 
-        Returns:
-            Whether nobody had to be waited for.
+        Returns whether nobody had to be waited for.
         """
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
@@ -451,18 +417,15 @@ class Proof:
     file for years. While two nodes have everything, one mends the other. So who leaves a single
     one behind has it read each byte first (`Holdings.confirm`), which takes as long as reading its
     disk.
-
-    Attributes:
-        problem: What it could not read, or how far it is; None before it was asked.
     """
 
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
-        """Begin without any."""
         self._repository = repository
         self._holdings = holdings
         self._sure: set[bytes] = set()
         self._done: tuple[int, bytes] | None = None
         self._node: int | None = None
+        # What it could not read, or how far it is; None before it was asked.
         self.problem: str | None = None
 
     async def is_given(self, node: int) -> bool:

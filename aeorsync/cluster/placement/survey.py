@@ -23,39 +23,26 @@ _SAMPLE: Final = 1000
 
 
 class Spare(NamedTuple):
-    """Content that is here, at least in part, and belongs on other nodes.
-
-    Attributes:
-        key: The tree key of its path.
-        content: The content.
-        is_past: Whether it is that of a deleted file or of an old version.
-    """
+    """Content that is here, at least in part, and belongs on other nodes."""
 
     key: bytes
     content: Content
-    is_past: bool = False
+    is_past: bool = False  # whether it is that of a deleted file or of an old version
 
 
 class Found(NamedTuple):
-    """What one step found.
+    """What one step found."""
 
-    Attributes:
-        lacking: Files that belong here and are not here, or not all of them, each with a tree key.
-        spare: Files that are here and belong on other nodes.
-    """
-
+    # Files that belong here and are not here, or not all of them, each with a tree key.
     lacking: dict[Content, bytes]
-    spare: list[Spare]
+    spare: list[Spare]  # files that are here and belong on other nodes
 
 
 def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Found, None, None]:
     """Yield what is found in each step. Blocking; close the iterator, since it keeps a view open.
 
-    What cannot be read is left out: the nodes repair their trees with each other.
-
-    Args:
-        repository: The files.
-        looks_here: Whether to find also what is lacking.
+    What cannot be read is left out: the nodes repair their trees with each other. What is lacking
+    is found only with ``looks_here``.
     """
     seen = {EMPTY}
     with repository.view() as view:

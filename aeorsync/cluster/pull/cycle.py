@@ -52,43 +52,28 @@ _MAX_CURSOR: Final = 16_384
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What a cycle did.
+    """What a cycle did."""
 
-    Attributes:
-        told: Entries the peer sent.
-        skipped: How many of them were skipped: this node had them or newer ones, or its filters
-            exclude them.
-        changed: Entries that are different here now.
-        files: How many of them are files, deleted ones included.
-        conflicts: How many of them are in conflict.
-        chunks: Chunks fetched.
-        bytes: Bytes of these chunks as they were sent: mostly compressed, or plain on request.
-        problems: The first `MAX_PROBLEMS` problems.
-        problem_count: Number of all problems. If 0, this node has everything the peer had.
-        reached: The peer's cursor after the last page.
-        root: Hex root of the peer's live tree when the last page was read.
-        is_comparable: Whether both nodes have the same root if they have the same files.
-        given: The filters that the peer applies to what it sends, as of the last page.
-        awaited: Free bytes needed for the smallest file that did not fit on this node's disk; 0
-            if all fitted.
-        kept_back: Whether the peer's filters hid anything.
-    """
-
-    told: int = 0
+    told: int = 0  # entries the peer sent
+    # How many of them were skipped: this node had them or newer ones, or its filters exclude them.
     skipped: int = 0
-    changed: int = 0
-    files: int = 0
-    conflicts: int = 0
+    changed: int = 0  # entries that are different here now
+    files: int = 0  # how many of them are files, deleted ones included
+    conflicts: int = 0  # how many of them are in conflict
     chunks: int = 0
-    bytes: int = 0
-    problems: tuple[Problem, ...] = ()
+    bytes: int = 0  # of fetched chunks, as they were sent
+    problems: tuple[Problem, ...] = ()  # the first `MAX_PROBLEMS` problems
+    # Number of all problems. If 0, this node has everything the peer had.
     problem_count: int = 0
-    reached: str | None = None
-    root: str = ""
-    is_comparable: bool = True
+    reached: str | None = None  # the peer's cursor after the last page
+    root: str = ""  # hex root of the peer's live tree when the last page was read
+    is_comparable: bool = True  # whether both nodes have the same root if they have the same files
+    # The filters that the peer applies to what it sends, as of the last page.
     given: Filters = (None, None)
+    # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
+    # fitted.
     awaited: int = 0
-    kept_back: bool = False
+    kept_back: bool = False  # whether the peer's filters hid anything
 
     @property
     def is_partial(self) -> bool:
@@ -132,56 +117,38 @@ NOTHING_PULLED: Final = Report()
 
 @dataclass(slots=True)
 class PullState:
-    """Caches, for one connection, what each cycle would otherwise read or transfer again.
+    """Caches, for one connection, what each cycle would otherwise read or transfer again."""
 
-    Attributes:
-        recorded: The cursor record as last stored; None before this connection has read one.
-        cursor: The cursor that came with the peer's last knowledge vector.
-        known: A digest of the peer's root and knowledge vector at that time, see `wire.brief`.
-    """
-
+    # The cursor record as last stored; None before this connection has read one.
     recorded: CursorRecord | None = None
-    cursor: str = ""
+    cursor: str = ""  # the cursor that came with the peer's last knowledge vector
+    # A digest of the peer's root and knowledge vector at that time, see `wire.brief`.
     known: Mark | None = None
 
 
 class PeerContext(msgspec.Struct, frozen=True):
-    """The context of one pull, push or repair with a peer.
-
-    Attributes:
-        repository: This node's files.
-        remote: The connection to the peer.
-        link: The record of the link; its node id is known.
-        asker: This node's id, to leave out the changes that the sender got from the receiver;
-            None to send these as well.
-        database: Id of the peer's database.
-        now_ms: When the cycle begins, in milliseconds since the Unix epoch.
-        asks_knowledge: Whether the receiver also gets the sender's knowledge vector, and adds it
-            to its own once it has taken everything.
-        state: What the cycles of this connection cache.
-        progress: How far the cycle is.
-        tell: Tells the peer, once the cycle has ended, how it went.
-        held: Roots of trees of the peer's of which this node has everything; None for its own.
-    """
+    """The context of one pull, push or repair with a peer."""
 
     repository: Repository
     remote: Remote
-    link: LinkRecord
+    link: LinkRecord  # its node id is known
+    # This node's id, to leave out the changes that the sender got from the receiver; None to send
+    # these as well.
     asker: int | None
-    database: int
-    now_ms: int
+    database: int  # id of the peer's database
+    now_ms: int  # when the cycle begins
+    # Whether the receiver also gets the sender's knowledge vector, and adds it to its own once it
+    # has taken everything.
     asks_knowledge: bool = False
     state: PullState = msgspec.field(default_factory=PullState)
     progress: Progress = msgspec.field(default_factory=Progress)
+    # Tells the peer, once the cycle has ended, how it went.
     tell: Callable[[CycleTold], None] | None = None
+    # Roots of trees of the peer's of which this node has everything; None for its own.
     held: tuple[bytes, bytes] | None = None
 
     def check_peer(self, node_id: int, database: int) -> None:
-        """Check that an answer is from the node and the database that this cycle began with.
-
-        Raises:
-            UnavailableError: The answer is from another node or database.
-        """
+        """Raise UnavailableError if an answer is from another node or database than expected."""
         if (node_id, database) != (self.link.node_id, self.database):
             raise UnavailableError(f"another node answers at {self.link.address} now")
 
@@ -195,13 +162,10 @@ async def run_cycle(
 ) -> Report:
     """Take over every change that the peer has and this node lacks.
 
-    Args:
-        context: This node and the peer.
-        ahead: Go on from this cursor, which an earlier, partial cycle reached, instead of the
-            recorded one, and record nothing: what that cycle left out must be requested again.
-        lists_all: Request all entries instead of those since the recorded cursor, which may have
-            skipped some, and record nothing.
-        before: What this cycle has already taken over in another way; the report includes it.
+    ``ahead`` is a cursor that an earlier, partial cycle reached: this one goes on from there, and
+    records nothing, since what was left out must be requested again. ``lists_all`` requests all
+    entries, since the recorded cursor may have skipped some, and records nothing either. The
+    report includes ``before``, which was taken over in another way.
     """
     cursor = ahead
     if cursor is None and not lists_all:
@@ -263,12 +227,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
 
 
 async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
-    """Request the next page of the entries that changed at the peer.
-
-    Raises:
-        UnavailableError: Another node, or another database, answers at this address now.
-        BadRequestError: The page breaks the protocol.
-    """
+    """Request the next page of the entries that changed at the peer."""
     remote, link = context.remote, context.link
     # The vector may only be learned by a node that takes everything the peer has.
     asks = context.asks_knowledge and not link.leaves_out

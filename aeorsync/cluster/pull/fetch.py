@@ -66,19 +66,13 @@ T = TypeVar("T")
 
 
 class Fetched(msgspec.Struct, frozen=True):
-    """The result of a fetch.
-
-    Attributes:
-        chunks: Chunks that were stored.
-        bytes: Bytes of these chunks as they were sent: mostly compressed, or plain on request.
-        spoiled: Files that could not be completed; all others are here and proven.
-        awaited: Free bytes needed for the smallest file that did not fit on this node's disk; 0
-            if all fitted.
-    """
+    """The result of a fetch."""
 
     chunks: int
-    bytes: int
-    spoiled: Spoiled
+    bytes: int  # of the stored chunks, as they were sent
+    spoiled: Spoiled  # files that could not be completed; all others are here and proven
+    # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
+    # fitted.
     awaited: int = 0
 
 
@@ -95,20 +89,10 @@ async def fetch_contents(  # what is fetched, and what is known of it
 ) -> Fetched:
     """Fetch files from a peer.
 
-    Args:
-        repository: Where they are stored.
-        remote: The peer.
-        contents: The files.
-        pasts: For some of them, the file that this node has at the same path now: the peer may
-            send deltas against it.
-        held: Files that this node's tree holds, and that are proven. Only their damaged chunks are
-            fetched, and they are not read again.
-        ours: Records of the cluster, which may use the disk space that other files leave free.
-        progress: Is told what arrives.
-        is_own: Whether the peer gives only what it has itself.
-
-    Raises:
-        AeorError: The peer broke the protocol or cannot be reached, or the disk reported an error.
+    ``pasts`` has for some of them the file that is at the same path now: the peer may send deltas
+    against it. Files in ``held`` are in this node's tree, and proven: only their damaged chunks
+    are fetched, and they are not read again. ``ours`` are records of the cluster (see
+    `SpaceCheck`). With ``is_own``, the peer gives only what it has itself.
     """
     chunks = size = 0
     spoiled: Spoiled = {}
@@ -154,21 +138,13 @@ class SpaceCheck:
     The smallest files come first, so a file that is too large does not keep the others out.
     Records of the cluster (keys, members, knowledge vectors) always fit: they may use the disk
     space that other files have to leave free. Blocking.
-
-    Attributes:
-        awaited: Free bytes needed for the smallest file that did not fit; 0 if all fitted.
-        are_ours: Whether only records of the cluster are being fetched.
     """
 
     def __init__(self, repository: Repository, ours: Collection[Content] = ()) -> None:
-        """Begin without refused files.
-
-        Args:
-            repository: Where the files will be stored.
-            ours: Those that are records of the cluster.
-        """
+        """The files in ``ours`` are records of the cluster."""
+        # Free bytes needed for the smallest file that did not fit; 0 if all fitted.
         self.awaited = 0
-        self.are_ours = False
+        self.are_ours = False  # whether only records of the cluster are being fetched
         self._repository = repository
         self._ours = ours
         self._refused: set[Content] = set()
@@ -178,9 +154,7 @@ class SpaceCheck:
     ) -> dict[Content, str]:
         """Return the files that do not fit, with the reason for each.
 
-        Args:
-            contents: The files.
-            wanted: The chunks that all of them lack, with the size of each.
+        ``wanted`` has the chunks that all of them lack, with the size of each.
         """
         spare = self._repository.store.room.spare()
         self.are_ours = False
@@ -204,8 +178,7 @@ class SpaceCheck:
     def give_up(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:
         """Refuse all incomplete files, since the disk is full, and release the chunks that came.
 
-        Returns:
-            Whether any file was refused, so that trying again without it makes sense.
+        Returns whether any file was refused, so that trying again without it makes sense.
         """
         given_up = {c for c in contents if c not in self._ours and self._need(c)}
         self._refused |= given_up
@@ -220,36 +193,20 @@ class SpaceCheck:
 
 @dataclass(slots=True)
 class _Haul:
-    """The fetch of one group of files. Belongs to one task and those it starts.
-
-    Attributes:
-        repository: Where the files are stored.
-        remote: The peer.
-        contents: The files that are not spoiled so far.
-        pasts: For some of them, the file that this node has at the same path now.
-        space: Decides which files have room on the disk.
-        progress: Is told what arrives.
-        after: Bytes of the files that come after these.
-        lost: Chunks that cannot be had, and why.
-        proven: Files whose bytes match their content hash.
-        chunks: Chunks that were stored.
-        size: Bytes of these chunks as they were sent.
-        needs_data: Whether more than the manifests is wanted.
-        is_own: Whether the peer gives only what it has itself.
-    """
+    """The fetch of one group of files. Belongs to one task and those it starts."""
 
     repository: Repository
     remote: Remote
-    contents: list[Content]
+    contents: list[Content]  # those that are not spoiled so far
     pasts: Mapping[Content, Content]
     space: SpaceCheck
     progress: Progress
-    after: int
-    lost: dict[bytes, str] = field(default_factory=dict)
+    after: int  # bytes of the files that come after these
+    lost: dict[bytes, str] = field(default_factory=dict)  # chunks that cannot be had, and why
     proven: set[Content] = field(default_factory=set)
     chunks: int = 0
-    size: int = 0
-    needs_data: bool = True
+    size: int = 0  # as they were sent
+    needs_data: bool = True  # whether more than the manifests is wanted
     is_own: bool = False
 
     async def bring(self) -> Spoiled:
@@ -340,14 +297,10 @@ class _Haul:
 
 
 class Received(msgspec.Struct, frozen=True):
-    """The result of storing some chunks.
+    """The result of storing some chunks."""
 
-    Attributes:
-        proven: Files that consist of one of these chunks and match their content hash.
-        bad: Chunks whose bytes do not match their ids, with the error message of each.
-    """
-
-    proven: list[Content]
+    proven: list[Content]  # files that consist of one of these chunks and match their content hash
+    # Chunks whose bytes do not match their ids, with the error message of each.
     bad: dict[bytes, str]
 
 
@@ -362,17 +315,9 @@ def receive(
 ) -> Received:
     """Check and store chunks. Blocking; readable once this returns.
 
-    Args:
-        repository: Where they are stored.
-        chunks: Whole chunks and deltas, as they were sent.
-        singles: Files of a single chunk, by its id.
-        proofs: Hashes large files; gets each chunk that was stored.
-        are_plain: Whether the peer sends uncompressed chunks on request; the store then compresses
-            those that shrink.
-        is_ours: Whether they may use the disk space that files leave free; see `SpaceCheck`.
-
-    Raises:
-        FullError: The disk has no room for them; none was stored.
+    ``singles`` are files of a single chunk, by its id. If the peer sends uncompressed chunks on
+    request (``are_plain``), the store compresses those that shrink. For ``is_ours``, see
+    `SpaceCheck`. After a FullError, none was stored.
     """
     store = partial(repository.receive, are_plain=are_plain, is_ours=is_ours)
     stored = made(repository, chunks)
@@ -422,20 +367,13 @@ def _singles(contents: Iterable[Content]) -> dict[bytes, list[Content]]:
 
 
 class MissingChunks(msgspec.Struct, frozen=True):
-    """The chunks that some files lack.
+    """The chunks that some files lack."""
 
-    Attributes:
-        wanted: Chunk ids with the expected size of each (0 for a manifest piece), in the order of
-            the files.
-        kept: The files that may still be completed.
-        spoiled: The files that cannot.
-        are_pieces: Whether the wanted chunks are manifest pieces; the data chunks are then not
-            known yet.
-    """
-
+    # Chunk ids with the expected size of each (0 for a manifest piece), in the order of the files.
     wanted: dict[bytes, int]
-    kept: list[Content]
+    kept: list[Content]  # the files that may still be completed
     spoiled: Spoiled
+    # Whether the wanted chunks are manifest pieces; the data chunks are then not known yet.
     are_pieces: bool
 
 
@@ -515,14 +453,8 @@ def find_bases(
 
     A changed file shares most chunks with the file it replaces. For each of the others, this node
     names the old chunks at the same place in the file (`core.chunks.delta_bases`), and the peer
-    may send a delta against these instead of the whole chunk.
-
-    Args:
-        repository: Holds the old files.
-        contents: Files that lack the wanted chunks.
-        pasts: For some of these files, the one that this node has at the same path now.
-        wanted: The chunks, with the expected size of each: either all data, or all manifest
-            pieces, whose size is given as 0.
+    may send a delta against these instead of the whole chunk. ``wanted`` has the expected size of
+    each chunk: either all are data, or all are manifest pieces, whose size is given as 0.
     """
     found: dict[bytes, tuple[bytes, ...]] = {}
     for content in contents if pasts else ():
@@ -554,13 +486,7 @@ def groups(contents: Iterable[Content], most: int = _GROUP_BYTES) -> Iterator[li
 def batches(
     sized: Iterable[tuple[T, int]], most_bytes: int, most: int | None = None
 ) -> Iterator[list[T]]:
-    """Cut a list into batches, each within these limits, or of one larger item.
-
-    Args:
-        sized: The items, each with its size in bytes.
-        most_bytes: Most bytes of a batch.
-        most: Most items of a batch; None for no limit.
-    """
+    """Cut a list into batches, each within these limits, or of one larger item."""
     batch: list[T] = []
     size = 0
     for item, its_bytes in sized:

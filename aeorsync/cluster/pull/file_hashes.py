@@ -48,13 +48,7 @@ class FileHashes:
     def __init__(
         self, repository: Repository, contents: Iterable[Content], wanted: dict[bytes, int]
     ) -> None:
-        """Begin with the files that mostly consist of chunks that will be fetched.
-
-        Args:
-            repository: Holds the manifests, and stores the chunks.
-            contents: Files whose manifests are complete here.
-            wanted: Data chunks that will be fetched, with the bytes of each.
-        """
+        """Take the files that mostly consist of ``wanted`` chunks; their manifests are here."""
         self._repository = repository
         self._lock = threading.Lock()
         self._held = 0

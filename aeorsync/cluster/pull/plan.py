@@ -40,55 +40,35 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class News(msgspec.Struct, frozen=True):
-    """An entry that changes something here.
-
-    Attributes:
-        key: Its tree key.
-        entry: The entry, checked.
-        contents: Files that its new versions need and this node may lack.
-        past: The file that this node has at that path now, as a base for deltas; None without one.
-        held: All files in this node's entry of that key.
-        elsewhere: New files whose content belongs on other nodes: only their manifests are needed.
-    """
+    """An entry that changes something here."""
 
     key: bytes
     entry: Entry
-    contents: tuple[Content, ...]
+    contents: tuple[Content, ...]  # files that its new versions need and this node may lack
+    # The file that this node has at that path now, as a base for deltas; None without one.
     past: Content | None = None
-    held: tuple[Content, ...] = ()
+    held: tuple[Content, ...] = ()  # all files in this node's entry of that key
+    # New files whose content belongs on other nodes: only their manifests are needed.
     elsewhere: tuple[Content, ...] = ()
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """The entries of one page, sorted.
+    """The entries of one page, sorted."""
 
-    Attributes:
-        told: Number of entries the peer sent.
-        news: Those that change something here.
-        problems: Those that are invalid.
-    """
-
-    told: int
+    told: int  # number of entries the peer sent
     news: list[News]
     problems: list[Problem]
 
 
 class Complete(msgspec.Struct, frozen=True):
-    """The part of a plan that can be applied.
+    """The part of a plan that can be applied."""
 
-    Attributes:
-        news: Entries whose chunks are all here.
-        problems: Problems of the plan, and entries whose files could not be fetched.
-        chunks: Chunks that were fetched.
-        bytes: Bytes of these chunks as they were sent.
-        awaited: Free bytes needed for the smallest file that did not fit on this node's disk; 0
-            if all fitted.
-    """
-
-    news: list[News]
-    problems: list[Problem]
+    news: list[News]  # entries whose chunks are all here
+    problems: list[Problem]  # problems of the plan, and entries whose files could not be fetched
     chunks: int = 0
-    bytes: int = 0
+    bytes: int = 0  # of fetched chunks, as they were sent
+    # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
+    # fitted.
     awaited: int = 0
 
 
@@ -98,9 +78,7 @@ def make_plan(
     """Sort a page into news, problems and entries that this node has already. Blocking.
 
     Entries that ``wanted`` excludes are skipped, even if the peer sent them all the same.
-
-    Raises:
-        BadRequestError: The page is no list of entries, or too long.
+    BadRequestError if the page is no list of entries, or too long.
     """
     told = 0
     news: list[News] = []
@@ -202,8 +180,7 @@ def _read_item(
 ) -> News | None:
     """Return what a peer's entry changes here; None if it changes nothing or is not wanted.
 
-    Raises:
-        AeorError: The key or the entry breaks a rule.
+    AeorError if the key or the entry breaks a rule.
     """
     path = parse_key(key, allow_system=True)
     if path == ROOT:
@@ -229,11 +206,7 @@ def _read_item(
 
 
 def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Version]) -> News:
-    """Return the news in an entry of which the versions ``fresh`` are new here.
-
-    Raises:
-        BadRequestError: The target of a symlink does not match its hash, or a file is too large.
-    """
+    """Return the news in an entry of which the versions ``fresh`` are new here."""
     lacking, held = contents_of(fresh), tuple[Content, ...]()
     if ours is not None:
         held = tuple(set(contents_of(ours.versions)))
