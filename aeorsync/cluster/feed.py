@@ -149,7 +149,7 @@ def read_page(
                 cursor = Cursor(repository.epoch, head.seq)
         for step in walk(repository, view, cursor, reader_filter):
             if max_content is not None:
-                content += _content_size(step)
+                content += sum(file.size for file in _contents(step))
                 if items and content > max_content:
                     break
             cursor = step.cursor
@@ -222,11 +222,6 @@ class Step(msgspec.Struct, frozen=True, dict=True):
         if self.stored is None and self.found is not None:
             return encode_entry(self.found)
         return self.stored
-
-
-def _content_size(step: Step) -> int:
-    """Return the size of all files that a reader may have to fetch for one step."""
-    return sum(content.size for content in _contents(step))
 
 
 def _written_here(step: Step) -> list[Content]:

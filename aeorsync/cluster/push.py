@@ -126,7 +126,9 @@ async def run_push(
     records nothing, since what the peer did not take must be offered again. If a person asked for
     it, it pushes even if the peer pulls by itself.
     """
-    mark = await bridge.run(_recorded, context)
+    mark = await bridge.run(LinkBook(context.repository).pushed, context.link)
+    if mark is not None and not mark.fits(context.link, context.database):
+        mark = None
     push = _Push(context, mark, ahead, is_asked_for=is_asked_for)
     reply: OfferReply | None = None
     has_more = True
@@ -168,7 +170,12 @@ class _Push:
     ) -> None:
         begin = ahead or (None if mark is None else mark.cursor)
         self.cursor = None if begin is None else parse_cursor(begin)  # where the next page begins
-        self.reader_filter = _filter(context)
+        self.reader_filter = ReaderFilter(
+            given=scope_of_all([context.link]),
+            shows_system=True,
+            asker=0 if context.asker is None else context.link.peer_id,
+            shows_graves=True,
+        )
         self.report = Pushed()
         self._context = context
         self._is_asked_for = is_asked_for
@@ -351,16 +358,6 @@ def _names(texts: Sequence[str]) -> list[bytes]:
     return list(dict.fromkeys(map(parse_hash, texts)))
 
 
-def _filter(context: PeerContext) -> ReaderFilter:
-    link = context.link
-    return ReaderFilter(
-        given=scope_of_all([link]),
-        shows_system=True,
-        asker=0 if context.asker is None else link.peer_id,
-        shows_graves=True,
-    )
-
-
 def _taken(reply: OfferReply) -> Filters:
     return reply.sync_paths, reply.excludes
 
@@ -378,11 +375,6 @@ def _plus(report: Pushed, reply: OfferReply, told: int, sent: int) -> Pushed:
         problems=(*report.problems, *problems)[:MAX_PROBLEMS],
         problem_count=report.problem_count + max(reply.problem_count, len(reply.problems)),
     )
-
-
-def _recorded(context: PeerContext) -> PushRecord | None:
-    mark = LinkBook(context.repository).pushed(context.link)
-    return mark if mark is not None and mark.fits(context.link, context.database) else None
 
 
 def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:

@@ -50,7 +50,8 @@ class Http1Connection(asyncio.BufferedProtocol):
         self.origin = origin  # scheme, host and port it leads to
         self.wire = wire
         self.since = 0.0  # when it was last returned to the pool, in seconds of the loop's clock
-        self.is_used = self.is_promised = False  # whether the server has sent ``100 Continue``
+        self.is_used = False  # whether it was used for an earlier exchange
+        self.is_promised = False  # whether the server has sent ``100 Continue``
         self.heard_at = 0.0  # when data last arrived, in seconds of the loop's clock
         self.status = 0
         self.fields: list[tuple[bytes, bytes]] = []

@@ -18,7 +18,7 @@ from aeorsync.core.replication.knowledge import is_vector
 from aeorsync.errors import UNREADABLE, BadRequestError, UnavailableError
 from aeorsync.remote import framed
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import Request
+from aeorsync.remote.messages import CALL_S, Request
 from aeorsync.remote.sse import LISTENS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
@@ -125,68 +125,53 @@ class Remote:
 
     def __init__(self, connection: Connection) -> None:
         """Send all calls over ``connection``; `close` closes it."""
-        self._connection = connection
+        self.connection = connection  # also for requests that have no method here
         self.address = connection.address
         # Limits the rate of pages and chunks in both directions, and of nothing else.
         self.throttle = Throttle()
         self.encoding = Encoding.ZSTD
         self.deltas = False  # whether the peer has said, with a page, that it accepts delta bases
 
-    @property
-    def connection(self) -> Connection:
-        """The connection to the peer, for requests that have no method here."""
-        return self._connection
-
     def introduce(
         self, node_id: int, run: int, at: str | None = None, certificate: int | None = None
     ) -> "Remote":
         """Say with every call from now on which node calls (`Connection`); return ``self``."""
-        self._connection.introduce(node_id, run, at, certificate)
+        self.connection.introduce(node_id, run, at, certificate)
         return self
 
     async def close(self) -> None:
         """Close all connections."""
-        await self._connection.close()
+        await self.connection.close()
 
     async def token(self, api_key: str) -> str:
         """Log in with an API key, and return the token."""
-        body = msgspec.json.encode(_TokenRequest(api_key))
-        answer = await self._connection.call("POST", "/auth/token", body)
-        return self._parse(answer, _TokenReply).token
+        return (await self._post("/auth/token", _TokenRequest(api_key), _TokenReply)).token
 
     async def join(self, request: JoinRequest, query: str = "") -> JoinReply:
         """Ask to become a member of the peer's cluster."""
-        path, body = f"/sync/join{query}", msgspec.json.encode(request)
-        return self._parse(await self._connection.call("POST", path, body), JoinReply)
+        return await self._post(f"/sync/join{query}", request, JoinReply)
 
     async def clock(self, now_ms: int, deadline_s: float = PROBE_S) -> ClockReply:
         """Ask for the peer's time and node id."""
-        body = msgspec.json.encode(ClockRequest(now_ms))
-        answer = await self._connection.call("POST", "/sync/clock", body, deadline_s=deadline_s)
-        return self._parse(answer, ClockReply)
+        return await self._post("/sync/clock", ClockRequest(now_ms), ClockReply, deadline_s)
 
     async def node_id(self) -> int | None:
         """Ask for the node's id in a way that all nodes know; None if it sends none."""
-        answer = await self._connection.call("GET", "/sync/status", deadline_s=STATUS_S)
+        answer = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_S)
         return self._parse(answer, _StatusReply).node_id
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         """Tell the peer that this node has news; with ``repair``, ask it to compare its trees."""
-        body = msgspec.json.encode(WakeRequest(node_id, repair))
-        answer = await self._connection.call("POST", "/sync/wake", body, deadline_s=PROBE_S)
-        return self._parse(answer, WakeReply)
+        return await self._post("/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_S)
 
     async def seen(self, versions: dict[str, Held]) -> SeenReply:
         """Ask the peer which of some versions it has, or has had."""
-        body = msgspec.json.encode(SeenRequest(versions))
-        answer = await self._connection.call("POST", "/sync/seen", body)
-        return self._parse(answer, SeenReply)
+        return await self._post("/sync/seen", SeenRequest(versions), SeenReply)
 
     async def leave(self, node_id: int, told: int | None, deadline_s: float) -> bool:
         """Ask node ``told`` to remove its link to ``node_id`` (us); return whether it had one."""
-        body = msgspec.json.encode(LeaveRequest(node_id, told))
-        answer = await self._connection.call("POST", "/sync/leave", body, deadline_s=deadline_s)
-        return self._parse(answer, LeaveReply).removed
+        request = LeaveRequest(node_id, told)
+        return (await self._post("/sync/leave", request, LeaveReply, deadline_s)).removed
 
     async def diff(
         self,
@@ -245,9 +230,9 @@ class Remote:
         missing = set(ids)
         waiting: list[Chunk | Delta] = []
         size = 0
-        async with self._connection.deadline(STREAM_S) as timer:
+        async with self.connection.deadline(STREAM_S) as timer:
             coming = framed.chunks(
-                self._connection,
+                self.connection,
                 ids,
                 bases if self.deltas else framed.NO_BASES,
                 manner=manner,
@@ -285,7 +270,7 @@ class Remote:
         first, last = framing.encode(Kind.HEADER, pack(header)), framing.encode(Kind.END, pack({}))
         body = b"".join((first, *frames, last))
         await self.throttle.pay(len(body))
-        answer = await self._connection.call(
+        answer = await self.connection.call(
             "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_S
         )
         return self._parse(answer, shape)
@@ -313,7 +298,7 @@ class Remote:
         headers = {**LISTENS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=SILENCE_S)
-        async with self._connection.exchange(request) as answer:
+        async with self.connection.exchange(request) as answer:
             due_s = float(read_pulse(answer.headers.get(PULSE, "")) or BEAT_S)
             async for piece in answer.pieces:
                 hear(due_s)
@@ -330,9 +315,9 @@ class Remote:
         found: list[Frame] = []
         size = 0
         request = Request("POST", path, body, {"Accept": FRAMES_TYPE, **headers})
-        async with self._connection.deadline(STREAM_S) as timer:
+        async with self.connection.deadline(STREAM_S) as timer:
             pace = partial(self.throttle.pay, timer=timer)
-            async with aclosing(framed.frames(self._connection, request, pace)) as batches:
+            async with aclosing(framed.frames(self.connection, request, pace)) as batches:
                 async for batch in batches:
                     found += batch
                     size += sum(FRAME_COST + len(frame.payload) for frame in batch)
@@ -341,6 +326,14 @@ class Remote:
                             f"{self.address} sent a page over {MAX_PAGE_BYTES} bytes"
                         )
         return found, size
+
+    async def _post(
+        self, path: str, body: object, shape: type[T], deadline_s: float = CALL_S
+    ) -> T:
+        sent = msgspec.json.encode(body)
+        return self._parse(
+            await self.connection.call("POST", path, sent, deadline_s=deadline_s), shape
+        )
 
     def _parse(self, data: bytes, shape: type[T]) -> T:
         try:

@@ -167,8 +167,5 @@ async def _settled(url: str, welcome: Welcome) -> Arrival:
     if not is_own:
         return Arrival(Target(best, welcome.key), None, welcome)
     name = fingerprint(welcome.authority)
-    return Arrival(Target(best, welcome.key, _kept(name, welcome.authority)), name, welcome)
-
-
-def _kept(name: str, authority: str) -> Path:
-    return Profiles.find().keep_authority(name, authority)
+    kept = Profiles.find().keep_authority(name, welcome.authority)
+    return Arrival(Target(best, welcome.key, kept), name, welcome)

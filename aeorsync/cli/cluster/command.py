@@ -61,7 +61,6 @@ _TRIES: Final = 200
 LEAVING: Final = "/sync/leaving"
 _LOOK_S: Final = 1.0
 _LONG_S: Final = 120.0
-_STAYS: Final = "this node stays, and takes changes again"
 
 
 @commands.group("cluster", EPILOG)
@@ -113,12 +112,21 @@ def join(
     Without an address, it tells what others need to join this node, as info does.
     """
     node = caller.node
-    if address is not None:
-        _join(node, address, join_token, fingerprint, is_merging=merge, as_json=caller.as_json)
+    if address is None:
+        if merge or join_token is not None or fingerprint is not None:
+            raise CommandError("name a node whose cluster to join; nothing was done", Exit.USAGE)
+        info(caller=caller)
         return
-    if merge or join_token is not None or fingerprint is not None:
-        raise CommandError("name a node whose cluster to join; nothing was done", Exit.USAGE)
-    info(caller=caller)
+    url = _url(address, node)
+    if url == node.url:
+        raise CommandError(
+            f"{url} is the node that was asked to join; say which one should join {url}:"
+            " --url or --profile",
+            Exit.USAGE,
+        )
+    known = fingerprint_given(fingerprint) or Profiles.find().authority_of(url)
+    reply = _joined(node, url, _key_for(url, join_token), known, is_merging=merge)
+    caller.show(reply, lambda reply: _draw_joined(reply, node.url, url))
 
 
 @cluster.command("info")
@@ -173,7 +181,8 @@ def leave(
     if stay:
         if remove:
             raise CommandError("say --stay or --remove; nothing was changed", Exit.USAGE)
-        _stay(node, as_json=caller.as_json)
+        text = "this node stays, and takes changes again"
+        caller.show(caller.ask("DELETE", LEAVING), lambda _: [Text(text)])
         return
     orphans = _orphans_of(node, caller.ask("GET", "/sync/status")["node_id"])
     if remove:
@@ -243,7 +252,18 @@ def push_config(
 
     Within a cluster all of that travels by itself, so a member needs it only once.
     """
-    _admit(caller.node, address, join_token, as_json=caller.as_json)
+    node = caller.node
+    url = _url(address, node)
+    other = Target(url, _key_for(url, join_token), target(url, None).cluster_ca)
+    ours, theirs = ask(node, "GET", "/sync/status"), ask(other, "GET", "/sync/status")
+    if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
+        reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
+        text = f"{printable(url)} is in this cluster; its settings follow by themselves"
+        caller.show(reply, lambda _: [Text(text)])
+        return
+    known = Profiles.find().authority_of(node.url)
+    reply = _joined(other, ours.get("address") or node.url, node.key, known, is_merging=False)
+    caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
 
 
 def _draw_identity(facts: Reply) -> list[RenderableType]:
@@ -280,49 +300,12 @@ push.command("records", help="As aeorsync peers push: bring to peers what they l
 )
 
 
-def _join(  # one parameter a flag
-    node: Target,
-    address: str,
-    secret: str | None,
-    fingerprint: str | None,
-    *,
-    is_merging: bool,
-    as_json: bool,
-) -> None:
-    """Let a node join the cluster of the one at an address."""
-    url = _url(address, node)
-    if url == node.url:
-        raise CommandError(
-            f"{url} is the node that was asked to join; say which one should join {url}:"
-            " --url or --profile",
-            Exit.USAGE,
-        )
-    known = fingerprint_given(fingerprint) or Profiles.find().authority_of(url)
-    reply = _joined(node, url, _key_for(url, secret), known, is_merging=is_merging)
-    show(reply, lambda reply: _draw_joined(reply, node.url, url), as_json=as_json)
-
-
-def _admit(node: Target, address: str, secret: str | None, *, as_json: bool) -> None:
-    """Let the node at an address join the cluster of another one."""
-    url = _url(address, node)
-    other = Target(url, _key_for(url, secret), target(url, None).cluster_ca)
-    ours, theirs = ask(node, "GET", "/sync/status"), ask(other, "GET", "/sync/status")
-    if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
-        reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
-        text = f"{printable(url)} is in this cluster; its settings follow by themselves"
-        show(reply, lambda _: [Text(text)], as_json=as_json)
-        return
-    known = Profiles.find().authority_of(node.url)
-    reply = _joined(other, ours.get("address") or node.url, node.key, known, is_merging=False)
-    show(reply, lambda reply: _draw_joined(reply, url, node.url), as_json=as_json)
-
-
 def _url(address: str, node: Target) -> str:
     """Return the URL of another node; ``host:port`` gets the scheme by which ``node`` is asked."""
     return values.parse_url(values.Given(complete(address, node.url.partition(":")[0]), "ADDRESS"))
 
 
-def _draw_joined(reply: Reply, asked: str, other: str) -> "list[RenderableType]":
+def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:
     """Render who joined whom: of two nodes, one that is alone joins the other."""
     joined, host = (asked, other) if reply["is_restarting"] else (other, asked)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
@@ -395,11 +378,6 @@ def _orphans_of(node: Target, node_id: int) -> str:
             return ""
         raise
     return "\n".join(map(printable, reply["lines"]))
-
-
-def _stay(node: Target, *, as_json: bool) -> None:
-    """Take back that a node is leaving."""
-    show(ask(node, "DELETE", LEAVING), lambda _: [Text(_STAYS)], as_json=as_json)
 
 
 def _leave(node: Target, *, removes: bool, as_json: bool) -> None:

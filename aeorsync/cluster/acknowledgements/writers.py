@@ -146,7 +146,7 @@ class Writers:
         return await self._wait(writer, timeout_s, is_old=is_old)
 
     async def spread(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
-        """Wait until a majority holds all at and below a path, up to a change; else QuorumError."""
+        """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
         age, self.voters = self._positions.age, await self._count()
         writer = WaitingWriter(self, age, "quorum")
         writer.seq, writer.gaps = seq, {self.voters.gaps_of_reading(path)}

@@ -73,8 +73,8 @@ class Link:
         self.versionless: object | None = None
         self.remote: Remote | None = None  # None while there is no connection
         self.failures = 0  # connections lost in a row since the last successful cycle
-        # Whether the peer seems to speak HTTPS at its ``http`` address.
-        self.is_forced = self.may_be_https = False
+        self.is_forced = False
+        self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
         self.news = asyncio.Event()
         # Cleared when the connection is lost, set when a cycle succeeds.
         self.worked = asyncio.Event()
@@ -108,6 +108,7 @@ class Link:
         """Return the state of this link as the API shows it."""
         state, auto_sync = self.status.tell(self.record), self.context.defaults.auto_sync
         is_waiting, silence = self.is_active and not auto_sync, self.presence.silence_s
+        now_ms = self.context.wall.now_ms()
         return msgspec.structs.replace(
             state,
             reason=state.reason or (ON_REQUEST if is_waiting else None),
@@ -120,9 +121,7 @@ class Link:
             progress=self.context.stats.progress(self.record.peer_id),
             presence=self.presence.state,
             phi=round(self.presence.phi, 2),
-            heard_at=None
-            if silence is None
-            else self.context.wall.now_ms() - round(silence * 1000),
+            heard_at=None if silence is None else now_ms - round(silence * 1000),
         )
 
     # Called by the API and by peers

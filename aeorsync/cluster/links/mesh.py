@@ -152,7 +152,9 @@ class Mesh:
         )
         if own.topology is Topology.EXPLICIT:
             part.clear()
-        await self._drop(node for node in facts if not _may_link(facts[node], node, part))
+        await self._drop(
+            node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
+        )
         if own.topology is not Topology.MESH:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
         greeted, self._greeted = self._greeted, set()
@@ -247,10 +249,6 @@ class Mesh:
         search.failures += 1
         pause = backoff(search.failures, BACK_OFF_S, BACK_OFF_CAP_S, self._context.jitter())
         search.due_at = asyncio.get_running_loop().time() + pause
-
-
-def _may_link(facts: NodeFacts, node_id: int, part: set[int]) -> bool:
-    return node_id in part and facts.topology is not Topology.EXPLICIT
 
 
 def _has_synced(link: Link) -> bool:

@@ -552,8 +552,6 @@ class PresenceWatch:
             await asyncio.sleep(self._heartbeat_s)
             took_s = max(clock() - began, (self._wall.now_ms() - wall_ms) / 1000)
             late_s = took_s - self._heartbeat_s
-            self._look(late_s if late_s > self._heartbeat_s else 0.0)
-
-    def _look(self, missed_s: float) -> None:
-        for link in self._links():
-            link.presence.look(missed_s, is_connected=link.is_active)
+            missed_s = late_s if late_s > self._heartbeat_s else 0.0
+            for link in self._links():
+                link.presence.look(missed_s, is_connected=link.is_active)

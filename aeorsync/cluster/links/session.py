@@ -406,10 +406,6 @@ class PeerClock:
         """Offset, round trip and jitter, estimated from all comparisons."""
         return estimate(self._samples)
 
-    def forget(self) -> None:
-        """Drop all comparisons: those of another connection say little about this one."""
-        self._samples.clear()
-
     def rests(self, told_ms: int) -> bool:
         """Take in the time that a heartbeat tells; return whether the clock needs no probe now."""
         self._beats += 1

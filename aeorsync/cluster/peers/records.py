@@ -474,17 +474,13 @@ def _bandwidth(limit: int) -> int:
     return limit
 
 
-def _unchanged(value: bool) -> bool:  # noqa: FBT001  # a parser like the others
-    return value
-
-
 _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
     "address": parse_address,
     "label": parse_label,
     "sync_paths": parse_filters,
     "excludes": parse_filters,
     "direction": partial(_word, "direction", Direction),
-    "enabled": _unchanged,
+    "enabled": bool,
     "compression": partial(_word, "compression", Encoding),
     "bandwidth_limit": _bandwidth,
 }

@@ -250,7 +250,9 @@ class SyncStats:
             await bridge.await_result(begun or bridge.begin(begin))
             await self._note_report(link, direction, rows, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
-            _tell_peer(tell, direction, took_ms, report)
+            if tell is not None and (report.files or report.changed):
+                counts = report.files, report.skipped, report.bytes
+                tell(CycleTold(direction, took_ms, *counts, report.complaint))
 
         begun = None if is_enquiry else bridge.begin(begin)
         run = self._running[peer, direction] = began_ms, progress or Progress()
@@ -346,14 +348,6 @@ class SyncStats:
         self.told.append(SyncEvent(self._number, kind, self._wall.now_ms(), payload))
         for listener in self._listeners:
             listener()
-
-
-def _tell_peer(
-    tell: Callable[[CycleTold], None] | None, direction: Direction, took_ms: int, report: Counts
-) -> None:
-    if tell is not None and (report.files or report.changed):
-        counts = report.files, report.skipped, report.bytes
-        tell(CycleTold(direction, took_ms, *counts, report.complaint))
 
 
 def _why(error: BaseException) -> str:

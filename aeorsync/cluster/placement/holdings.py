@@ -42,7 +42,7 @@ from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, Released, mark_of
+from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, Released
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -109,7 +109,7 @@ class Holdings:
         if not released:
             return released
         confirmed = await self.confirmed(spare)
-        released.narrow(mark_of(one.key, one.content.hash) for one in confirmed)
+        released.narrow(one.mark for one in confirmed)
         self.has_spare |= len(confirmed) < len(spare)
         _log.info("files asked for", spare=len(spare), confirmed=len(released))
         return released
@@ -133,11 +133,7 @@ class Holdings:
         with self._lock:
             since = self._wall.monotonic() - PROMISE_S
             self._promised = {part: at for part, at in self._promised.items() if at > since}
-            marks = (
-                mark_of(one.key, one.content.hash)
-                for one, part in parts.items()
-                if part not in self._promised
-            )
+            marks = (one.mark for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)
             PERMIT.write(self._repository, permit)  # which ends any other release
             self._released = Released(marks, digest, self._freshness(), permit)

@@ -35,7 +35,6 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.tree_retention import COMPLETE
-from aeorsync.storage.maintenance.released import mark_of
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -314,8 +313,8 @@ class Handover:
         self._sure: set[bytes] = set()
         self._digest = ""
         self._left: dict[Spare, None] = {}
-        # Deleted files and old versions that not all have who should keep them.
-        self.files = self.size = self.deleted = 0  # not confirmed yet, as far as counted
+        self.files = self.size = 0  # not confirmed yet, as far as counted
+        self.deleted = 0  # deleted files and old versions that not all have who should keep them
         # Why nobody confirms the next file; None if that is only a matter of time.
         self.problem: str | None = None
 
@@ -363,7 +362,7 @@ class Handover:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
     def _add(self, spare: Collection[Spare]) -> None:
-        fresh = [one for one in spare if one not in self._left and _mark(one) not in self._sure]
+        fresh = [one for one in spare if one not in self._left and one.mark not in self._sure]
         self._left.update(dict.fromkeys(fresh))
         self._count(fresh, 1)
 
@@ -383,7 +382,7 @@ class Handover:
         self._left.update(dict.fromkeys(later))
         if len(self._sure) > _MAX_SURE:
             self._sure.clear()  # they may be asked for again
-        self._sure.update(map(_mark, confirmed))
+        self._sure.update(one.mark for one in confirmed)
         self._count(done, -1)
         self.deleted += len(done - confirmed)
         self.problem = None if done else await bridge.run(self._obstacle, later[0])
@@ -404,10 +403,6 @@ class Handover:
         reached = {link.record.node_id for link in self._links().values() if link.is_active}
         away = next((node for node in holders if node not in reached), None)
         return None if away is None else f"node {away} has to take {path}, and cannot be reached"
-
-
-def _mark(one: Spare) -> bytes:
-    return mark_of(one.key, one.content.hash)
 
 
 class Proof:
@@ -438,9 +433,9 @@ class Proof:
         steps = all_files(self._repository)
         try:
             while (found := await bridge.run(next, steps, None)) is not None:
-                files = [one for one in found if _mark(one) not in self._sure]
+                files = [one for one in found if one.mark not in self._sure]
                 kept = await self._holdings.kept_by(node, files)
-                self._sure.update(map(_mark, kept))
+                self._sure.update(one.mark for one in kept)
                 lacking = next((one for one in files if one not in kept), None)
                 if lacking is not None:
                     self.problem = f"node {node} cannot read {from_key(lacking.key)} yet"

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, decode_entry, references
 from aeorsync.errors import CorruptError
+from aeorsync.storage.maintenance.released import mark_of
 from aeorsync.storage.maintenance.thinning import kept_since
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
@@ -28,6 +29,11 @@ class Spare(NamedTuple):
     key: bytes
     content: Content
     is_past: bool = False  # whether it is that of a deleted file or of an old version
+
+    @property
+    def mark(self) -> bytes:
+        """What stands for this content at this path in a release."""
+        return mark_of(self.key, self.content.hash)
 
 
 class Found(NamedTuple):
