@@ -1,0 +1,225 @@
+"""Reads a private folder as "Private folders" in docs/formats.md says, and knows nothing else.
+
+It was written from that page alone and imports nothing of aeorsync. If it cannot read what
+aeorsync writes, then the format has changed or the page is wrong: mend those, not this.
+
+    python tests/support/second_reader.py diary.private < passphrase
+"""
+
+import json
+import re
+import sys
+import unicodedata
+from base64 import b64decode, urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import zstandard
+from blake3 import blake3
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+from msgspec import msgpack
+from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_decrypt as decrypt
+from nacl.exceptions import CryptoError
+from nacl.pwhash import argon2id
+
+CONTEXT = "aeorsync private 1"
+RECORDS = ".aeorsync-private"
+MOST_BYTES = 258_044
+
+History = dict[int, int]
+"""The edit of each writer."""
+
+
+class RefusedError(Exception):
+    """The page says not to read this."""
+
+
+@dataclass(frozen=True)
+class File:
+    """A file or a symlink, in plain."""
+
+    kind: str
+    history: History
+    content: bytes
+    mtime_ns: int
+    mode: int
+    target: str
+
+
+@dataclass
+class Folder:
+    """All that a private folder holds, by plain paths."""
+
+    key: "Key"
+    files: dict[str, File] = field(default_factory=dict)
+    folders: set[str] = field(default_factory=set)
+    notes: dict[bytes, History] = field(default_factory=dict)
+
+    def deleted_at(self, path: str) -> History | None:
+        """The history of what was deleted there. Notes do not tell paths: one has to ask."""
+        return self.notes.get(blake3(path.encode(), key=self.key.of("paths")).digest(16))
+
+
+def read(store: Path, passphrase: str) -> Folder:
+    """Open a directory with what a node has in `/diary.private`."""
+    return read_with(store, unlock(store / RECORDS / "keys", passphrase))
+
+
+def read_with(store: Path, key: "Key") -> Folder:
+    """Open it with the folder key."""
+    folder = Folder(key)
+    for note in (store / RECORDS / "gone").glob("*"):
+        for name, history in msgpack.decode(key.open("gone", note.read_bytes())):
+            known = folder.notes.setdefault(name, {})
+            known |= {writer: max(edit, known.get(writer, 0)) for writer, edit in history}
+    for path, place in walk(key, store, store, ""):
+        if place.is_dir():
+            folder.folders.add(path)
+            continue
+        file = folder.files[path] = open_file(key, path, place.read_bytes())
+        deleted = folder.deleted_at(path)
+        if deleted is not None and covers(deleted, file.history):
+            raise RefusedError(f"{path} was deleted, and has been brought back")
+    return folder
+
+
+def covers(one: History, other: History) -> bool:
+    return all(writer in one and one[writer] >= edit for writer, edit in other.items())
+
+
+# Slots and keys
+
+
+@dataclass(frozen=True)
+class Key:
+    """The folder key."""
+
+    secret: bytes
+
+    def of(self, use: str, size: int = 32) -> bytes:
+        return blake3(self.secret, derive_key_context=f"{CONTEXT} {use}").digest(size)
+
+    def open(self, use: str, piece: bytes) -> bytes:
+        """The bytes in one piece."""
+        nonce, box = piece[4:28], piece[28:]
+        if len(nonce) != 24 or int.from_bytes(piece[:4]) != len(box):
+            raise RefusedError("a piece is not as long as it says")
+        body = unbox(box, None, nonce, self.of(use))
+        length = int.from_bytes(body[1:4])
+        if len(body) < 4 + length or length > MOST_BYTES or body[0] > 1:
+            raise RefusedError("a piece has an unknown codec or a wrong length")
+        held = body[4 : 4 + length]
+        if body[0] == 1:
+            held = zstandard.ZstdDecompressor().stream_reader(held).read(MOST_BYTES + 1)
+        if len(held) > MOST_BYTES:
+            raise RefusedError("a piece holds too much")
+        return held
+
+
+def unbox(box: bytes, associated: bytes | None, nonce: bytes, key: bytes) -> bytes:
+    try:
+        return decrypt(box, associated, nonce, key)
+    except CryptoError:
+        raise RefusedError("a box does not open") from None
+
+
+def unlock(keys: Path, passphrase: str) -> Key:
+    """Find the slot of a passphrase, and take the folder key out of it."""
+    kdf = json.loads((keys / "kdf.json").read_bytes())
+    if kdf["format"] != 1:
+        raise RefusedError("another format")
+    if not (3 <= kdf["passes"] <= 20 and 256 << 20 <= kdf["memory"] <= 1 << 30):
+        raise RefusedError("costs out of bounds")
+    said = spelled(passphrase).encode()
+    both = argon2id.kdf(64, said, b64decode(kdf["salt"]), kdf["passes"], kdf["memory"])
+    check, wrap = both[:32], both[32:]
+    for place in keys.glob("*.json"):
+        slot = json.loads(place.read_bytes())
+        if place.name != "kdf.json" and b64decode(slot["check"]) == check:
+            box, nonce = b64decode(slot["box"]), b64decode(slot["nonce"])
+            key = Key(unbox(box, CONTEXT.encode(), nonce, wrap))
+            if key.of("id", 16).hex() != kdf["key"]:
+                raise RefusedError("the key of another folder")
+            return key
+    raise RefusedError("no slot for this passphrase")
+
+
+def spelled(passphrase: str) -> str:
+    """A passphrase in the form that is hashed."""
+    if re.fullmatch(r"[a-z2-7]{4}([- ]*[a-z2-7]{4}){7}", passphrase, re.IGNORECASE):
+        return "-".join(re.findall(r"[a-z2-7]{4}", passphrase.lower()))
+    return unicodedata.normalize("NFC", passphrase)
+
+
+# Names
+
+
+def walk(key: Key, store: Path, directory: Path, plain: str) -> Iterator[tuple[str, Path]]:
+    """Each plain path below a directory of the store, with the place where it lies."""
+    above = "" if directory == store else directory.relative_to(store).as_posix()
+    for child in sorted(directory.iterdir()):
+        if not above and child.name in {RECORDS, ".aeorsyncignore"}:
+            continue
+        for place in sorted(child.iterdir()) if child.name.endswith("+") else [child]:
+            path = plain + open_name(key, above, place.relative_to(directory).as_posix())
+            yield path, place
+            if place.is_dir():
+                yield from walk(key, store, place, f"{path}/")
+
+
+def open_name(key: Key, above: str, stored: str) -> str:
+    """The plain name of `stored`, which is `NAME` or `NAME+/REST`."""
+    try:
+        sealed = urlsafe_b64decode(stored.replace("+/", "") + "==")
+        padded = AESSIV(key.of("names", 64)).decrypt(sealed, [above.encode()])
+        name = padded.rstrip(b"\0").decode()
+    except (ValueError, InvalidTag):
+        raise RefusedError(f"{stored} is no name of this folder") from None
+    if name in {"", ".", ".."} or "/" in name or "\0" in name:
+        raise RefusedError(f"{name!r} is no name for a file")
+    if seal_name(key, above, name) != stored:
+        raise RefusedError(f"a writer would not have spelled {stored}")
+    return name
+
+
+def seal_name(key: Key, above: str, name: str) -> str:
+    """How a writer spells a name."""
+    padded = name.encode() + bytes(-len(name.encode()) % 16)
+    sealed = AESSIV(key.of("names", 64)).encrypt(padded, [above.encode()])
+    text = urlsafe_b64encode(sealed).decode().rstrip("=")
+    return text if len(text) <= 255 else f"{text[:254]}+/{text[254:]}"
+
+
+# Files
+
+
+def pieces_of(stored: bytes) -> Iterator[bytes]:
+    at = 0
+    while at < len(stored):
+        end = at + 28 + int.from_bytes(stored[at : at + 4])
+        yield stored[at:end]
+        at = end
+
+
+def open_file(key: Key, path: str, stored: bytes) -> File:
+    """Open what lies at a path, and hold it against its seal."""
+    first, *data = list(pieces_of(stored)) or [b""]
+    seal = msgpack.decode(key.open("seal", first))
+    kind, sealed_path, history, size, content, pieces, mtime, mode, target = seal[:9]
+    if sealed_path != path:
+        raise RefusedError(f"{sealed_path} lies at {path}")
+    ids = b"".join(blake3(b"chunk:" + piece).digest() for piece in data)
+    if kind not in {"file", "symlink"} or (kind == "symlink" and data):
+        raise RefusedError(f"{path} is neither a file nor a symlink")
+    plain = b"".join(key.open("data", piece) for piece in data)
+    found = len(plain), blake3(plain).digest(), blake3(ids).digest()
+    if kind == "file" and found != (size, content, pieces):
+        raise RefusedError(f"{path} is not what its seal says")
+    return File(kind, dict(history), plain, mtime, mode, target)
+
+
+if __name__ == "__main__":
+    for name, one in read(Path(sys.argv[1]), input()).files.items():
+        sys.stdout.write(f"{one.mode:03o} {len(one.content):>12} {name} {one.target}\n")
