@@ -136,9 +136,12 @@ def unlock(keys: Path, passphrase: str) -> Key:
     both = argon2id.kdf(64, said, b64decode(kdf["salt"]), kdf["passes"], kdf["memory"])
     check, wrap = both[:32], both[32:]
     for place in keys.glob("*.json"):
-        slot = json.loads(place.read_bytes())
-        if place.name != "kdf.json" and b64decode(slot["check"]) == check:
-            box, nonce = b64decode(slot["box"]), b64decode(slot["nonce"])
+        try:
+            slot = json.loads(place.read_bytes())
+            its_check, nonce, box = (b64decode(slot[name]) for name in ("check", "nonce", "box"))
+        except (ValueError, KeyError, TypeError):
+            continue
+        if its_check == check:
             key = Key(unbox(box, CONTEXT.encode(), nonce, wrap))
             if key.of("id", 16).hex() != kdf["key"]:
                 raise RefusedError("the key of another folder")
@@ -148,7 +151,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
 
 def spelled(passphrase: str) -> str:
     """A passphrase in the form that is hashed."""
-    if re.fullmatch(r"[a-z2-7]{4}([- ]*[a-z2-7]{4}){7}", passphrase, re.IGNORECASE):
+    if re.fullmatch(r"(?ai)[a-z2-7]{4}([- ]?[a-z2-7]{4}){7}", passphrase.strip()):
         return "-".join(re.findall(r"[a-z2-7]{4}", passphrase.lower()))
     return unicodedata.normalize("NFC", passphrase)
 
