@@ -341,7 +341,7 @@ class StartupError(AeorError):
     """The node cannot start.
 
     Attributes:
-        exit_code: Process exit code, listed in ``docs/operations.md``.
+        exit_code: Process exit code, listed in ``docs/troubles.md``.
     """
 
     code = "STARTUP_FAILED"

@@ -160,7 +160,7 @@ class Contest:
                 if self._left() > need:
                     self._play(one, GROUPS["tiny"], 0)
                 else:
-                    self.notes.append(f"{tool}, 100 000 files: no time left, not measured")
+                    self.notes.append(f"{tool}, 100 000 files: not measured within --minutes")
 
     def _play(self, one: Any, group: Group, turn: int) -> None:  # noqa: ANN401 - as above
         tools = self._tools_of(one)

@@ -98,7 +98,7 @@ class CommandError(AeorError):
     """A command could not be carried out.
 
     Attributes:
-        exit_code: Process exit code, listed in ``docs/operations.md``.
+        exit_code: Process exit code, listed in ``docs/troubles.md``.
         is_told: Whether the command has already reported it on standard output.
     """
 

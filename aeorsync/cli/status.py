@@ -102,7 +102,7 @@ def _draw_exposed(keys: Sequence[Reply]) -> list[RenderableType]:
         *(Text(line, "red") for line in lines),
         Text("  1. Upgrade aeorsync on all machines that keep that folder.", "yellow"),
         Text("  2. Give all nodes a new signing key, and revoke the root key:", "yellow"),
-        Text("     docs/operations.md, Keys among the files", "yellow"),
+        Text("     docs/install.md, Keys among the files", "yellow"),
         Text("  3. Remove the files with all their versions:", "yellow"),
         *(Text(f"     {purge}", "cyan") for purge in purges),
     ]

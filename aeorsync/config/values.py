@@ -54,7 +54,7 @@ SECRETS: Final = (
 
 
 class Exit(IntEnum):
-    """Exit codes of the process; ``docs/operations.md`` lists what to do about each."""
+    """Exit codes of the process; ``docs/troubles.md`` lists what to do about each."""
 
     OK = 0
     FAILED = 1

@@ -1,7 +1,7 @@
 """The HTTP/1.1 transport below httpx: makes, keeps and limits connections.
 
 httpx's own transport passes a body through a dozen layers of Python, 64 KiB at a time, which costs
-more than receiving, hashing and storing it together (`docs/decisions/0017`). Here, a piece is all
+more than receiving, hashing and storing it together. Here, a piece is all
 that has arrived, up to `BUFFER`, and passes one layer (`remote.http1`).
 
 Names are resolved and sockets connected here, too: uvloop's own functions drop the scope of

@@ -1,4 +1,4 @@
-"""docs/folder-client.md names everything that a folder client says and takes."""
+"""docs/folders.md names everything that a folder client says and takes."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ from aeorsync.folder.ledger.registry import Note, State
 from aeorsync.folder.model import events
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/folder-client.md").read_text()
+PAGE = (ROOT / "docs/folders.md").read_text()
 SYNC = (ROOT / "aeorsync/cli/sync/command.py").read_text()
 
 

@@ -1,5 +1,6 @@
 """What holds for the repository as a whole."""
 
+import pkgutil
 import re
 import subprocess
 from pathlib import Path
@@ -10,7 +11,7 @@ from aeorsync.config.settings import DEBUG_VARIABLE, SETTINGS, Exit, Setting
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = sorted((ROOT / "aeorsync").rglob("*.py"))
-OPERATIONS = ROOT / "docs/operations.md"
+SETTINGS_PAGE = ROOT / "docs/settings.md"
 
 # Written in parts, so that this file passes its own test.
 REGISTRY_HOSTS = tuple(
@@ -73,7 +74,7 @@ def test_the_lock_names_no_host_at_all() -> None:
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
 def test_every_setting_has_a_variable_a_flag_and_a_line_in_the_docs(setting: Setting) -> None:
-    text = OPERATIONS.read_text()
+    text = SETTINGS_PAGE.read_text()
     wanted = [*setting.flags, setting.env, *setting.toml.split(".")[-1:]]
     assert setting.flags or setting.toml
     assert all(flag.startswith("-") for flag in setting.flags)
@@ -85,8 +86,8 @@ def test_every_setting_has_a_variable_a_flag_and_a_line_in_the_docs(setting: Set
 
 
 def test_the_docs_list_every_exit_code_and_the_debug_variable() -> None:
-    text = OPERATIONS.read_text()
-    assert DEBUG_VARIABLE in text
+    assert DEBUG_VARIABLE in SETTINGS_PAGE.read_text()
+    text = (ROOT / "docs/troubles.md").read_text()
     rows = set(re.findall(r"^\|\s*`?(\d+)\b", text, re.MULTILINE))
     missing = [code.name for code in Exit if str(code.value) not in rows]
     assert missing == []
@@ -101,3 +102,25 @@ def test_the_map_for_newcomers_names_files_that_exist() -> None:
     named = set(re.findall(r"`((?:aeorsync|docs|tests)/[^`]+)`", text))
     assert len(named) > 20
     assert [path for path in named if not (ROOT / path).exists()] == []
+
+
+@pytest.mark.parametrize("page", ["design.md", "formats.md"])
+def test_the_docs_name_modules_that_exist(page: str) -> None:
+    packages = "|".join(path.name for path in (ROOT / "aeorsync").iterdir() if path.is_dir())
+    named = re.findall(rf"`((?:{packages})\.[\w.]+)`", (ROOT / "docs" / page).read_text())
+    assert len(named) > 5
+    for name in named:
+        if not name.endswith(".sqlite3"):
+            pkgutil.resolve_name(f"aeorsync.{name}")
+
+
+def test_pages_that_the_program_names_exist() -> None:
+    sources = [path for path in repository_files() if path.suffix in {".py", ".js", ".service"}]
+    named = {
+        page
+        for path in sources
+        if path.relative_to(ROOT).parts[0] != "tests"
+        for page in re.findall(r"\bdocs/[\w/-]+\.md\b", path.read_text())
+    }
+    assert len(named) > 3
+    assert [page for page in named if not (ROOT / page).exists()] == []

@@ -14,7 +14,7 @@ OTHERWISE = {"SettleRequest", "on_demand"}
 def retired() -> set[str]:
     """The words of the last column of the glossary."""
     text = (ROOT / "docs/design.md").read_text()
-    glossary = text[text.index("## Words") : text.index("## Promises")]
+    glossary = text[text.index("## Words") : text.index("## Invariants")]
     rows = re.findall(r"^\|.*\|([^|]*)\|$", glossary, re.MULTILINE)
     return {word for row in rows[2:] for word in re.findall(r"\w+", row)}
 

@@ -1,4 +1,4 @@
-"""A node behind nginx, HAProxy and Caddy, as `docs/operations.md` sets them up, compression on."""
+"""A node behind nginx, HAProxy and Caddy, as `docs/settings.md` sets them up, compression on."""
 
 import http.client
 import http.server

@@ -1,4 +1,4 @@
-"""Proxies as people put them before a node: the examples of `docs/operations.md`, run.
+"""Proxies as people put them before a node: the examples of `docs/settings.md`, run.
 
 `scripts/install --test` unpacks them into the environment. An example is changed in nothing but
 its addresses, its names and its files.
@@ -36,9 +36,7 @@ http {{
 
 def example(kind: str) -> str:
     """The example for a proxy, by the language of its block."""
-    found = re.search(
-        rf"```{kind}\n(.*?)```", (_ROOT / "docs/operations.md").read_text(), re.DOTALL
-    )
+    found = re.search(rf"```{kind}\n(.*?)```", (_ROOT / "docs/settings.md").read_text(), re.DOTALL)
     assert found is not None
     return found[1]
 

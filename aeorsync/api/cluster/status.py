@@ -39,7 +39,7 @@ class StatusReply(msgspec.Struct, frozen=True):
         srv: What is known of nodes by SRV records (`--peers-srv`); null if none were named.
         search: How the index for `GET /search` stands; null if it is off.
         exposed_keys: Files with a key of a cluster, which were uploaded with the data folder of a
-            node: `docs/troubles.md` says what to do.
+            node: `docs/install.md` says what to do.
         held_back: Why nothing is removed from the bucket of a shared store, and what to do, if
             another copy of its database uses it; null if none did within the last hour.
         lost_packs: What it lacks since it was started without some of its packs,

@@ -38,7 +38,7 @@ aeorsync sync status
 aeorsync sync forget ~/docs
 
 A folder whose name is "status", "release" or "forget" is written ./status. The key is
-taken from AEORSYNC_KEY, or from what aeorsync login stored. Exit codes: docs/operations.md.
+taken from AEORSYNC_KEY, or from what aeorsync login stored. Exit codes: docs/troubles.md.
 """
 
 commands = Commands()

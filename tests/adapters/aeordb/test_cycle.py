@@ -118,7 +118,7 @@ DEEDS = (
 
 # An AeorDB node whose garbage collection made our cursor unknown, and that has nothing left of
 # what we saw there, cannot be told from one that only added files: then a deletion is missed
-# (docs/decisions/0008). So collections are in the examples by hand only.
+# (docs/protocol/aeordb.md). So collections are in the examples by hand only.
 @pytest.mark.timeout(500)  # thousands of changes of thread, each slow on a busy machine
 @settings(max_examples=100, derandomize=True)
 @example(
