@@ -7,6 +7,7 @@ status that carries it.
     ├── BadRequestError        400    the caller sent nonsense
     │   ├── InvalidFieldError  422    well-formed, but a field has the wrong type
     │   ├── ReusedIdError      422    the id of this write was that of another one
+    │   ├── TooDeepError       -      a path is too long for nodes, once it is encrypted
     │   ├── TooLargeError      413    more bytes than this request may carry
     │   └── BadRangeError      416    the byte range cannot be served
     ├── UnauthorizedError      401    no valid proof of who is asking
@@ -107,6 +108,12 @@ class ReusedIdError(BadRequestError):
 
     code = "ID_REUSED"
     status = 422
+
+
+class TooDeepError(BadRequestError):
+    """A path in a private folder is longer than nodes allow, once it is encrypted."""
+
+    code = "TOO_DEEP"
 
 
 class TooLargeError(BadRequestError):

@@ -60,6 +60,7 @@ KEYS: Final[Mapping[str, type]] = {
     "delete_local": bool,
     "delete_remote": bool,
     "consistency": str,
+    "private": bool,
 }
 _WORDS: Final[Mapping[type, str]] = {
     str: "a text",
@@ -92,6 +93,7 @@ class SyncFolder(msgspec.Struct, frozen=True):
     delete_remote: bool = True  # whether to delete files on the server that were deleted here
     # Which nodes must hold what is sent; None: as the server has it.
     consistency: Level | None = None
+    private: bool = False  # whether it has to be private, and is made so if it is not there
 
     def options(self, limit: DeleteLimit, *, dry_run: bool = False) -> Options:
         """Return the options for a pass, with ``limit`` in place of `max_delete`."""
@@ -257,6 +259,7 @@ def _folder(table: Mapping[str, object], origin: str) -> SyncFolder:
         max_delete=parse_max_delete(text("max_delete", "50%")),
         delete_local=table.get("delete_local", True) is True,
         delete_remote=table.get("delete_remote", True) is True,
+        private=table.get("private") is True,
         consistency=(
             values.parse_consistency(text("consistency", "")) if "consistency" in table else None
         ),

@@ -20,11 +20,12 @@ import asyncio
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import AeorError, StartupError, UntrustedError
 from aeorsync.folder.context import MAX_TRIES, PassStats, Rest, Urgency
@@ -62,6 +63,9 @@ from aeorsync.folder.watch.triggers import hear_folder, hear_server, watch_over
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.backoff import backoff
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
 
 BASE_S: Final = 0.5
 CAP_S: Final = 60.0
@@ -102,6 +106,7 @@ class FolderSync:
         options: Options,
         ledger: Path,
         *,
+        private: "PrivateServer | None" = None,
         clock: WallClock | None = None,
     ) -> None:
         """Prepare; nothing is opened yet.
@@ -112,10 +117,12 @@ class FolderSync:
             remote_path: The path on the server, ``/`` for all of it.
             options: What the user chose: direction, patterns, limits.
             ledger: File of the ledger, outside of the folder; created when it does not exist.
+            private: The private folder that the path is, or is in; all calls go through it.
             clock: Tells the time; None for the clock of this machine.
         """
         self.root = root
-        self.client = client
+        self.client: Server = client if private is None else private
+        self._private = private
         self.remote_path = remote_path
         self.options = options
         self.ledger = ledger
@@ -399,12 +406,13 @@ class FolderSync:
         if tag is None:
             # It stays, so that what a crash left is known after the folder was renamed.
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
-        root = SafeRoot(self.root, tag, identity.known(ledger))
+        chunking = PLAIN if self._private is None else self._private.key
+        root = SafeRoot(self.root, tag, identity.known(ledger), chunking)
         scope = Scope.of(self.remote_path)
         traffic = Traffic(self._clock)
         # A dry run writes nothing, not even to ask the disk for the time.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)
-        return Pair(root, ledger, self.client, scope, self.options, clock, traffic)
+        return Pair(root, ledger, self.client, scope, self.options, clock, traffic, self._private)
 
     def _close(self) -> None:
         if self._pair is not None:

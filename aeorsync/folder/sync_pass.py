@@ -13,6 +13,7 @@ the ledger knows what the server reported and what both sides agreed on.
 
 import asyncio
 from collections.abc import Container
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -58,6 +59,9 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import end
 
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
+
 
 class LookScope(msgspec.Struct, frozen=True):
     """What a pass looks at.
@@ -87,6 +91,7 @@ class Pair(msgspec.Struct):
         options: What the user chose.
         clock: Tells the time.
         traffic: Large files that travel beside the passes.
+        private: The server once more, if the folder is private.
         lately: Recent deletions, where the folder is watched: then too many deletions wait, and
             everything else goes on. None for a single run, which too many deletions stop.
         swept: Whether the temporary files of earlier runs were cleaned up.
@@ -106,6 +111,7 @@ class Pair(msgspec.Struct):
     options: Options
     clock: WallClock
     traffic: Traffic
+    private: "PrivateServer | None" = None
     lately: RecentDeletions | None = None
     swept: bool = False
     renewed: bool = False
@@ -264,6 +270,13 @@ class Pass:
         if verdict.hidden:  # nothing is agreed about these any more
             founds = await bridge.run(self._scan)
             await bridge.run(take_up, self._work, founds, waiting)
+        if pair.private is not None:
+            from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
+
+            sends = self._options.direction is not Direction.PULL and not self._options.dry_run
+            verdict = await forgeries.set_aside(
+                self._work, pair.private, waiting, verdict, sends=sends
+            )
         return founds, waiting, verdict
 
     async def _tell_troubles(self) -> None:

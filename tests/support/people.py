@@ -31,6 +31,7 @@ class Synced:
         self.ledger = base / "ledger.sqlite3"
         self.events: list[Event] = []
         self.consistency: str | None = None
+        self.private = None  # makes the `PrivateServer` of a client, if the folder is private
 
     def sync(self, options: Options | None = None) -> Outcome:
         """One pass."""
@@ -56,7 +57,10 @@ class Synced:
         async with AsyncClient(
             self.node.url, self.key(), consistency=self.consistency, patience_s=patience_s
         ) as client:
-            sync = FolderSync(self.path, client, self.remote, options, self.ledger)
+            private = self.private and self.private(client)
+            sync = FolderSync(
+                self.path, client, self.remote, options, self.ledger, private=private
+            )
             async with sync:
                 if look is not None:
                     return await sync._run(look, self.events.append)

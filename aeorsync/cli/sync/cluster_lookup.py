@@ -9,8 +9,9 @@ A folder that was renamed or moved, or goes by several names, keeps its record (
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -22,8 +23,8 @@ from aeorsync.folder.model.remote import Scope
 from aeorsync.folder.observe.cluster import is_known_by
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.concurrency.backoff import backoff
-from aeorsync.wire.blobs import ConfigReply
 
+T = TypeVar("T")
 BASE_S: Final = 0.5
 CAP_S: Final = 60.0
 
@@ -57,14 +58,14 @@ async def look_up_cluster(
     # the server is asked whether the record is its own.
     if latest is not None and latest[1].cluster:
         return latest[0], latest[1].cluster
-    server = await _ask(client, report, waits=waits)
+    server = await patiently(client.blob_config, report, waits=waits)
     names = server.cluster, *server.formerly
     for place, note in known:
         if note.cluster and server.cluster:
             is_it = note.cluster in names
         else:
             is_it = note.is_at(url)
-            if server.cluster and place.ledger.exists():
+            if server.cluster and place.ledger.exists() and not note.is_private:
                 is_it |= await is_known_by(client, Scope.of(path), place.ledger, server.cluster)
         if is_it:
             return place, server.cluster
@@ -86,11 +87,12 @@ def _under_other_names(
     return [*found, *known]
 
 
-async def _ask(client: FolderClient, report: Report, *, waits: bool) -> ConfigReply:
+async def patiently(ask: Callable[[], Awaitable[T]], report: Report, *, waits: bool) -> T:
+    """Ask the server; with ``waits`` again and again, as long as it cannot be reached."""
     failures = 0
     while True:
         try:
-            reply = await client.blob_config()
+            reply = await ask()
         except AeorError as error:
             if not waits or not error.retry or isinstance(error, UntrustedError):
                 raise

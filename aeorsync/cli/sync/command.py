@@ -31,6 +31,8 @@ aeorsync sync ~/docs https://files.example:6830/docs --watch
 
 aeorsync sync ~/docs https://files.example:6830/docs --dry-run
 
+aeorsync sync ~/diary https://files.example:6830/diary --private
+
 aeorsync sync --all --watch
 
 aeorsync sync status
@@ -68,6 +70,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     ] = False,
     watch: Annotated[
         bool, typer.Option("--watch", "-w", help="Go on until stopped; changes travel at once.")
+    ] = False,
+    private: Annotated[
+        bool, typer.Option("--private", help="Encrypt it here: nodes keep it and cannot read it.")
     ] = False,
     direction: Annotated[
         str | None,
@@ -133,7 +138,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     waits and why, conflicts, problems. It asks neither the disk nor a server.
 
     aeorsync sync release LOCAL lets deletions happen that wait, because they
-    were more than --max-delete allows.
+    were more than --max-delete allows. In a private folder it also puts back
+    what is here where a node has forged something.
 
     aeorsync sync forget LOCAL drops what is known of a folder; its files stay.
     """
@@ -146,6 +152,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         delete_remote=delete_remote,
         consistency=consistency,
         profile=profile,
+        private=private,
     )
     is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_ and flags == folders.Flags()
     if is_word:

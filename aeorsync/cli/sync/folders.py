@@ -22,6 +22,7 @@ class Flags(msgspec.Struct, frozen=True, kw_only=True):
     delete_remote: bool | None = None
     consistency: str | None = None
     profile: str | None = None
+    private: bool = False
 
 
 def chosen(
@@ -54,6 +55,7 @@ def named(local: str, remote: str, flags: Flags) -> SyncFolder:
         local=table.parse_local(Given(local, "LOCAL")),
         remote=table.parse_remote(Given(remote, "REMOTE_URL")),
         profile=flags.profile,
+        private=flags.private,
         direction=table.parse_direction(Given(flags.direction or "both", "--direction")),
         include=table.parse_globs(flags.include or (), "--include"),
         exclude=table.parse_globs(flags.exclude or (), "--exclude"),

@@ -18,9 +18,10 @@ import sqlite3
 import sys
 from collections.abc import Coroutine, Sequence
 from contextlib import AsyncExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 import uvloop
@@ -28,7 +29,7 @@ from msgspec.structs import replace
 
 from aeorsync.cli.output import hints
 from aeorsync.cli.output.confirm import agrees
-from aeorsync.cli.sync.cluster_lookup import look_up_cluster
+from aeorsync.cli.sync.cluster_lookup import look_up_cluster, patiently
 from aeorsync.cli.sync.lines import Screen
 from aeorsync.cli.sync.overlaps import refuse_overlaps
 from aeorsync.cli.sync.screen import screen_for
@@ -45,6 +46,9 @@ from aeorsync.errors import (
     BusyError,
     CorruptError,
     DeniedError,
+    ForgedError,
+    OtherFolderError,
+    PassphraseError,
     StartupError,
     UnauthorizedError,
     UnavailableError,
@@ -54,6 +58,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.database import RecordsError, RecordsLostError
 from aeorsync.folder.ledger.lock import KeeperLock
+from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, State
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
@@ -66,12 +71,18 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.runtime.resources import keep_spare, search_seldom, share_arenas
 
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
+
 NO_LIMIT: Final = DeleteLimit(100)
 # The first match counts, because some of these classes are subclasses of others.
 _CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
     (OtherClusterError, Exit.FOLDER_GONE),
     (RootGoneError, Exit.FOLDER_GONE),
+    (OtherFolderError, Exit.FOLDER_GONE),
+    (PassphraseError, Exit.LOCKED),
+    (ForgedError, Exit.PROBLEMS),
     (BusyError, Exit.DATA_LOCKED),
     (CorruptError, Exit.DAMAGED),
     (RecordsError, Exit.PROBLEMS),
@@ -79,6 +90,10 @@ _CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (UnconfirmedError, Exit.NODE_UNREACHABLE),
     (UnauthorizedError, Exit.NODE_REFUSED),
     (DeniedError, Exit.NODE_REFUSED),
+)
+_ANEW: Final = (
+    "If that is as it should be: aeorsync sync forget FOLDER, then sync it again with --private;"
+    " both sides are joined then, and nothing is deleted"
 )
 _WATCHING_S: Final = 1.0
 """How long a call waits for an unreachable server with ``--watch``, where the folder client itself
@@ -92,6 +107,7 @@ _WORST_FIRST: Final = (
     Exit.DATA_UNUSABLE,
     Exit.DATA_LOCKED,
     Exit.FOLDER_GONE,
+    Exit.LOCKED,
     Exit.MASS_DELETION,
     Exit.NODE_REFUSED,
     Exit.NODE_UNREACHABLE,
@@ -213,6 +229,8 @@ class FolderKeeper:
                 reason = hints.refusal(self._node(), error, reason)
             elif isinstance(error, UntrustedError) and error.is_unknown:
                 reason = hints.unknown_authority(self._node())
+            elif isinstance(error, OtherFolderError):
+                reason += f". {_ANEW}"
             is_offline = code == Exit.NODE_UNREACHABLE
             # What another process notes of the same folder is the truth.
             if not (isinstance(error, BusyError) and self._place.is_running):
@@ -265,6 +283,7 @@ class FolderKeeper:
                     self._places, self._folder, client, self._wait, waits=not is_once
                 )
             )
+            private = await self._open_private(client, waits=not is_once)
             root, ledger = self._folder.local, self._place.ledger
             if self._how.dry_run:
                 await bridge.run(self._refuse_overlaps)
@@ -287,7 +306,7 @@ class FolderKeeper:
                 path = self._folder.remote.path
                 options = self._folder.options(limit, dry_run=self._how.dry_run)
                 options = replace(options, exclude=(*options.exclude, *outputs))
-                return FolderSync(root, client, path, options, ledger)
+                return FolderSync(root, client, path, options, ledger, private=private)
 
             try:
                 return await self._passes(sync(self._folder.max_delete), is_once=is_once)
@@ -295,6 +314,29 @@ class FolderKeeper:
                 if not await self._agrees(error):
                     raise
             return await self._passes(sync(NO_LIMIT), is_once=True)
+
+    async def _open_private(self, client: FolderClient, *, waits: bool) -> "PrivateServer | None":
+        """Return the private folder that is synced; None for a plain one."""
+        folder, place = self._folder, self._place
+        notes = [note for _, note in self._places.of(folder.local, folder.remote.path)]
+        was_private = any(note.is_private for note in (self._noter.note, *notes))
+        is_plain = not (folder.private or was_private or read_key(place.folder))
+        if is_plain and (place.ledger.exists() or folder.remote.path == "/"):
+            return None
+        from aeorsync.cli.sync.private import open_private  # noqa: PLC0415  # loads the ciphers
+
+        opening = partial(
+            open_private,
+            folder,
+            place,
+            client,
+            self._screen,
+            was_private=was_private,
+            dry_run=self._how.dry_run,
+        )
+        private = await patiently(opening, self._wait, waits=waits)
+        self._noter.set(is_private=private is not None)
+        return private
 
     async def _passes(self, sync: FolderSync, *, is_once: bool) -> int:
         async with sync, self._noter.writing(sync.status):

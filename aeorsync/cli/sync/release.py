@@ -33,5 +33,6 @@ def release(text: str | None, *, as_json: bool) -> int:
         print(json.dumps({"released": {"local": note.local, "count": count}}))  # noqa: T201
         return Exit.OK
     when = "now" if place.is_running else "with the next aeorsync sync"
-    print(f"{name}: the deletions that waited happen {when}")  # noqa: T201
+    what = "what waited happens" if note.is_private else "the deletions that waited happen"
+    print(f"{name}: {what} {when}")  # noqa: T201
     return Exit.OK

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -15,8 +16,9 @@ from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given
 from aeorsync.config.xdg import home
-from aeorsync.errors import StartupError
-from aeorsync.folder.ledger.registry import FolderRegistry, Late, Note, State
+from aeorsync.errors import AeorError, StartupError
+from aeorsync.folder.ledger.private_key import read_key, state_code
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Late, Note, State
 from aeorsync.runtime.redact import redact
 
 _MAX_SHOWN: Final = 20
@@ -67,14 +69,14 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         if not found:
             text = f"{path} is in no folder that was synced; aeorsync sync status lists them"
             raise StartupError(text, Exit.USAGE)
-    shown = [(note, place.is_running) for place, note in found]
+    shown = [(note, place.is_running, _state_code(place)) for place, note in found]
     if as_json:
-        objects = [_facts(note, is_running=is_running) for note, is_running in shown]
+        objects = [_facts(note, code, is_running=is_running) for note, is_running, code in shown]
         print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
     else:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
-        for note, is_running in shown:
-            title, standing, *rest = _lines(note, is_running=is_running)
+        for note, is_running, code in shown:
+            title, standing, *rest = _lines(note, code, is_running=is_running)
             console.print(title)
             # This sentence may break between words; other lines have names that must not break.
             console.print(standing, soft_wrap=not console.is_terminal)
@@ -82,7 +84,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
                 console.print(line)
         if not shown:
             console.print("No folder yet. Begin: aeorsync sync LOCAL REMOTE_URL", style="dim")
-    worst = min((note for note, _ in shown), key=_badness, default=None)
+    worst = min((note for note, _, _ in shown), key=_badness, default=None)
     return Exit.OK if worst is None else worst.exit_code or _EXITS[worst.state]
 
 
@@ -90,11 +92,20 @@ def _badness(note: Note) -> int:
     return _WORST_FIRST.index(note.state)
 
 
-def _facts(note: Note, *, is_running: bool) -> dict[str, Any]:
-    return {**msgspec.to_builtins(note), "is_running": is_running}
+def _state_code(place: FolderRecord) -> str:
+    """Return the code that all homes of a private folder have while they are in step."""
+    with suppress(AeorError):
+        if (key := read_key(place.folder)) is not None and place.ledger.exists():
+            return state_code(key, place.ledger)
+    return ""
 
 
-def _lines(note: Note, *, is_running: bool) -> Iterator[Text]:
+def _facts(note: Note, code: str, *, is_running: bool) -> dict[str, Any]:
+    facts = {**msgspec.to_builtins(note), "is_running": is_running}
+    return {**facts, "state_code": code} if code else facts
+
+
+def _lines(note: Note, code: str, *, is_running: bool) -> Iterator[Text]:
     arrow = {"pull": "<-", "push": "->"}.get(note.direction, "<->")
     remote = redact(f"{note.url}{note.path}")
     yield Text.assemble((redact(note.local), "bold"), f" {arrow} {remote}")
@@ -104,6 +115,8 @@ def _lines(note: Note, *, is_running: bool) -> Iterator[Text]:
         (_state(note), _STYLES[note.state]),
         f"; {watched}; last pass {ago(note.last_pass)}",
     )
+    if code:
+        yield Text(f"  private; state {code}, as on every home that is in step")
     if note.waiting and note.state is not State.WAITING:
         yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not equal on both sides yet")
     for late in note.late[:_MAX_SHOWN]:

@@ -35,7 +35,14 @@ from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import GOES_ON, FolderKey
 from aeorsync.core.private.seals import HOMELESS, History, Marked, Seal
-from aeorsync.errors import AeorError, BadRequestError, ForgedError, NotFoundError
+from aeorsync.errors import (
+    AeorError,
+    BadRequestError,
+    DeniedError,
+    ForgedError,
+    NotFoundError,
+    TooDeepError,
+)
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.blobs import (
@@ -69,10 +76,6 @@ _GLOBS: Final = 20
 _EMPTY: Final = content_hash(b"")
 _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
 _Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
-
-
-class TooDeepError(BadRequestError):
-    """A path is longer than nodes allow, once it is encrypted."""
 
 
 class _Opened(NamedTuple):
@@ -209,7 +212,12 @@ class PrivateServer:
             )
             self._foreign.clear()
         if mends and not self._is_sign_sure:
-            found.append(await vault.mend_sign(self._calls, self.root))
+            try:
+                found.append(await vault.mend_sign(self._calls, self.root))
+            except (DeniedError, NotFoundError):
+                found.append(
+                    f"the sign {self.root} is not there, and this key may not put it back"
+                )
             self._is_sign_sure = True
         return [text for text in found if text]
 

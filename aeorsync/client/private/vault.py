@@ -66,15 +66,19 @@ def store_of(root: str) -> str:
 
 
 async def find_root(calls: SyncCalls, path: str) -> str | None:
-    """Return the root of the private folder that a path is, or is in; None if it is in none."""
-    names = path.strip("/").split("/") if path.strip("/") else []
-    ways = ["/" + "/".join(names[: n + 1]) for n in range(len(names))]
-    kdfs = {f"{store_of(way)}/{layout.KDF}": way for way in ways}
-    files = await list_files(calls, map(literal, (*ways, *kdfs))) if ways else []
-    # By its keys it is known also if somebody has put a file over its sign.
-    roots = {kdfs[file.path] for file in files if file.path in kdfs}
-    roots.update(file.path for file in files if layout.is_sign(file.content_type))
-    return next((way for way in ways if way in roots), None)
+    """Return the root of the private folder that a path is, or is in; None if it is in none.
+
+    It asks from the top down, so the node hears no name below the root.
+    """
+    way = ""
+    for name in filter(None, path.split("/")):
+        way += f"/{name}"
+        kdf = f"{store_of(way)}/{layout.KDF}"
+        # By its keys it is known also if somebody has put a file over its sign.
+        for file in await list_files(calls, [literal(way), literal(kdf)]):
+            if file.path == kdf or (file.path == way and layout.is_sign(file.content_type)):
+                return way
+    return None
 
 
 async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, str]:
@@ -83,18 +87,9 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     Raises:
         ConflictError: Something is there already.
     """
-    if not root.strip("/"):
-        raise BadRequestError("the top folder cannot be private; name a folder in it")
     if not passphrase:
         raise BadRequestError("a passphrase cannot be empty; nothing was changed")
-    taken = ConflictError(
-        f"{root} or {store_of(root)} is there already, and is not made private in place. Nothing"
-        f" was changed. Move it away (aeorsync mv {root} {root}.plain), sync the folder with"
-        f" --private, compare, then: aeorsync purge {root}.plain. Its plain files stay in exports"
-        " and backups as long as these, and on disks until they are overwritten"
-    )
-    if await list_changes(calls, [literal(root), literal(store_of(root))]) != Changes():
-        raise taken
+    await require_room(calls, root)
     key, recovery = FolderKey(randomness.token_bytes(KEY_SIZE)), generate_passphrase()
     kdf = Kdf(FORMAT, key.id, randomness.token_bytes(SALT_SIZE))
     files = {
@@ -107,8 +102,25 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     try:
         await _write(calls, files)
     except PreconditionError as error:
-        raise taken from error
+        raise _taken(root) from error
     return key, recovery
+
+
+async def require_room(calls: SyncCalls, root: str) -> None:
+    """Raise `ConflictError` if something is where a private folder is to be."""
+    if not root.strip("/"):
+        raise BadRequestError("the top folder cannot be private; name a folder in it")
+    if await list_changes(calls, [literal(root), literal(store_of(root))]) != Changes():
+        raise _taken(root)
+
+
+def _taken(root: str) -> ConflictError:
+    return ConflictError(
+        f"{root} or {store_of(root)} is there already, and is not made private in place. Nothing"
+        f" was changed. Move it away (aeorsync mv {root} {root}.plain), sync the folder with"
+        f" --private, compare, then: aeorsync purge {root}.plain. Its plain files stay in exports"
+        " and backups as long as these, and on disks until they are overwritten"
+    )
 
 
 def generate_passphrase() -> str:

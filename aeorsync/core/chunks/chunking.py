@@ -43,9 +43,9 @@ class Chunking:
         """Return the chunk that holds a part of a file."""
         return part
 
-    def from_chunk(self, chunk: bytes) -> bytes:
+    def from_chunk(self, chunk: Buffer) -> bytes:
         """Return the part of a file that a chunk holds."""
-        return chunk
+        return bytes(chunk)
 
 
 PLAIN = Chunking()

@@ -115,7 +115,7 @@ class FolderKey(Chunking):
         """Return the piece for a part of a file."""
         return self.encrypt("data", part)
 
-    def from_chunk(self, chunk: bytes) -> bytes:
+    def from_chunk(self, chunk: Buffer) -> bytes:
         """Return the part of a file in a piece, or raise `ForgedError`."""
         return self.decrypt("data", chunk)
 

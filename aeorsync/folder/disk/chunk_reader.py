@@ -43,11 +43,13 @@ class Fresh(msgspec.Struct):
     Attributes:
         contents: The content of each file.
         data: Their bytes.
+        chunks: Their chunks, by id.
         spoiled: Files that have changed or cannot be read, and why.
     """
 
     contents: dict[str, Content] = msgspec.field(default_factory=dict)
     data: dict[str, bytes] = msgspec.field(default_factory=dict)
+    chunks: dict[bytes, memoryview | bytes] = msgspec.field(default_factory=dict)
     spoiled: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
@@ -69,11 +71,12 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
                     try:
                         if keeps:
                             data = os.pread(handle, here.size, 0)
-                            content = file_content.of(data)
+                            content, cuts = file_content.cut_up(data, root.chunking)
                         else:
                             # A long file that has changed would be read in vain.
                             require_unchanged(handle, here)
-                            data, content = b"", file_content.read(handle, here.size)
+                            data, cuts = b"", []
+                            content = file_content.read(handle, root.chunking, here.size)
                         # Whatever happened since the scan has changed how the file looks.
                         require_unchanged(handle, here)
                     finally:
@@ -84,6 +87,8 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
             found.contents[path] = content
             if keeps:
                 found.data[path] = data
+                for name, _, chunk in cuts:
+                    found.chunks[name] = chunk
     return found
 
 
@@ -104,7 +109,7 @@ def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool = False) -> Co
         with disk_errors(source.path):
             handle = folder.open_whole(local.name(source.path))
             try:
-                found = file_content.read(handle, size, size)
+                found = file_content.read(handle, root.chunking, size, size)
                 if not has_still(handle, source.here, found, may_grow=may_grow):
                     raise StaleError(_CHANGED)
             finally:
@@ -130,14 +135,14 @@ def has_still(handle: int, here: Fingerprint, found: Content, *, may_grow: bool)
         return True
     if not may_grow or seen.st_size < here.size or local.inode(seen) != here.inode:
         return False
-    return file_content.read(handle, here.size, here.size).hash == found.hash
+    return file_content.hash_open(handle, here.size) == found.hash
 
 
 def read_wanted(
     root: SafeRoot,
     sources: Iterable[Upload],
     wanted: Iterable[bytes],
-    data: Mapping[str, bytes] | None = None,
+    fresh: Fresh,
 ) -> Read:
     """Read those chunks of some files that the server wants, each once. Blocking.
 
@@ -145,9 +150,8 @@ def read_wanted(
         root: The folder.
         sources: The files.
         wanted: Ids of the chunks.
-        data: Bytes of the files that were read already, by path.
+        fresh: The files that were read already.
     """
-    known = data or {}
     found = Read()
     left = set(wanted)
     with Holder(root) as held:
@@ -157,8 +161,8 @@ def read_wanted(
             if not places:
                 continue
             try:
-                if path in known:
-                    chunks = _packed(known[path], places)
+                if path in fresh.data:
+                    chunks = [pack(place.id, fresh.chunks[place.id]) for place in places]
                 else:
                     chunks = _read_places(held, source, places)
             except AeorError as error:
@@ -218,15 +222,11 @@ def _read_places(held: Holder, source: Upload, places: list[ChunkRange]) -> list
     with disk_errors(source.path):
         handle = folder.open(local.name(source.path))
         try:
-            return [pack(place.id, read_place(handle, place)) for place in places]
+            return [
+                pack(one.id, read_place(handle, one, folder.owner.chunking)[1]) for one in places
+            ]
         finally:
             os.close(handle)
-
-
-def _packed(data: bytes, places: list[ChunkRange]) -> list[Chunk]:
-    if len(places) == 1 and places[0].size == len(data):
-        return [pack(places[0].id, data)]
-    return [pack(place.id, data[place.start : place.start + place.size]) for place in places]
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:

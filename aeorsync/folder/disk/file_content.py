@@ -10,7 +10,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from typing import Final, TypeAlias
 
-from aeorsync.core.chunks.chunking import MIN_CHUNK, Chunker
+from aeorsync.core.chunks.chunking import MIN_CHUNK, PLAIN, Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.errors import StaleError
 from aeorsync.folder.disk.directory import Directory
@@ -18,7 +18,8 @@ from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, Fingerpr
 from aeorsync.runtime import bridge
 
 _PIECE: Final = 4 << 20
-_Named: TypeAlias = list[tuple[bytes, memoryview | bytes]]
+Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
+"""The id of a chunk, how many bytes of the file it holds, and the chunk."""
 
 
 @cache
@@ -44,7 +45,7 @@ def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
     handle = folder.open_whole(name)
     try:
         before = os.fstat(handle)
-        found = read(handle, before.st_size)
+        found = read(handle, folder.owner.chunking, before.st_size)
         after = os.fstat(handle)
     finally:
         os.close(handle)
@@ -65,16 +66,25 @@ def hash_of(folder: Directory, name: str) -> bytes:
     """
     handle = folder.open(name)
     try:
-        return read(handle).hash
+        return hash_open(handle)
     finally:
         os.close(handle)
 
 
-def read(handle: int, hint: int = MIN_CHUNK, most: int | None = None) -> Content:
+def hash_open(handle: int, most: int | None = None) -> bytes:
+    """Return the hash of an open file, or of its first bytes."""
+    whole = hasher()
+    for piece in _pieces(handle, most):
+        whole.update(piece)
+    return whole.digest()
+
+
+def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) -> Content:
     """Return the content of an open file, from its start to its end.
 
     Args:
         handle: The file.
+        chunking: How it becomes chunks.
         hint: Bytes it probably has.
         most: Bytes to read at most; None for all.
 
@@ -82,12 +92,12 @@ def read(handle: int, hint: int = MIN_CHUNK, most: int | None = None) -> Content
         OSError: It cannot be read.
     """
     if most is not None and most <= MIN_CHUNK:
-        return small(os.pread(handle, most, 0))
+        return of(os.pread(handle, most, 0), chunking)
     data = os.pread(handle, min(hint, MIN_CHUNK) + 1, 0)
     if len(data) <= min(hint, MIN_CHUNK):
-        return small(data)
-    cutting = Cutting(handle, most)
-    cut = [REFERENCE.pack(name, len(view)) for name, view in cutting.chunks()]
+        return of(data, chunking)
+    cutting = Cutting(handle, chunking, most)
+    cut = [REFERENCE.pack(name, size) for name, size, _ in cutting.chunks()]
     return Content(cutting.hash, cutting.size, b"".join(cut))
 
 
@@ -98,12 +108,13 @@ class Cutting:
         size: Bytes read so far.
     """
 
-    def __init__(self, handle: int, most: int | None = None) -> None:
+    def __init__(self, handle: int, chunking: Chunking, most: int | None = None) -> None:
         """Take an open file, to be read up to ``most`` bytes; the caller closes it."""
         self._handle = handle
+        self._chunking = chunking
         self._most = most
         self._whole = hasher()
-        self._ahead: Future[_Named] | None = None
+        self._ahead: Future[list[Cut]] | None = None
         self.size = 0
 
     @property
@@ -111,13 +122,13 @@ class Cutting:
         """The hash of the whole file; valid after the last chunk."""
         return self._whole.digest()
 
-    def chunks(self) -> Iterator[tuple[bytes, memoryview | bytes]]:
-        """Yield the ids and bytes of the chunks; the bytes are never overwritten.
+    def chunks(self) -> Iterator[Cut]:
+        """Yield the chunks; their bytes are never overwritten.
 
         Raises:
             OSError: It cannot be read.
         """
-        chunker = Chunker()
+        chunker = Chunker(self._chunking)
         for piece in _pieces(self._handle, self._most):
             self.size += len(piece)
             views = list(chunker.feed(piece))
@@ -126,46 +137,55 @@ class Cutting:
             yield from named
         yield from self._wait()
         if rest := chunker.finish():
-            yield chunk_id(rest), rest
+            yield _cut(rest, self._chunking)
 
-    def _name(self, piece: bytes, views: Iterable[memoryview]) -> _Named:
+    def _name(self, piece: bytes, views: Iterable[memoryview]) -> list[Cut]:
         self._whole.update(piece)
-        return [(chunk_id(view), view) for view in views]
+        return [_cut(view, self._chunking) for view in views]
 
-    def _wait(self) -> _Named:
+    def _wait(self) -> list[Cut]:
         """Return the chunks of the last piece, once it is hashed."""
         ahead, self._ahead = self._ahead, None
         return [] if ahead is None else ahead.result()
 
 
-def of(data: bytes) -> Content:
+def of(data: bytes, chunking: Chunking = PLAIN) -> Content:
     """Return the content of a file whose bytes are given."""
+    return cut_up(data, chunking)[0]
+
+
+def cut_up(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
+    """Return the content of a file whose bytes are given, and its chunks."""
     if len(data) <= MIN_CHUNK:
-        return small(data)
-    chunker = Chunker()
-    cut = [REFERENCE.pack(chunk_id(view), len(view)) for view in chunker.feed(data)]
-    if rest := chunker.finish():
-        cut.append(REFERENCE.pack(chunk_id(rest), len(rest)))
-    return Content(content_hash(data), len(data), b"".join(cut))
+        cuts = [_cut(data, chunking)] if data else []
+    else:
+        chunker = Chunker(chunking)
+        cuts = [_cut(view, chunking) for view in chunker.feed(data)]
+        if rest := chunker.finish():
+            cuts.append(_cut(rest, chunking))
+    packed = b"".join([REFERENCE.pack(name, size) for name, size, _ in cuts])
+    return Content(content_hash(data), len(data), packed), cuts
 
 
-def small(data: bytes) -> Content:
-    """Return the content of at most `MIN_CHUNK` bytes, which are one chunk."""
-    chunks = REFERENCE.pack(chunk_id(data), len(data)) if data else b""
-    return Content(content_hash(data), len(data), chunks)
-
-
-def read_place(handle: int, place: ChunkRange) -> bytes:
-    """Return one chunk of an open file, by its place.
+def read_place(
+    handle: int, place: ChunkRange, chunking: Chunking
+) -> tuple[bytes, memoryview | bytes]:
+    """Return the bytes at a place of an open file, and the chunk that holds them.
 
     Raises:
         ReadError: Other bytes are there by now.
         OSError: It cannot be read.
     """
     data = os.pread(handle, place.size, place.start)
-    if chunk_id(data) != place.id:
+    name, _, chunk = _cut(data, chunking)
+    if name != place.id:
         raise ReadError
-    return data
+    return data, chunk
+
+
+def _cut(part: bytes | memoryview, chunking: Chunking) -> Cut:
+    chunk = chunking.to_chunk(part)
+    return chunk_id(chunk), len(part), chunk
 
 
 def _times(seen: os.stat_result) -> tuple[int, int, int]:

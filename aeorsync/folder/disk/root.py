@@ -24,6 +24,7 @@ from typing import Final, Self
 
 from msgspec.structs import replace
 
+from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.disk import dates, identity
 from aeorsync.folder.disk.directory import Directory
@@ -57,13 +58,16 @@ class BadNameError(BadRequestError):
 class SafeRoot:
     """The user's folder, held open. Safe from any thread; blocking."""
 
-    def __init__(self, path: Path, tag: str, known: RootId | None = None) -> None:
+    def __init__(
+        self, path: Path, tag: str, known: RootId | None = None, chunking: Chunking = PLAIN
+    ) -> None:
         """Open the folder.
 
         Args:
             path: Path of the folder; it may be a symlink to one.
             tag: Eight hex digits in the names of temporary files, which tell whose they are.
             known: The identity of the folder in an earlier run.
+            chunking: How its files become chunks.
 
         Raises:
             RootGoneError: The folder does not exist, or is not the known one.
@@ -85,7 +89,8 @@ class SafeRoot:
         self._known = known
         self._is_marked = False
         self.id = RootId.of(self._handle)
-        self.owner = Owner(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to)
+        self.owner = Owner(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking)
+        self.chunking = chunking
         if known is not None and not known.is_at(self._handle, self.id):
             self.close()
             raise RootGoneError(

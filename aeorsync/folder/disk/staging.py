@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.core.modes import narrow
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.model import local
@@ -30,12 +31,14 @@ class Owner(msgspec.Struct, frozen=True):
         device: Device of the root; an entry on another one takes no part.
         mode: Permission bits that new entries may have.
         leads_to: Whether a path from the root still leads to a folder that is held open.
+        chunking: How its files become chunks.
     """
 
     tag: str
     device: int
     mode: int
     leads_to: Callable[[str, int], bool]
+    chunking: Chunking = PLAIN
 
 
 class Access(NamedTuple):

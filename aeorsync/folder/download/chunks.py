@@ -14,6 +14,7 @@ import os
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, Self
 
+from aeorsync.core.chunks.chunking import Chunking
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.hashing import HASH_SIZE, chunk_id
 from aeorsync.errors import AeorError, CorruptError
@@ -79,8 +80,8 @@ async def fetch(server: Server, ids: Iterable[bytes], *, checked: bool = False) 
     return [chunk async for chunk in found if isinstance(chunk, Chunk)]
 
 
-def unpack(chunk: Chunk) -> bytes:
-    """Return the bytes of a chunk that came from the server.
+def unpack(chunk: Chunk, chunking: Chunking) -> bytes:
+    """Return the bytes of a file in a chunk that came from the server.
 
     Raises:
         DamagedError: They do not match the chunk's id.
@@ -92,7 +93,7 @@ def unpack(chunk: Chunk) -> bytes:
         raise DamagedError(text) from error
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
         raise DamagedError(text)
-    return bytes(plain)
+    return chunking.from_chunk(plain)
 
 
 class ChunkSources:
@@ -100,6 +101,7 @@ class ChunkSources:
 
     def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], at_home: Larder) -> None:
         self._held = Holder(root)
+        self._chunking = root.chunking
         self._fetched = {chunk.id: chunk for chunk in chunks}
         self._at_home = at_home
         self._open: dict[str, int] = {}
@@ -120,7 +122,7 @@ class ChunkSources:
         """
         chunk = self._fetched.get(wanted)
         if chunk is not None:
-            return unpack(chunk)
+            return unpack(chunk, self._chunking)
         where = self._at_home.get(wanted)
         return None if where is None else self._read(where)
 
@@ -135,7 +137,7 @@ class ChunkSources:
                 with disk_errors(where.path):
                     handle = folder.open(name(where.path))
                 self._open[where.path] = handle
-            return read_place(handle, where.place)
+            return read_place(handle, where.place, self._chunking)[0]
         except (AeorError, OSError):
             return None
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from blake3 import blake3
 
-from aeorsync.core.chunks.chunking import Chunker
+from aeorsync.core.chunks.chunking import Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.errors import AeorError, CorruptError, StaleError
 from aeorsync.folder.context import PassContext
@@ -259,7 +259,7 @@ class LargeDownload:
             file.size = 0
             writing = _Writing(file)
             if part.content == self.take.told.content:
-                _recognise(writing, self._ids)
+                _recognise(writing, self._ids, self.work.root.chunking)
             os.ftruncate(file.handle, file.size)
             os.lseek(file.handle, file.size, os.SEEK_SET)
         except BaseException:
@@ -306,16 +306,17 @@ class LargeDownload:
         return shown is not None and shown.content == self.take.told.content
 
 
-def _recognise(writing: _Writing, ids: list[bytes]) -> None:
+def _recognise(writing: _Writing, ids: list[bytes], chunking: Chunking) -> None:
     """Find the complete chunks at the start of a partly written file."""
-    chunker, expected = Chunker(), iter(ids)
+    chunker, expected = Chunker(chunking), iter(ids)
     at = 0
     while data := os.pread(writing.file.handle, _PIECE, at):
         bridge.wait_for_end()
         at += len(data)
         for chunk in chunker.feed(data):
-            if chunk_id(chunk) != next(expected, None):
+            name = chunk_id(chunking.to_chunk(chunk))
+            if name != next(expected, None):
                 return
             writing.whole.update(bytes(chunk))
-            writing.places.append((chunk_id(chunk), len(chunk)))
+            writing.places.append((name, len(chunk)))
             writing.file.size += len(chunk)

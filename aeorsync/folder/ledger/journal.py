@@ -11,8 +11,8 @@ text stay as they are, and unknown notes are left alone.
 
 A write takes place at once, or with the transaction around it. All notes are read together and
 stay in memory, for the pair's lock keeps other clients off. Only ``aeorsync sync release``
-(`held`, `released`) and a client that looks for its cluster (`cluster`) write beside a running
-one, which finds that out by `LedgerFile.hear_others`.
+(`held`, `forged`, `released`) and a client that looks for its cluster (`cluster`) write beside a
+running one, which finds that out by `LedgerFile.hear_others`.
 
 Blocking; safe from any thread.
 """
@@ -315,4 +315,8 @@ class Journal:
         """Paths that have a stand-in, or are in a folder that has one (`observe.stand_ins`)."""
         self.hidden = Notes(texts, "hidden", as_json(Agreed))
         """What was agreed about paths that this user may not see any more (`observe.hidden`)."""
+        self.forged = Notes(texts, "forged", _HELD)
+        """Paths of a private folder that were changed without its key; whether they are released
+        (`observe.forgeries`).
+        """
         self.tombstones = Tombstones(file, texts)

@@ -8,8 +8,11 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from blake3 import blake3
 
+from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, CorruptError
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import durable
 
 FILE: Final = "private.key"
@@ -42,3 +45,18 @@ def read_key(record: Path) -> PrivateKey | None:
 def write_key(record: Path, key: PrivateKey) -> None:
     """Keep a key, durably and for this user only."""
     durable.write_once(record / FILE, msgspec.json.encode(key), mode=0o600)
+
+
+def state_code(key: PrivateKey, ledger: Path) -> str:
+    """Return a short code of the files that a home agreed on; only who has the key can make it.
+
+    A new home has no memory, so a node can show it an old folder that is consistent in itself.
+    People notice that by comparing this code with that of another home.
+    """
+    state = blake3(key.secret, derive_key_context="aeorsync private 1 state")
+    with Ledger(ledger, only_reads=True) as opened:
+        for path, agreed in opened.below():
+            if agreed.kind is not Kind.DIRECTORY:
+                state.update(msgspec.msgpack.encode((path, agreed.kind, agreed.content)))
+    digits = state.hexdigest(8)
+    return "-".join(digits[at : at + 4] for at in range(0, len(digits), 4))

@@ -101,6 +101,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     addresses: list[str] = []
     profile: str | None = None
     direction: str = "both"
+    is_private: bool = False
     state: State = State.NEW
     reason: str = ""
     exit_code: int = 0

@@ -48,6 +48,7 @@ class Why(Enum):
     MISSING_CONTENT = "missing-content"
     HELD = "held"
     UNHEARD = "unheard"
+    FORGED = "forged"
     LOCAL_CHANGE = "local-change"
     REMOTE_CHANGE = "remote-change"
     NOT_EMPTY = "not-empty"

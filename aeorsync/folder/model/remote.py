@@ -15,6 +15,7 @@ import msgspec
 from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.core.paths import literal
+from aeorsync.core.private.layout import is_sign
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
@@ -146,6 +147,8 @@ def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | Non
     found.update(_folders(changes.directories_added, scope))
     for file in (*changes.files_added, *changes.files_modified):
         path = scope.relative(file.path)
+        if path == "" and is_sign(file.content_type):
+            raise BadRequestError(f"{file.path} is a private folder now: sync it with --private")
         if path is not None:
             found[path] = _file(file)
     for link in (*changes.symlinks_added, *changes.symlinks_modified):
@@ -170,6 +173,11 @@ def _paths(some: Sequence[sync.PathOnly], scope: Scope) -> Iterator[str]:
         path = scope.relative(item.path)
         if path is not None:
             yield path
+
+
+def state_of(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
+    """Return what the server shows of a file or a symlink."""
+    return _file(entry) if isinstance(entry, sync.FileAdded) else _link(entry)
 
 
 def _file(file: sync.FileAdded) -> RemoteState:

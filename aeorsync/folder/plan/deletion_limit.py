@@ -41,14 +41,16 @@ class MassDeletionError(ConflictError):
 
 
 def release(ledger: Ledger) -> int:
-    """Release the deletions that wait now; return how many there are. Blocking."""
+    """Release the deletions and forged paths that wait now; return their number. Blocking."""
     with ledger.transaction():
         ledger.hear_others()  # a client may be running
-        held = ledger.journal.held.all()
-        if held:
-            ledger.journal.held.update(dict.fromkeys(held, True))
+        count = 0
+        for notes in (ledger.journal.held, ledger.journal.forged):
+            count += len(notes)
+            notes.update(dict.fromkeys(notes.all(), True))
+        if count:
             ledger.journal.released = True
-    return len(held)
+    return count
 
 
 class RecentDeletions:

@@ -244,7 +244,7 @@ class _Meeting:
             raise DamagedError("the server does not have all of it yet")
         return await bridge.run(
             lambda: {
-                name: _text(b"".join(unpack(chunks[one]) for one in ids))
+                name: _text(b"".join(unpack(chunks[one], self._work.root.chunking) for one in ids))
                 for name, ids in lists.items()
             }
         )

@@ -33,6 +33,7 @@ from aeorsync.errors import (
     NotFoundError,
     ReadOnlyError,
     StaleError,
+    TooDeepError,
 )
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk.chunk_reader import Holder, has_still, read_edited, read_some
@@ -248,7 +249,7 @@ class _Reader:
             folder = held.folder_of(give.path)
             with disk_errors(give.path):
                 self._handle = folder.open_whole(name(give.path))
-        self._cutting = Cutting(self._handle, give.here.size)
+        self._cutting = Cutting(self._handle, work.root.chunking, give.here.size)
         self._chunks = self._cutting.chunks()
 
     def window(self, limit: int) -> "dict[bytes, memoryview | bytes]":
@@ -263,9 +264,9 @@ class _Reader:
             seen = os.fstat(self._handle)
             if not seen.st_nlink or seen.st_size < self._give.here.size:
                 raise StaleError("it changed while it was sent; it is looked at again")
-            for chunk, view in self._chunks:
-                self._cut.append(REFERENCE.pack(chunk, len(view)))
-                self.size += len(view)
+            for chunk, size, view in self._chunks:
+                self._cut.append(REFERENCE.pack(chunk, size))
+                self.size += size
                 if chunk not in self._met:
                     self._met.add(chunk)
                     found[chunk] = view
@@ -398,7 +399,7 @@ def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
     reason = "this key may not write there" if is_hidden else error.told or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; it is kept as it is here"
-    work.trouble(path, Why.REFUSED, text)
+    work.trouble(path, Why.NAME if isinstance(error, TooDeepError) else Why.REFUSED, text)
 
 
 def _goes_on(one: Upload, other: Upload) -> bool:

@@ -186,7 +186,7 @@ class _Push:
             wanted = await lacking(self._work, new)
         else:
             wanted = {name for give in new if give.content for name in ids(give.content.chunks)}
-        read = await bridge.run(read_wanted, self._work.root, files, wanted, fresh.data)
+        read = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
         chunks = read.chunks
         if batch.size > UNASKED:
             chunks = await Recipes(self._work).send(files, chunks)

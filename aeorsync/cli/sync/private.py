@@ -1,0 +1,112 @@
+"""Opens the private folder of ``aeorsync sync``, or makes it, and keeps its key for the next time.
+
+    this machine has                     the node shows      ``--private``    so
+    ----------------                     --------------      -------------    --
+    the key                              -                   -                private
+    a plain ledger                       -                   no               plain
+    anything else                        a private folder    -                asks the passphrase
+    anything else                        none                yes              makes one
+    nothing                              none                no               plain
+    a private record, but not its key    none                no               stops
+
+So no answer of a node makes a folder plain that was private here.
+"""
+
+import sys
+import textwrap
+import threading
+from typing import Final
+
+from aeorsync.cli.passphrases import ask_passphrase
+from aeorsync.cli.sync.lines import Screen
+from aeorsync.client.folder_client import FolderClient
+from aeorsync.client.private import vault
+from aeorsync.client.private.server import PrivateServer
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Exit
+from aeorsync.core.private.keys import FolderKey
+from aeorsync.errors import ConflictError, OtherFolderError, StartupError
+from aeorsync.folder.ledger.private_key import PrivateKey, read_key, write_key
+from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.runtime import bridge, randomness
+from aeorsync.runtime.redact import printable
+
+_ASKING: Final = threading.Lock()
+"""Several folders ask one after the other."""
+_MADE: Final = (
+    "{root} is a private folder now. Nodes cannot read its names and contents; they still see"
+    " sizes, times of changes and the shape of the tree. Nobody outside has reviewed the format"
+    " yet.\n"
+    "If the passphrase is lost, the folder is lost, unless you have this recovery passphrase."
+    " Write it down; it is shown only now:"
+)
+
+
+async def open_private(
+    folder: SyncFolder,
+    place: FolderRecord,
+    client: FolderClient,
+    screen: Screen,
+    *,
+    was_private: bool,
+    dry_run: bool,
+) -> PrivateServer | None:
+    """Return the private folder that is synced; None for a plain one.
+
+    ``was_private`` says whether any record of this folder and path is that of a private one.
+    """
+    kept = await bridge.run(read_key, place.folder)
+    if kept is None:
+        root = await vault.find_root(client, folder.remote.path)
+        if root is None and not folder.private:
+            if was_private:
+                raise OtherFolderError(
+                    f"{folder.remote.path} was private, and the node shows no private folder"
+                    " there. Nothing was sent"
+                )
+            return None
+        key = await _key(client, screen, root, folder.remote.path, dry_run=dry_run)
+        kept = PrivateKey(root or folder.remote.path, key.secret, randomness.nonzero(63))
+        if not dry_run:
+            await bridge.run(_keep, place, kept)
+    key = FolderKey(kept.secret)
+    return PrivateServer(client, kept.root, key, writer=kept.writer, part=folder.remote.path)
+
+
+async def _key(
+    client: FolderClient, screen: Screen, root: str | None, path: str, *, dry_run: bool
+) -> FolderKey:
+    """Open the private folder at a root; without a root, make one at the path."""
+
+    def ask(name: str) -> str:
+        with _ASKING, screen.paused():
+            return ask_passphrase(name, is_new=root is None)
+
+    if root is not None:
+        return (await vault.unlock(client, root, await bridge.run(ask, root)))[0]
+    try:
+        await vault.require_room(client, path)
+        if dry_run:
+            text = f"{path} would be made as a private folder, and get all files; nothing is there"
+            raise StartupError(f"{text} to compare with yet", Exit.USAGE)
+        key, recovery = await vault.create(client, path, await bridge.run(ask, path))
+    except ConflictError as error:
+        raise StartupError(error.message, Exit.USAGE) from error
+    paragraphs = (
+        textwrap.fill(text, 79) for text in _MADE.format(root=printable(path)).split("\n")
+    )
+    with screen.paused():
+        print(*paragraphs, f"    {recovery}\n", sep="\n\n", file=sys.stderr, flush=True)  # noqa: T201
+    return key
+
+
+def _keep(place: FolderRecord, key: PrivateKey) -> None:
+    """Keep a key in a record that has nothing else: what was agreed before means nothing now."""
+    try:
+        if place.ledger.exists():
+            place.forget()
+        place.make()
+        write_key(place.folder, key)
+    except OSError as error:
+        text = f"cannot keep the key in {place.folder}: {error.strerror}"
+        raise StartupError(text, Exit.DATA_UNUSABLE) from error

@@ -1,0 +1,221 @@
+"""Notices what a node did to a private folder without its key, before that costs a file here.
+
+Of each change that waits, the marks of its versions tell their histories (`core.private.seals`).
+
+    the node shows                                          so
+    --------------                                          --
+    a version whose seal does not hold                      forged
+    less than a version that is here: no version and no     forged: dropped, or an older one
+      note of a deletion was made from it                     was put back
+    a version that was deleted, and no conflict about it    forged: brought back
+    less than is here, and says it has never seen that      ours is sent again (`observe.unseen`)
+
+A forged path stays as it is here, and all others go on. It is told only if a second pass finds the
+same: a node may get a deletion from its peers a moment before its note, or the reverse.
+"""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.client.private.server import NO_SEAL, PrivateServer
+from aeorsync.core.private.seals import History, Marked, covers, joined
+from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.events import Noted, Why
+from aeorsync.folder.model.local import FOLDER, NOWHERE, Agreed
+from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.observe.unseen import SeenAnswer
+from aeorsync.runtime import bridge
+from aeorsync.wire.sync import FileAdded, LinkAdded
+
+PAUSE_S: Final = 0.5
+"""Between the first look and the second."""
+_UNLIKE_ALL: Final = b"\0"
+"""The content of no file and no symlink."""
+_DROPPED: Final = "it is gone on the node, and nobody with the key deleted it"
+_OLDER: Final = "the node has dropped a version of it that nobody with the key replaced"
+_BACK: Final = "it was deleted, and is back on the node without the key"
+_ADVICE: Final = "Nothing was changed here. To put back what is here: aeorsync sync release FOLDER"
+
+
+async def set_aside(
+    work: PassContext,
+    server: PrivateServer,
+    waiting: Iterable[tuple[str, bytes]],
+    answer: SeenAnswer,
+    *,
+    sends: bool,
+) -> SeenAnswer:
+    """Return the node's answer with the forged paths among those that have to wait.
+
+    ``sends`` says whether this pass may write on the node.
+    """
+    for text in await server.remarks(mends=sends):
+        work.report(Noted("", text))
+    shown = {path: remote.decode(row) for path, row in waiting}
+    if not (shown or work.ledger.journal.forged):
+        return answer
+    absolute = work.scope.absolute
+    noted = await server.deleted(map(absolute, shown))
+    deleted = {path: noted[absolute(path)] for path in shown if absolute(path) in noted}
+    excused = await bridge.run(_excused, work, shown, answer)
+    forged = await bridge.run(_judge, work.ledger, shown, deleted, excused)
+    await _look_closer(work, server, forged, shown, deleted)
+    released = await bridge.run(_take_releases, work, forged, shown, sends=sends)
+    first = await bridge.run(_note, work.ledger, forged, shown, released)
+    for path in sorted(forged.keys() - first - released):
+        if forged[path] == NO_SEAL:
+            work.trouble(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
+        else:
+            work.trouble(path, Why.FORGED, f"{forged[path]}. {_ADVICE}")
+    work.rest.again |= first | released
+    if first:
+        work.rest.has_news = True
+        await asyncio.sleep(PAUSE_S)
+    # A folder that is gone, or a file now, would take along what has to stay in it.
+    above = {path for path in local.folders_above(forged) if not _is_folder(shown.get(path))}
+    return replace(answer, late=answer.late | forged.keys() | above)
+
+
+def _excused(
+    work: PassContext, shown: Mapping[str, RemoteState | None], answer: SeenAnswer
+) -> frozenset[str]:
+    """Return the paths at which, by the node's own answer, nothing here will change. Blocking."""
+
+    def is_sent_again(path: str) -> bool:
+        state, ended = shown.get(path), answer.ended.get(path)
+        # Where the user has deleted another version, the one that is shown would be fetched.
+        is_deleted_again = state is None or (ended is not None and ended.version == state.version)
+        return is_deleted_again or work.root.look(path) is not None
+
+    unseen = () if work.ledger.journal.doubt else filter(is_sent_again, answer.unseen)
+    return answer.late.union(answer.hidden, answer.stands, unseen)
+
+
+def _judge(
+    ledger: Ledger,
+    shown: Mapping[str, RemoteState | None],
+    deleted: Mapping[str, History],
+    excused: frozenset[str],
+) -> dict[str, str]:
+    """Return what is wrong, by path. Blocking."""
+    forged = {}
+    copies: dict[str, list[str]] = {}
+    for copy in ledger.copies().values():
+        copies.setdefault(copy.path, []).append(copy.version)
+    is_new, tombstones = ledger.is_empty(), ledger.journal.tombstones
+    has_tombstones = bool(tombstones)
+    for path, state in shown.items():
+        marks = _marks(state)
+        if flaw := next((mark.flaw for mark in marks if mark.flaw), ""):
+            forged[path] = flaw
+        if flaw or path in excused:
+            continue
+        agreed = None if is_new else ledger.agreed(path)
+        held = [agreed.version if agreed else "", *copies.get(path, ())]
+        here = joined(Marked.parse(version).history for version in held)
+        there = joined(mark.history for mark in marks)
+        gone = deleted.get(path, {})
+        if not covers(joined((there, gone)), here):
+            forged[path] = _OLDER if there else _DROPPED
+        elif there and state is not None and not state.losers and not covers(here, there):
+            if has_tombstones and (tombstone := tombstones.get(path)):
+                gone = joined((gone, Marked.parse(tombstone.version).history))
+            if covers(gone, there):
+                forged[path] = _BACK
+    return forged
+
+
+async def _look_closer(
+    work: PassContext,
+    server: PrivateServer,
+    forged: dict[str, str],
+    shown: Mapping[str, RemoteState | None],
+    deleted: Mapping[str, History],
+) -> None:
+    """Ask again for seals that were missing, and for files that lost against a folder."""
+    absolute = work.scope.absolute
+    paths = [path for path, why in forged.items() if why == NO_SEAL or _is_folder(shown[path])]
+    there = await server.look_up(map(absolute, paths))
+    for path in paths:
+        entry = there.get(absolute(path))
+        if entry is None:
+            continue
+        if not isinstance(entry, FileAdded | LinkAdded):
+            agreed = await bridge.run(work.ledger.agreed, path)
+            beside = (Marked.parse(one.version).history for one in entry.losers)
+            held = Marked.parse(agreed.version if agreed else "").history
+            if _is_folder(shown[path]) and covers(joined((*beside, deleted.get(path, {}))), held):
+                del forged[path]
+        elif forged[path] == NO_SEAL:
+            state = remote.state_of(entry)
+            if state != shown[path]:
+                await bridge.run(work.ledger.postpone, {path: remote.encode(state)})
+                work.rest.again.add(path)
+
+
+def _note(
+    ledger: Ledger, forged: Iterable[str], shown: Iterable[str], released: set[str]
+) -> set[str]:
+    """Note which paths are forged; return those that were not before. Blocking."""
+    notes = ledger.journal.forged
+    with ledger.transaction(lasts=False):
+        ledger.hear_others()
+        before, now = notes.all().keys(), set(forged) - released
+        ended = {path for path in before if ledger.change_of(path) is None}
+        notes.remove(ended | (before & set(shown)) - now)
+        notes.update(dict.fromkeys(now - before, False))
+    return now - before
+
+
+def _take_releases(
+    work: PassContext,
+    forged: Mapping[str, str],
+    shown: Mapping[str, RemoteState | None],
+    *,
+    sends: bool,
+) -> set[str]:
+    """Have what is here replace what the node shows, where the user has said so. Blocking.
+
+    What the node shows counts as agreed, with both histories. So the next pass finds the path
+    edited or deleted here, and seals that. A folder that only receives forgets what it knew
+    instead, and takes what the node has.
+    """
+    ledger = work.ledger
+    released = {path for path in forged if ledger.journal.forged.get(path)}
+    released -= {path for path, why in forged.items() if why == NO_SEAL}
+    with ledger.transaction():
+        for path in released:
+            agreed, state = ledger.agreed(path), shown[path]
+            marks = [*_marks(state), Marked.parse(agreed.version if agreed else "")]
+            for at, copy in ledger.copies_of(path).items():
+                if not covers(
+                    joined(m.history for m in marks), Marked.parse(copy.version).history
+                ):
+                    ledger.drop_copy(at)  # it is a file like any other from now on
+                    work.rest.again.add(at)
+            if not sends:
+                if agreed is not None:
+                    ledger.record([(path, replace(agreed, version=""))])
+                continue
+            text = Marked.parse(state.base).text if state else ""
+            base = str(Marked(text, joined(mark.history for mark in marks)))
+            look = FOLDER if _is_folder(state) else NOWHERE
+            ledger.record([(path, Agreed(look, content=_UNLIKE_ALL, base=base, is_racy=True))])
+            ledger.clear_pending([path])
+    return released
+
+
+def _marks(state: RemoteState | None) -> list[Marked]:
+    if state is None:
+        return []
+    return [Marked.parse(text) for text in (state.version, *(x.version for x in state.losers))]
+
+
+def _is_folder(state: RemoteState | None) -> bool:
+    return state is not None and state.kind == Kind.DIRECTORY

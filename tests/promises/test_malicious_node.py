@@ -1,0 +1,234 @@
+"""A node that drops, swaps, mixes, rolls back and brings back, against two homes and a new one."""
+
+import os
+import random
+
+import pytest
+
+from aeorsync import AsyncClient
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.observe import forgeries
+from aeorsync.folder.plan.deletion_limit import release
+from aeorsync.wire.sync import SeenReply
+from tests.support.nodes import pair, root_of, wait_until
+from tests.support.people import Model, tree
+from tests.support.private import YEAR_MS, Diary, Skewed, forged
+
+SEEDS = range(int(os.environ.get("PRIVATE_SEEDS", "2")))
+PATHS = ("a.txt", "b.bin", "d/c.txt", "d/e/" + "long" * 60, "d/f.bin", "g", "h", "i/j")
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    with pair(tmp_path_factory.mktemp("private")) as both:
+        yield both
+
+
+@pytest.fixture(autouse=True)
+def _no_pause(monkeypatch):
+    monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+
+
+class Operator:
+    """Remembers every version that his node ever had, and attacks with them.
+
+    Each attack returns the paths that a home which was in step has to call forged, and those
+    that a new home has to.
+    """
+
+    def __init__(self, diary: Diary, seed: int) -> None:
+        self.diary, self.random = diary, random.Random(seed)
+        self.a, self.b = diary.home(), diary.home(clock=Skewed(-YEAR_MS))
+        self.past = {path: [] for path in PATHS}
+        self.written = {path: set() for path in PATHS}
+
+    def write(self, path: str) -> None:
+        who, other = self.random.sample((self.a, self.b), 2)
+        data = self.random.randbytes(400_000 if path.endswith(".bin") else 20)
+        (who.path / path).parent.mkdir(parents=True, exist_ok=True)
+        (who.path / path).write_bytes(data)
+        self.written[path].add(data)
+        assert not who.sync().problems
+        assert not other.sync().problems
+        self.past[path].append(self.diary.chunks(path))
+
+    def delete(self, path: str) -> None:
+        who, other = self.random.sample((self.a, self.b), 2)
+        (who.path / path).unlink()
+        assert not who.sync().problems
+        assert not other.sync().problems
+        assert not (other.path / path).exists()
+
+    def drop(self, path, _):
+        self.diary.drop(path)
+        return {path}, set()
+
+    def swap(self, path, other):
+        ours, theirs = self.diary.chunks(path), self.diary.chunks(other)
+        self.diary.put(path, theirs)
+        self.diary.put(other, ours)
+        return {path, other}, {path, other}
+
+    def mix(self, path, other):
+        seal, *pieces = self.diary.chunks(path)
+        foreign = self.random.choice(self.past[other])[1:]
+        self.diary.put(path, [seal, *self.random.choice((foreign, pieces[:-1], pieces * 2))])
+        return {path}, {path}
+
+    def invent(self, path, _):
+        self.diary.put(path, [], *self.random.choice(([], [self.random.randbytes(300)])))
+        return {path}, {path}
+
+    def roll_back(self, path, _):
+        self.write(path)
+        self.diary.put(path, self.random.choice(self.past[path][:-1]))
+        return {path}, set()
+
+    def bring_back(self, path, _):
+        self.delete(path)
+        self.diary.put(path, self.random.choice(self.past[path]))
+        return {path}, {path}
+
+    def bring_back_without_notes(self, path, _):
+        self.delete(path)
+        self.diary.drop_notes()
+        self.diary.put(path, self.random.choice(self.past[path]))
+        return {path}, set()
+
+    def replay_deletion(self, path, _):
+        self.delete(path)
+        self.write(path)
+        self.diary.drop(path)
+        return {path}, set()
+
+    def make_folder(self, path, _):
+        self.diary.drop(path)
+        self.diary.call(lambda client: client.mkdir(self.diary.hidden(path)))
+        return {path}, set()
+
+
+ATTACKS = [
+    Operator.drop,
+    Operator.swap,
+    Operator.mix,
+    Operator.invent,
+    Operator.roll_back,
+    Operator.bring_back,
+    Operator.bring_back_without_notes,
+    Operator.replay_deletion,
+    Operator.make_folder,
+]
+
+
+def files(home):
+    return {path: state for path, state in tree(home.path).items() if state[0] != "folder"}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(nodes, tmp_path, seed):
+    diary = Diary(nodes[0], f"/malice{seed}", tmp_path)
+    operator = Operator(diary, seed)
+    a, b, draw = operator.a, operator.b, operator.random
+    for attack in draw.sample(ATTACKS, len(ATTACKS)):
+        path, other, honest = draw.sample(PATHS, 3)
+        for one in (path, other):
+            if not (a.path / one).exists() or draw.random() < 0.3:
+                operator.write(one)
+        known, anew = attack(operator, path, other)
+        case = attack.__name__, path, other
+
+        # What is here stays, and the rest goes on.
+        before = files(a)
+        a.write(honest, f"{draw.random()}")
+        operator.written[honest].add((a.path / honest).read_bytes())
+        assert forged(a.sync()) == known, case
+        assert forged(b.sync()) == known, case
+        operator.past[honest].append(diary.chunks(honest))
+        assert files(b) == files(a) == {**before, honest: files(a)[honest]}, case
+
+        # A new home gets only what was once written there, and differs by its code.
+        new = diary.home()
+        assert forged(new.sync()) == anew, case
+        assert all(state[1][0] in operator.written[at] for at, state in files(new).items()), case
+        assert (diary.state(new) == diary.state(a)) == (files(new) == files(a)), case
+
+        # One home puts it right for all.
+        before = files(a)
+        with Ledger(draw.choice((a, b)).ledger) as ledger:
+            assert release(ledger) == len(known)
+        for home in (a, b):
+            home.sync()
+        for home in (a, b, new):
+            assert not home.sync().problems, case
+            assert files(home) == before, case
+        assert diary.state(a) == diary.state(b) == diary.state(new)
+
+
+@pytest.mark.parametrize("lie", ["stands", "late", "hidden", "unseen"])
+@pytest.mark.parametrize("attack", [Operator.drop, Operator.roll_back, Operator.bring_back])
+def test_no_lie_about_what_it_has_seen_lets_a_node_change_a_home_unnoticed(
+    nodes, tmp_path, monkeypatch, attack, lie
+):
+    operator = Operator(Diary(nodes[0], f"/lie-{lie}-{attack.__name__}", tmp_path), 0)
+    operator.write("g")
+    operator.write("h")
+    attack(operator, "g", "h")
+    before = files(operator.a)
+
+    async def seen(_, versions):
+        return SeenReply(
+            **{"stands": [], "past": [], **({lie: [*versions]} if lie != "unseen" else {})}
+        )
+
+    monkeypatch.setattr(AsyncClient, "seen", seen)
+    for _ in range(2):
+        operator.a.sync()
+    assert all(state in files(operator.a).values() for state in before.values())
+    # At most it can show an old state as one side of a conflict.
+    assert files(operator.a) == before or operator.a.status().conflicts
+
+
+class Lagging(Model):
+    """People on two nodes; all has arrived on both only when they settle."""
+
+    def __init__(self, people, seed, nodes):
+        super().__init__(people, seed)
+        self.nodes = nodes
+
+    def sync(self, who):
+        outcome = who.sync()
+        self.note(who, f"sync {outcome}")
+        assert not forged(outcome)
+
+    def settle(self):
+        for _ in range(10):
+            outcomes = []
+            for who in self.people:
+                wait_until(lambda: len(set(map(root_of, self.nodes))) == 1)
+                outcomes.append(who.sync())
+                assert not forged(outcomes[-1]), outcomes[-1]
+            if not any(outcome.changes or outcome.failures for outcome in outcomes):
+                return
+        raise AssertionError(f"it never settles: {outcomes}")
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_honest_nodes_are_never_accused_whatever_people_and_their_clocks_do(nodes, tmp_path, seed):
+    diary = Diary(nodes[0], f"/honest{seed}", tmp_path)
+    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+    clocks = Skewed(0), Skewed(50 * YEAR_MS), Skewed(-YEAR_MS)
+    people = [diary.home(nodes[n % 2], clock) for n, clock in enumerate(clocks)]
+    model = Lagging(people, seed, nodes)
+    try:
+        for _ in range(3):
+            for _ in range(25):
+                model.step()
+            model.settle()
+            model.check()
+            model.random.choice(clocks).ms -= YEAR_MS
+            new = diary.home(nodes[1])
+            assert not new.sync().problems
+            assert diary.state(new) == diary.state(people[0])
+    except AssertionError:
+        print("\n".join(model.log))  # noqa: T201  # what led here
+        raise

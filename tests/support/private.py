@@ -1,0 +1,105 @@
+"""Homes of a private folder on real nodes, and what the operator of a node can do to it."""
+
+import random
+from pathlib import Path
+
+import msgspec
+
+from aeorsync import AsyncClient
+from aeorsync.client.private import vault
+from aeorsync.client.private.server import PrivateServer
+from aeorsync.core.paths import literal
+from aeorsync.core.private import layout
+from aeorsync.core.private.keys import FolderKey
+from aeorsync.core.private.slots import Kdf
+from aeorsync.folder.ledger.private_key import PrivateKey, state_code
+from aeorsync.folder.model.events import Outcome, Why
+from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
+from tests.support.loops import run
+from tests.support.nodes import NodeProcess
+from tests.support.people import Synced
+
+OPTIONS = Options(max_delete=DeleteLimit.parse("100%"))
+YEAR_MS = 365 * 86_400_000
+
+
+class Skewed(SystemClock):
+    """The clock by which a home numbers its edits."""
+
+    def __init__(self, ms: int) -> None:
+        self.ms = ms
+
+    def now_ms(self) -> int:
+        return super().now_ms() + self.ms
+
+
+class Diary:
+    """A private folder without slots, which would only cost a second of argon2id each."""
+
+    def __init__(self, node: NodeProcess, root: str, base: Path) -> None:
+        self.node, self.root, self.base = node, root, base
+        self.key = FolderKey(random.Random(root).randbytes(32))
+        self.store = vault.store_of(root)
+        self.homes = 0
+        kdf = msgspec.json.encode(Kdf(1, self.key.id, bytes(16)))
+        self.call(lambda client: client.put(f"{self.store}/{layout.KDF}", kdf))
+        self.call(lambda client: vault.mend_sign(client, root))
+
+    def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> Synced:
+        """One more home."""
+        self.homes += 1
+        writer = self.homes
+        home = Synced(self.base / f"home{writer}", node or self.node, self.root, OPTIONS)
+        home.private = lambda client: PrivateServer(
+            client, self.root, self.key, writer=writer, clock=clock
+        )
+        return home
+
+    def state(self, home: Synced) -> str:
+        """The code that ``sync status`` shows."""
+        return state_code(PrivateKey(self.root, self.key.secret, 0), home.ledger)
+
+    def call(self, act):
+        """Do something with the root key of the node."""
+
+        async def acting():
+            async with AsyncClient(self.node.url, self.node.key) as client:
+                return await act(client)
+
+        return run(acting(), 60)
+
+    # What the operator can do. Tests name plain paths; he would choose among encrypted ones.
+
+    def hidden(self, path: str) -> str:
+        return f"{self.store}/{self.key.hide(path)}"
+
+    def chunks(self, path: str) -> list[bytes]:
+        """The ids of the seal and the pieces of a file."""
+        (file,) = self.call(lambda client: vault.list_files(client, [literal(self.hidden(path))]))
+        return vault.ids_of(file)
+
+    def put(self, path: str, ids: list[bytes], *more: bytes) -> None:
+        """Make a file of chunks that the node has, and of some bytes."""
+        chunks = list(map(vault.as_chunk, more))
+        names = [name.hex() for name in (*ids, *(chunk.id for chunk in chunks))]
+        request = CommitRequest(files=[CommitFile(path=self.hidden(path), chunks=names)])
+        self.call(lambda client: client.commit(request, chunks))
+
+    def drop(self, path: str) -> None:
+        request = CommitRequest(deletes=[CommitDelete(path=self.hidden(path))])
+        self.call(lambda client: client.commit(request))
+
+    def notes(self) -> list[str]:
+        glob = f"{literal(self.store)}/{literal(layout.GONE)}/*"
+        return [file.path for file in self.call(lambda client: vault.list_files(client, [glob]))]
+
+    def drop_notes(self) -> None:
+        request = CommitRequest(deletes=[CommitDelete(path=path) for path in self.notes()])
+        self.call(lambda client: client.commit(request))
+
+
+def forged(outcome: Outcome) -> set[str]:
+    """The paths that a sync called forged."""
+    return {problem.path for problem in outcome.problems if problem.why is Why.FORGED}
