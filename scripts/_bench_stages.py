@@ -19,7 +19,7 @@ from _bench_folder import make_small
 from _bench_record import markdown
 from _measure import Figures
 
-from aeorsync.api.events.file_events import Entries, EntryTold, wrap
+from aeorsync.api.file_events import Entries, EntryTold, wrap
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse

@@ -29,18 +29,17 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api.accounts import admin_keys, invitations, keys, logins, users
-from aeorsync.api.blobs import blobs, commits, recipes, stretches
+from aeorsync.api import blobs, commits, conflicts, events
+from aeorsync.api.accounts import invitations, keys, logins, users
 from aeorsync.api.cluster import (
     absence,
     certificates,
     chunks,
+    comparisons,
     cycles,
     diff,
     diverged,
-    holding,
     joining,
-    leaving,
     members,
     orphans,
     peer_events,
@@ -48,18 +47,14 @@ from aeorsync.api.cluster import (
     placement,
     policies,
     push,
-    repairs,
     roles,
     seen_versions,
     status,
-    tree_nodes,
 )
-from aeorsync.api.conflicts import conflicts, resolve_many, resolve_one
 from aeorsync.api.console import archives, links, qr_codes, sessions
 from aeorsync.api.console.pages import Pages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, patches, reading
-from aeorsync.api.events import events
 from aeorsync.api.files import (
     changes,
     downloads,
@@ -96,15 +91,12 @@ from aeorsync.storage.content.files import LostChunkError
 API: tuple[Endpoint, ...] = tuple(
     endpoint
     for module in (
-        *(health, logins, keys, admin_keys, invitations, users),
+        *(health, logins, keys, invitations, users),
         *(downloads, uploads, changes, fetch, zip_download, queries, trash, symlinks, search),
-        purge,
-        *(blobs, recipes, stretches, commits),
-        *(snapshots, forks, import_export, histories, since),
-        *(diff, seen_versions, chunks, push, tree_nodes, holding, repairs, peers, cycles, status),
-        *(members, certificates, policies, joining, roles, leaving, placement, diverged),
-        *(absence, orphans, conflicts, resolve_one, resolve_many),
-        *(events, peer_events),
+        *(purge, blobs, commits, snapshots, forks, import_export, histories, since),
+        *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
+        *(members, certificates, policies, joining, roles, placement, diverged),
+        *(absence, orphans, conflicts, events, peer_events),
         *(reading, dav_changes, patches, locking),
         *(metrics, stats, gc_endpoint, tasks, retention, sessions, links, qr_codes, archives),
         *(addresses, handing_in),

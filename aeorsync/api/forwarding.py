@@ -16,8 +16,8 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.accounts import admin_keys, keys, logins, users
-from aeorsync.api.blobs import blobs, commits, recipes, stretches
+from aeorsync.api import blobs, commits
+from aeorsync.api.accounts import keys, logins, users
 from aeorsync.api.console import sessions
 from aeorsync.api.files import changes, downloads, symlinks, uploads, zip_download
 from aeorsync.api.operations import health, metrics
@@ -38,8 +38,7 @@ _LINKED: Final = (
 _ANYWHERE: Final = {
     id(endpoint)
     for module in (
-        *(admin_keys, keys, logins, users),
-        *(blobs, commits, recipes, stretches),
+        *(keys, logins, users, blobs, commits),
         *(changes, downloads, symlinks, uploads, zip_download),
         *(health, metrics, sessions),
     )

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from aeorsync.adapters.active_debian_sync import calls
+from aeorsync.adapters import active_debian_sync
 from aeorsync.adapters.aeordb import my_events, share_links
 from aeorsync.adapters.dnsplane import dashboard
 from aeorsync.adapters.harper import operations
@@ -12,7 +12,7 @@ from aeorsync.api.web import openapi
 from aeorsync.api.web.endpoint import Endpoint
 
 _OTHERS: Final = (
-    *(*calls.routes, *dashboard.routes, *operations.routes),
+    *(*active_debian_sync.routes, *dashboard.routes, *operations.routes),
     *(*my_events.routes, *share_links.routes),
 )
 """For programs that were written for other servers."""

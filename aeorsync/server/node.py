@@ -28,8 +28,7 @@ from blake3 import blake3
 from aeorsync import __version__
 from aeorsync.adapters.aeordb.book import FILE_NAME, AeordbPeerBook
 from aeorsync.adapters.aeordb.peers import AeordbPeers
-from aeorsync.adapters.dnsplane.changed_settings import with_changes
-from aeorsync.adapters.dnsplane.port import ClusterPort
+from aeorsync.adapters.dnsplane.port import ClusterPort, with_changes
 from aeorsync.api.console.links import first_link
 from aeorsync.api.snapshots.import_export import sweep
 from aeorsync.api.state.caretaker import Caretaker

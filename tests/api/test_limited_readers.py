@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.events.file_events import CONFLICT, EntryTold, FileEvent
+from aeorsync.api.file_events import CONFLICT, EntryTold, FileEvent
 from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule

@@ -8,9 +8,9 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.api.blobs import commit_request, commits
+from aeorsync.api import commits
 from aeorsync.api.files import fetch
-from aeorsync.api.files.fetch_bodies import FetchRequest
+from aeorsync.api.files.fetch import FetchRequest
 from aeorsync.api.state.caller_limits import FEW, WalkLimit
 from aeorsync.core.globs import Glob
 from aeorsync.errors import TooLargeError
@@ -102,7 +102,7 @@ def test_a_commit_that_would_never_fit_into_memory_is_not_told_to_come_again(
 def test_the_changes_of_a_commit_are_counted_before_they_are_looked_at(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(commit_request, "_plan", never)
+    monkeypatch.setattr(commits, "_plan", never)
     monkeypatch.setattr(commits, "_decode", never)
     for count in (limits.MAX_COMMIT + 1, 70_000):
         body = {"files": [{"path": "/a"}] * count}

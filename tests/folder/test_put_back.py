@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api.blobs import commits
+from aeorsync.api import commits
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.auth.api_keys import KeyRule

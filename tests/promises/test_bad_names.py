@@ -9,7 +9,7 @@ from urllib.parse import quote
 import msgspec
 import pytest
 
-from aeorsync.adapters.aeordb import batch
+from aeorsync.adapters.aeordb import cycle as aeordb_cycle
 from aeorsync.core.globs import Globs
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
@@ -207,7 +207,7 @@ def test_an_aeordb_node_that_tells_of_a_name_is_believed_or_not() -> None:
         if not name.is_text:
             continue
         try:
-            batch._parse_path("/" + name.text)
+            aeordb_cycle._parse_path("/" + name.text)
             found = "kept"
         except NotFoundError:
             found = "hidden"

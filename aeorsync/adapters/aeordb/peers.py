@@ -1,23 +1,43 @@
 """Exchanges files with AeorDB nodes, as `cluster.links.versionless` wants it.
 
-`AeordbPeers.tell` answers their ``POST /sync/diff`` with what they lack, not with what came from
-them. This node looked at the files of the AeorDB node a moment ago, and recorded them path by path
-(`adapters.aeordb.book`). A page has the paths that changed here since the last request, and those
-that the AeorDB node got before but did not take, if they differ from that record.
+*Pulling.* An AeorDB node answers no clock probe, has no event stream, and wakes no peer. So a
+session asks for its health instead, and pulls at every sync interval.
 
-Before a page is sent, its changes are recorded, too. So when the AeorDB node has them later, they
-do not count as changes of its own.
+*Being pulled.* An AeorDB node overwrites its own files with whatever it receives. So this node
+first pulls from it: a file that was changed there is then a version here, and cannot be lost. A
+peer from which it cannot pull gets no changes, and asks again after 30 seconds. Such a node does
+not send its id, so this node finds out which link leads to it:
+
+    the request has                                       then it is
+    ---------------                                       ----------
+    a token that this node gave out                       the peer that got the token
+    a root that a peer has, too, when this node pulls     that peer
+    neither, and comes from the address of a peer that    unknown; it gets no changes for now
+    may be an AeorDB node
+    neither, and comes from another address               a stranger; it gets everything that the
+                                                          filters of all links that may lead to it
+                                                          let pass
+
+The answer has what the peer lacks, not what came from it: the paths that changed here since the
+last request, and those that it got before but did not take, if they differ from what it is known
+to have (`adapters.aeordb.book`). They are recorded before they are sent, so when the peer has them
+later, they do not count as changes of its own.
 """
 
-from collections.abc import Mapping
-from dataclasses import replace
+import asyncio
+import socket
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import mark_of
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, refuse_shared
-from aeorsync.adapters.aeordb.pullers import AeordbPullers
-from aeorsync.adapters.aeordb.session import AeordbSession, open_aeordb_session
+from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
+from aeorsync.adapters.aeordb.remote import AeordbPeer, greet
 from aeorsync.adapters.aeordb.states import (
     GONE,
     KnownState,
@@ -27,25 +47,88 @@ from aeorsync.adapters.aeordb.states import (
     print_token,
     union,
 )
-from aeorsync.api.cluster.diff_page import DiffPage
+from aeorsync.api.cluster.diff import DiffPage
 from aeorsync.cluster.feed import ReaderFilter, Step, is_done, is_usable, start, walk
 from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.session import ClockOffError
+from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
 from aeorsync.cluster.links.versionless import StatesRequest
-from aeorsync.cluster.peers.records import LinkBook
-from aeorsync.cluster.peers.scope import WriteRights
+from aeorsync.cluster.peers.records import LinkBook, LinkRecord
+from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
+from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, parse_hex
+from aeorsync.core.replication.peer_state import LinkEvent
 from aeorsync.core.versions import Entry, Kind, covers
+from aeorsync.errors import AeorError
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire.sync import Changes, DiffReply
 
 _OWED = 1_000
 """Paths, at most, that a page sends again because the peer did not take them."""
+
+
+LOOK_S: Final = 10.0
+"""Longest time a peer waits for its answer while this node pulls from it."""
+LOOK_AGAIN_S: Final = 2.0
+"""Seconds after an answer with changes until this node checks whether the peer took them."""
+_log = get_logger(__name__)
+
+
+class AeordbSession:
+    """A connection to an AeorDB node. Belongs to one event loop."""
+
+    def __init__(self, link: Link, peer: AeordbPeer, book: AeordbPeerBook) -> None:
+        """Begin with a peer that has answered `greet`; ``book`` has what is stored about it."""
+        self._link = link
+        self._peer = peer
+        self._book = book
+
+    async def unsettled(self) -> str | None:
+        """Ask for the peer's health; return why data may not flow, or None if it may."""
+        reason = await self._peer.unsettled(self._link.context.wall)
+        link = self._link
+        link.status.clock = self._peer.clock
+        link.presence.hear(max(ANSWER_S, SILENT_PULLS * link.context.sync_interval_s))
+        return reason
+
+    async def exchange(self) -> None:
+        """Pull for as long as the peer is healthy.
+
+        Raises:
+            ClockOffError: The peer's clock is off, or the peer reports that it is unhealthy.
+            AeorError: Anything else that ends the connection.
+        """
+        self._link.news.set()
+        await self._link.pull(self._pull, self._judge)
+
+    async def _judge(self) -> None:
+        if not self._link.judge(await self.unsettled()):
+            raise ClockOffError("its clock is off")
+
+    async def _pull(self, _: str | None) -> Report:
+        link, peer = self._link, self._peer
+        site = link.context
+        await self._judge()
+        context = AeordbContext(
+            site.repository,
+            self._book,
+            peer.remote,
+            site.rights.taking(link.record),
+            peer.node,
+            site.wall.now_ms(),
+            peer.is_first,
+        )
+        cycle = partial(run_aeordb_cycle, context)
+        report = await site.stats.watch(link.record, "pull", cycle)
+        peer.root, peer.is_first = report.root, False
+        return report
 
 
 class AeordbPeers:
@@ -181,3 +264,122 @@ class _PageFiller:
             return None
         context = union(version.vector, (version.dot,))
         return KnownState(version.kind, mark_of(self._repository, from_key(key), version), context)
+
+
+async def open_aeordb_session(link: Link, remote: Remote, book: AeordbPeerBook) -> AeordbSession:
+    """Find out which AeorDB node answers at the address of a link, and begin a session with it.
+
+    Raises:
+        AwayError: This node may not exchange anything yet; see `cluster.members.absence`.
+        ConflictError: Another link leads to that node.
+        DeniedError: This node has a shared store.
+        UnavailableError: No AeorDB node answers.
+    """
+    if link.context.absence is not None:
+        await link.context.absence.require_over()
+    link.versionless = peer = await greet(remote)
+    refuse_shared(link.context.repository.store)
+    if peer.node_id is not None:
+        await link.meet(peer.node_id)
+    link.step(LinkEvent.CONNECTED, "looking how it is")
+    return AeordbSession(link, peer, book)
+
+
+@dataclass(frozen=True, slots=True)
+class AeordbPuller:
+    """The AeorDB node that sent a request."""
+
+    link: Link | None  # the link to it; None for a stranger
+    is_ready: bool  # whether it may get changes now
+    given: PeerScope  # the paths of which it may get changes
+
+    def look_again(self) -> None:
+        """Pull from the node in `LOOK_AGAIN_S`, to see whether it took the changes it was sent."""
+        if self.link is not None:
+            asyncio.get_running_loop().call_later(LOOK_AGAIN_S, self.link.wake)
+
+
+@dataclass(frozen=True, slots=True)
+class AeordbPullers:
+    """Identifies the AeorDB nodes that pull from this node. Belongs to one event loop."""
+
+    links: Mapping[int, Link]
+    rights: WriteRights
+    book: AeordbPeerBook
+    links_book: LinkBook
+
+    async def find(self, request: StatesRequest) -> AeordbPuller:
+        """Identify the AeorDB node that sent a request, and pull from it if there is a link."""
+        links, since = list(self.links.values()), request.since
+        token = None if since is None else parse_token(since)
+        known = None if token is None else self.links.get(token.link)
+        if token is not None and known is not None:
+            # The node saves a token once it has processed the answer that carried it, so it has
+            # all changes of that answer.
+            await bridge.run(self.book.ack, token.link, token.turn)
+            return await self._puller(known)
+        connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
+        are_seen = await asyncio.gather(*map(_look, connected))
+        for link, is_seen in zip(connected, are_seen, strict=True):
+            peer = link.versionless
+            if is_seen and isinstance(peer, AeordbPeer) and peer.root == request.root:
+                # A known peer without a token begins anew: it may have lost its data.
+                peer.is_first = True
+                await bridge.run(self.book.ack, link.record.id, 0)
+                return await self._puller(link)
+        records = [link.record for link in links]
+        records = await bridge.run(_may_be, records, self.book, self.links_book)
+        given = self._given(records)
+        if await bridge.run(_lives_at, request.host, records):
+            _log.info("peer is not told anything until it is known which it is", host=request.host)
+            return AeordbPuller(None, is_ready=False, given=given)
+        return AeordbPuller(None, is_ready=True, given=given)
+
+    async def _puller(self, link: Link) -> AeordbPuller:
+        return AeordbPuller(link, await _look(link), self._given([link.record]))
+
+    def _given(self, links: Sequence[LinkRecord]) -> PeerScope:
+        return self.rights.given(scope_of_all(links))
+
+
+async def _look(link: Link) -> bool:
+    """Pull from a peer; return whether it may get changes now."""
+    if not link.record.pushes:
+        return False
+    if not link.record.pulls:
+        return link.is_active  # the link is set to push only, so its files are not wanted here
+    if link.versionless is None or not link.is_active:
+        return False
+    try:
+        async with asyncio.timeout(LOOK_S):
+            await link.pulled()
+    except (TimeoutError, AeorError):
+        return False
+    return True
+
+
+def _may_be(
+    records: Sequence[LinkRecord], book: AeordbPeerBook, links_book: LinkBook
+) -> list[LinkRecord]:
+    """Return the links whose peer may be an AeorDB node. Blocking.
+
+    A peer with a recorded cursor has spoken aeorsync's protocol, and so is none.
+    """
+    return [
+        record
+        for record in records
+        if book.followed(record.id) is not None or links_book.cursor(record) is None
+    ]
+
+
+def _lives_at(host: str, records: Sequence[LinkRecord]) -> bool:
+    """Return whether the host name of any link resolves to an IP address. Blocking."""
+    for record in records:
+        name = urlsplit(record.address).hostname or ""
+        try:
+            found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        except OSError:
+            continue
+        if host in {address[4][0] for address in found}:
+            return True
+    return False

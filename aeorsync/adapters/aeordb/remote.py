@@ -1,19 +1,35 @@
-"""Offers the requests to an AeorDB node as typed calls; it knows no frames, pages or clock probes.
+"""Identifies an AeorDB node, checks its health and clock, and offers its requests as typed calls.
 
-It sends all changes in one JSON answer, so `MAX_LISTING` limits how large such a node may be. It
-sends chunks as base64, in batches that fit into memory.
+A peer is an AeorDB node if it does not know clock probes (404) but reports its health. Data may
+flow while it is healthy and the ``Date`` of its answers is no more than 30 s off. Its changes
+carry no times, so this rough comparison of the clocks is enough. Its answers to a pull do not have
+its node id, so that is requested once a connection. Another id at the same address means another
+database, about which nothing is known.
+
+It knows no frames or pages. It sends all changes in one JSON answer, so `MAX_LISTING` limits how
+large such a node may be. It sends chunks as base64, in batches that fit into memory.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from typing import Annotated, Final, TypeVar
 
 import msgspec
 
-from aeorsync.errors import UNREADABLE, BadRequestError, TooLargeError
+from aeorsync.cluster.peers.records import is_id
+from aeorsync.core.hlc import MAX_AHEAD_MS
+from aeorsync.core.replication.peer_state import ClockEstimate
+from aeorsync.errors import UNREADABLE, BadRequestError, TooLargeError, UnavailableError
 from aeorsync.remote.connection import Connection
+from aeorsync.remote.peer import Remote
+from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
+
+_GOOD: Final = frozenset({"healthy", "degraded", "unhealthy"})
+_DATE_MS: Final = 1000
+"""Resolution of a ``Date`` header."""
+
 
 T = TypeVar("T")
 
@@ -155,6 +171,50 @@ class AeordbRemote:
             return msgspec.json.decode(data, type=shape)
         except UNREADABLE as error:
             raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
+
+
+@dataclass(slots=True)
+class AeordbPeer:
+    """A connected AeorDB node."""
+
+    remote: AeordbRemote
+    node: str  # its node id, as text
+    node_id: int | None  # its node id, if that is valid here; else None
+    root: str = ""  # its root in the last pull; its requests are recognised by that
+    is_first: bool = True  # whether no cycle has succeeded yet
+    clock: ClockEstimate = field(default_factory=ClockEstimate)  # estimated offset of its clock
+
+    async def unsettled(self, wall: WallClock) -> str | None:
+        """Check health and clock of the node; return why data may not flow, or None if it may."""
+        began, sent = wall.monotonic(), wall.now_ms()
+        look = await self.remote.look()
+        trip = (wall.monotonic() - began) * 1e3
+        if look.health.status not in _GOOD:
+            return f"it says that it is {look.health.status!r:.50}"
+        if look.date_ms is None:
+            return None
+        # The answer was made about halfway through the round trip, at some moment of that second.
+        offset = look.date_ms + _DATE_MS / 2 - (sent + trip / 2)
+        self.clock = ClockEstimate(offset, trip, 0.0, self.clock.samples + 1)
+        if abs(offset) <= MAX_AHEAD_MS + _DATE_MS:
+            return None
+        relation = "ahead of" if offset > 0 else "behind"
+        return f"its clock is {abs(offset) / 1000:.0f} s {relation} ours; check NTP on both"
+
+
+async def greet(remote: Remote) -> AeordbPeer:
+    """Identify the AeorDB node at the address of a peer that knows no clock probe."""
+    foreign = AeordbRemote(remote.connection)
+    try:
+        await foreign.look()
+    except BadRequestError as error:
+        raise UnavailableError(
+            f"neither aeorsync nor AeorDB answers at {remote.address}; check the address"
+        ) from error
+    node = await remote.node_id()
+    if node is None:
+        return AeordbPeer(foreign, "", None)
+    return AeordbPeer(foreign, str(node), node if is_id(node) else None)
 
 
 def _millis(date: str) -> int | None:

@@ -1,25 +1,58 @@
-"""Runs the cluster port: takes connections, and does what their messages ask for."""
+"""Runs the cluster port: takes connections, and does what their messages ask for.
+
+`adapters.dnsplane.messages` lists the messages. By one of them an administrator changes settings
+of this node. Everything is checked before anything changes. What changes is in force at once, and
+after a restart, until somebody gives this node another value for the same setting.
+"""
 
 import asyncio
+import hmac
 import socket
 from asyncio import StreamReader, StreamWriter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import Final
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import msgspec
 
 from aeorsync.adapters.dnsplane import messages as wire
-from aeorsync.adapters.dnsplane.admin import Admin
-from aeorsync.adapters.dnsplane.records import RecordFiles, take_snapshot
-from aeorsync.adapters.dnsplane.senders import Senders
-from aeorsync.adapters.dnsplane.session import Session
+from aeorsync.adapters.dnsplane.messages import AdminChange, AdminFail, AdminOk
+from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, take_snapshot
+from aeorsync.api.state.caller_limits import Budget
 from aeorsync.api.state.node import Node
 from aeorsync.config.settings import Settings
-from aeorsync.errors import AeorError
+from aeorsync.core.addresses import parse_address
+from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.notes import Note, packed
+from aeorsync.wire.limits import MAX_LOGIN_JSON
 
 MAX_CONNECTIONS: Final = 100
 _CLOSE_S: Final = 5.0
+
+
+AUTH_S: Final = 60.0
+"""Time for the first message."""
+MESSAGE_S: Final = 120.0
+"""Time for each later message, and for taking an answer."""
+REFUSAL_S: Final = 1.0
+"""Pause before a wrong token is refused, so that guessing takes long."""
+_OWNER: Final = b"cluster port"
+
+Handler = Callable[[wire.Asked], Awaitable[wire.Answer | None]]
+
+
+MAX_PEERS: Final = 32
+MAX_TOKEN: Final = 1_000
+MAX_INTERVAL_S: Final = 3600
+
+
+_CHANGES: Final = Note("cluster port", "settings", packed(dict[str, tuple[Any, Any]]))
+"""The other value of each setting, and the one that it replaces."""
 _log = get_logger(__name__)
 
 
@@ -104,3 +137,175 @@ async def _close(writer: StreamWriter) -> None:
         async with asyncio.timeout(_CLOSE_S):
             await writer.wait_closed()
     writer.transport.abort()
+
+
+def is_right(token: str, secret: str) -> bool:
+    """Whether a client knows a secret; an empty one is known to nobody."""
+    return bool(secret) and hmac.compare_digest(token.encode(), secret.encode())
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """The connection of one client."""
+
+    reader: StreamReader
+    writer: StreamWriter
+    caller: str  # its address, for the log
+    budget: Budget
+
+    async def run(self, secret: Callable[[], str], handle: Handler) -> None:
+        """Answer the client until it leaves, is silent for too long, or sends what is no message.
+
+        ``secret`` returns the token that opens the port.
+        """
+        try:
+            if await self._is_let_in(secret):
+                while True:
+                    await self._serve_one(handle)
+        except (asyncio.IncompleteReadError, TimeoutError, OSError):
+            return  # it has left, or is silent
+        except AeorError as error:
+            _log.warning("client of the cluster port cut off", caller=self.caller, reason=error)
+            with suppress(OSError, TimeoutError):
+                await self._send(wire.encode(wire.Problem(error.message)))
+
+    async def _is_let_in(self, secret: Callable[[], str]) -> bool:
+        """Read the first message, and return whether it opens the port."""
+        try:
+            async with asyncio.timeout(AUTH_S):
+                head = await self.reader.readexactly(wire.HEAD_SIZE)
+                body = await self.reader.readexactly(wire.parse_length(head, MAX_LOGIN_JSON))
+            first = wire.parse_message(body)
+        except BadRequestError:
+            first = None
+        if not isinstance(first, wire.Auth):
+            raise BadRequestError("auth required")
+        if is_right(first.token, secret()):
+            await self._send(wire.encode(wire.AuthOk()))
+            return True
+        _log.warning("wrong token at the cluster port", caller=self.caller)
+        await asyncio.sleep(REFUSAL_S)
+        await self._send(wire.encode(wire.AuthFail()))
+        return False
+
+    async def _serve_one(self, handle: Handler) -> None:
+        with self.budget.share(_OWNER) as share:
+            async with asyncio.timeout(MESSAGE_S):
+                length = wire.parse_length(await self.reader.readexactly(wire.HEAD_SIZE))
+                share.take(2 * length)  # the text, and the records in it
+                body = await self.reader.readexactly(length)
+            # In a thread, since large ones would keep everybody else waiting.
+            message = await bridge.run(wire.parse_message, body)
+            answer = None if message is None else await handle(message)
+            if answer is not None:
+                frame = await bridge.run(wire.encode, answer)
+                share.take(len(frame))
+                await self._send(frame)
+
+    async def _send(self, frame: bytes) -> None:
+        async with asyncio.timeout(MESSAGE_S):
+            self.writer.write(frame)
+            await self.writer.drain()
+
+
+class Admin:
+    """The settings of a node that can be changed from afar. Belongs to one event loop."""
+
+    def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
+        """Begin with ``settings``; ``given`` is what the node was started with."""
+        self.token = settings.cluster_token  # opens the port
+        self._node = node
+        self._given = given
+        self._turn = asyncio.Lock()
+
+    async def apply(self, change: AdminChange) -> AdminOk | AdminFail:
+        """Change what a message names, or nothing."""
+        if not self._given.admin_token:
+            return AdminFail("remote admin disabled (empty cluster_admin_token)")
+        if not is_right(change.admin_token, self._given.admin_token):
+            _log.warning("wrong admin token at the cluster port")
+            return AdminFail("invalid admin token")
+        try:
+            values, peers = _checked(change)
+            member = self._node.member
+            async with self._turn:
+                # First, since the settings of the node may refuse it.
+                if role := _role(change):
+                    await bridge.await_result(member.roles.change(member.node_id, role))
+                await bridge.run(save_changes, self._given, self._node.repository, values)
+                self.token = str(values.get("cluster_token", self.token))
+                if change.cluster_sync_interval_seconds is not None:
+                    member.set_sync_interval(change.cluster_sync_interval_seconds)
+                await member.add_peers(await self._members_at(peers))
+        except AeorError as error:
+            return AdminFail(error.message)
+        changed = [*sorted(values), *role]
+        _log.info("settings changed through the cluster port", changed=changed, peers=peers)
+        return AdminOk()
+
+    async def _members_at(self, addresses: list[str]) -> list[str]:
+        """Return the URLs of those nodes of this cluster that are known to answer at addresses.
+
+        What else dnsplane lists are its own nodes. These speak no HTTP, so nobody calls them.
+        """
+        if not addresses:
+            return []
+        member = self._node.member
+        others = await member.roster.present() - {member.node_id}
+        places = await asyncio.gather(*map(member.links.discovery.locate, others))
+        urls = [*(one.address for one in member.peers()), *filter(None, places)]
+        known = {urlsplit(url).netloc: url for url in urls}
+        strange = [one for one in addresses if urlsplit(one).netloc not in known]
+        if strange:
+            _log.info("no nodes of this cluster, so not linked", peers=strange)
+        return [known[urlsplit(one).netloc] for one in addresses if one not in strange]
+
+
+def _role(change: AdminChange) -> dict[str, bool | None]:
+    """Return the new role of this node: what a message says of it, by the names of `Said`."""
+    said = {
+        "replica_only": change.cluster_replica_only,
+        "reject_local_writes": change.cluster_reject_local_writes,
+    }
+    return {name: value for name, value in said.items() if value is not None}
+
+
+def _checked(change: AdminChange) -> tuple[dict[str, object], list[str]]:
+    """Return the new values by the names of `Settings`, and the URLs of peers."""
+    values: dict[str, object] = {}
+    token, interval_s = change.cluster_auth_token, change.cluster_sync_interval_seconds
+    if token:
+        if len(token) > MAX_TOKEN or token != token.strip():
+            raise BadRequestError(
+                f"cluster_auth_token has at most {MAX_TOKEN} characters, and no blank at its ends"
+            )
+        values["cluster_token"] = token
+    if interval_s is not None:
+        if not 1 <= interval_s <= MAX_INTERVAL_S:
+            text = f"cluster_sync_interval_seconds must be 1 to {MAX_INTERVAL_S}"
+            raise BadRequestError(text)
+        values["sync_interval"] = interval_s
+    peers = change.cluster_peers or ()
+    if len(peers) > MAX_PEERS:
+        raise BadRequestError(f"cluster_peers must be at most {MAX_PEERS}")
+    return values, [parse_address(one if "://" in one else f"http://{one}") for one in peers]
+
+
+def with_changes(settings: Settings, repository: Repository) -> Settings:
+    """Return the settings of this node with the changes that hold. Blocking."""
+    held = {
+        name: value
+        for name, (value, replaced) in (_CHANGES.read(repository) or {}).items()
+        if getattr(settings, name) == replaced
+    }
+    return msgspec.structs.replace(settings, **held)
+
+
+def save_changes(settings: Settings, repository: Repository, values: dict[str, object]) -> None:
+    """Store other values for some settings, all or none; durable on return. Blocking.
+
+    ``settings`` is what this node was started with; ``values`` go by the names of its fields.
+    """
+    changes = _CHANGES.read(repository) or {}
+    changes |= {name: (value, getattr(settings, name)) for name, value in values.items()}
+    _CHANGES.write(repository, changes)

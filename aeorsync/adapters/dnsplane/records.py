@@ -10,6 +10,8 @@ value say which record it is, so a node that sends it back changes this file and
 *A snapshot deletes only what its node wrote*, and only if nobody has changed it since. Each node
 has a mark of its own as an author (`core.dots`), so this is known of every version, also on the
 other nodes of the cluster.
+
+`Senders` remembers how far each of these nodes has come, and numbers what this node sends.
 """
 
 import re
@@ -21,17 +23,19 @@ from typing import Any, Final
 import msgspec
 from blake3 import blake3
 
+from aeorsync.adapters.dnsplane.messages import Snapshot
 from aeorsync.core import hlc
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, join, to_key
 from aeorsync.core.versions import Entry, Kind, Vector, Version, decode_entry
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.errors import UNREADABLE, BadRequestError, OverloadedError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, delete_one, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.notes import Note, Notes, packed
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MAX_COMMIT
 
@@ -45,6 +49,18 @@ _LONGEST: Final = 200
 _UNUSUAL: Final = re.compile(r"[^a-zA-Z0-9.-]+")
 """What is not shown in the name of a file; some systems could not keep it."""
 _FACTS: Final = ("name", "type", "value")
+
+
+Edit = Callable[[Draft], object]
+
+
+MAX_SENDERS: Final = 1_000
+MAX_NAME: Final = 200
+"""Characters of a node's id."""
+_SENDERS: Final = Notes("cluster port senders", packed(tuple[int, int]))
+"""The number and the time of the last snapshot of each node."""
+_OWN: Final = Note("cluster port own", "last", packed(tuple[bytes, int]))
+"""What the last snapshot of this node was made of, and its number."""
 _log = get_logger(__name__)
 
 
@@ -57,9 +73,6 @@ class RecordFile:
     identity: bytes  # what tells it from other records
     entry: Entry
     author: int  # the mark of who wrote it
-
-
-Edit = Callable[[Draft], object]
 
 
 def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
@@ -200,3 +213,55 @@ def _all_of(edits: Iterable[Edit]) -> Edit:
             one(draft)
 
     return edit
+
+
+class Senders:
+    """The numbers of snapshots. Blocking; one caller at a time."""
+
+    def __init__(self, files: RecordFiles) -> None:
+        """Keep the numbers in local records of the repository that has the files."""
+        self._files = files
+        self._repository = files.repository
+
+    def is_news(self, snapshot: Snapshot) -> bool:
+        """Whether a snapshot is later than the last one of its node.
+
+        A node that has lost its count begins anew with small numbers, but at a later time.
+
+        Raises:
+            OverloadedError: There have been too many nodes.
+        """
+        name = snapshot.node_id
+        if not name or len(name) > MAX_NAME:
+            return False
+        last = _SENDERS.at(name).read(self._repository)
+        if last is None:
+            if len(_SENDERS.all(self._repository)) >= MAX_SENDERS:
+                raise OverloadedError(f"{MAX_SENDERS} nodes have sent records; no other may")
+            return True
+        return max(snapshot.seq, 1) > last[0] or (snapshot.timestamp_unix or 0) > last[1]
+
+    def note(self, snapshot: Snapshot) -> None:
+        """Remember that a snapshot was taken; durable on return."""
+        last = max(snapshot.seq, 1), snapshot.timestamp_unix or 0
+        _SENDERS.at(snapshot.node_id).write(self._repository, last)
+
+    def own_snapshot(self, now_ms: int) -> Snapshot:
+        """Return all records of this node.
+
+        Without any, now or ever, the snapshot has no node id: others ignore it then, and would
+        otherwise delete all that they have.
+
+        Its number is a time, so it also grows in a copy of the data folder that is restored.
+        """
+        with self._repository.view() as view:
+            at_s = last_change(view)
+            if at_s is None:
+                return Snapshot("", 0, 0, ())
+            records = {one.identity: one.text for one in self._files.read(view)}
+            mark, node = view.mark(FOLDER), view.head.node
+        known, seq = _OWN.read(self._repository) or (b"", 0)
+        if known != mark:
+            seq = max(seq + 1, now_ms)
+            _OWN.write(self._repository, (mark, seq))
+        return Snapshot(str(node), seq, at_s, tuple(map(msgspec.Raw, records.values())))

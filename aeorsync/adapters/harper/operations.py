@@ -1,45 +1,201 @@
 """``POST /operations``: the clustering operations of Harper; the body names one.
 
-    add_node, set_node, update_node, remove_node, configure_cluster    `adapters.harper.nodes`
-    cluster_status                                                     `adapters.harper.status`
-    cluster_set_routes, cluster_get_routes, cluster_delete_routes      `adapters.harper.routes`
-
-They change the same links and members as ``/sync/``, and keep nothing of their own.
+They change the same links and members as ``/sync/``, and keep nothing of their own. A link is
+shown as a connection, its filters and direction as subscriptions, and its address as a route: a
+URL (``wss://host:port``), or host and port for the scheme of this node.
 """
 
-from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, TypeAlias
+from urllib.parse import urlsplit
 
 import msgspec
+from msgspec import UNSET
 
-from aeorsync.adapters.harper import bodies, nodes, status
-from aeorsync.adapters.harper import routes as harper_routes
+from aeorsync.adapters.harper import bodies
+from aeorsync.adapters.harper.bodies import (
+    ClusterConnection,
+    ClusterConnections,
+    ClusterNodeTerms,
+    ConfigureCluster,
+    Credentials,
+    DatabaseSocket,
+    DeleteRoutes,
+    Done,
+    GetRoutes,
+    RemoveNode,
+    Route,
+    RoutesDeleted,
+    RoutesSet,
+    SetRoutes,
+    ShowCluster,
+    Subscription,
+)
+from aeorsync.api.cluster.joining import joiner_of
+from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.request.credentials import read_password
+from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.cluster.peers.records import Direction, PeerState
+from aeorsync.core.addresses import complete, parse_address
+from aeorsync.core.auth.serials import parse_serial
+from aeorsync.core.hlc import wall_ms
+from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.core.start_times import parse_start
 from aeorsync.core.suggestions import no_such
 from aeorsync.errors import (
+    AeorError,
     BadRequestError,
     ConflictError,
     NotFoundError,
     RemovedError,
+    UnauthorizedError,
 )
+from aeorsync.runtime import bridge
+from aeorsync.storage.records.sync_history import CycleSums
+from aeorsync.storage.repository import Repository
+from aeorsync.wire.dates import print_date
+from aeorsync.wire.peers import JoiningRequest, PeerTerms
 
 Work = Callable[[Call, Any], Awaitable[object]]
 
+_MAX_BODY: Final = 1 << 20
+
+
+_LOOKED_AT: Final = 1000
+"""Changes among which the last one of each node is searched."""
+
+
+_PORTS = {"http": 80, "https": 443}
+_SOCKETS = {"http": "ws", "https": "wss"}
+AnyRoute: TypeAlias = str | Route
+
+
+_WAYS: Final = {
+    (True, True): Direction.BOTH,
+    (True, False): Direction.PULL,
+    (False, True): Direction.PUSH,
+}
+_NAMES: Final = {way: flags for flags, way in _WAYS.items()}
+_WILD: Final = frozenset("*?[]{}!\\/")
+_BELOW: Final = "/**"
+routes = Routes()
+
+
+async def add_node(call: Call, order: ClusterNodeTerms) -> Done:
+    """Add a node to the cluster, or change the link to one that belongs to it."""
+    await _connect(call, order, to_terms(order.subscriptions))
+    return Done(f"Successfully added '{_name(order)}' to cluster")
+
+
+async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
+    """Change what is exchanged with a node; add it if it is not known."""
+    known = await find_node(call, _name(order))
+    link = None if known is None else link_to(call.node, known)
+    terms = PeerTerms()
+    if link is None or order.subscriptions is not None:
+        before = None if link is None else of_link(link.sync_paths, link.direction)
+        wanted = order.subscriptions
+        terms = to_terms(None if wanted is None else merged(before, wanted))
+    await _connect(call, order, terms)
+    return Done(f"Successfully updated '{_name(order)}'")
+
+
+async def remove_node(call: Call, order: RemoveNode) -> Done:
+    """Remove a node from the cluster for ever."""
+    member, node_id = call.node.member, await find_node(call, order.hostname)
+    if node_id is None:
+        raise NotFoundError(f"{order.hostname:.80} does not exist")
+    if node_id in await member.roster.members():
+        await member.remove_member(node_id, call.intent)
+        await member.forget_peer(node_id)
+    else:
+        await member.remove_peer(node_id)
+    return Done(f"Successfully removed '{order.hostname}' from cluster")
+
+
+async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
+    """Link this node to some nodes, and to no others."""
+    all_terms = [(one, to_terms(one.subscriptions)) for one in order.connections]
+    kept: set[int | None] = set()
+    failed: dict[str, AeorError] = {}
+    for one, terms in all_terms:
+        try:
+            kept.add(await _connect(call, one, terms))
+        except AeorError as error:
+            failed[_name(one)] = error
+            kept.add(await find_node(call, _name(one)))
+    if failed and len(failed) == len(all_terms):
+        raise next(iter(failed.values()))
+    for peer in call.node.member.peers():
+        if peer.node_id not in kept:
+            await call.node.member.remove_peer(peer.node_id)
+    text = "partially successfully" if failed else "successfully"
+    return Done(f"Cluster {text} configured.", [*failed])
+
+
+async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
+    """Show the links."""
+    node, peers = call.node, await links_of(call.node)
+    names = await bridge.run(node.member.names)
+    sums = await bridge.run(node.tally.history.sums)
+    written = await bridge.run(_last_written, node.repository)
+    own = node.member.node_id
+    return ClusterConnections(
+        connections=[_connection(peer, sums, written) for peer in peers],
+        node_name=names.get(own) or str(own),
+        is_enabled=bool(peers),
+    )
+
+
+async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
+    """Link to nodes; links that are there stay as they are."""
+    member = call.node.member
+    made: list[AnyRoute] = []
+    skipped: list[AnyRoute] = []
+    wanted = [(one, _address(call, one)) for one in order.routes]
+    for route, address in wanted:
+        if any(peer.address == address for peer in member.peers()):
+            skipped.append(route)
+        else:
+            await member.add_peer(address)
+            made.append(route)
+    return RoutesSet("cluster routes successfully set", made, skipped)
+
+
+async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
+    """List the routes."""
+    return [_route(call, peer.address) for peer in call.node.member.peers()]
+
+
+async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
+    """Remove links."""
+    member = call.node.member
+    gone: list[AnyRoute] = []
+    skipped: list[AnyRoute] = []
+    wanted = [(one, _address(call, one)) for one in order.routes]
+    for route, address in wanted:
+        known = next((peer for peer in member.peers() if peer.address == address), None)
+        if known is None:
+            skipped.append(route)
+        else:
+            await member.remove_peer(known.node_id)
+            gone.append(route)
+    return RoutesDeleted("cluster routes successfully deleted", gone, skipped)
+
+
 _WORK: Final[dict[type[msgspec.Struct], Work]] = {
-    bodies.AddNode: nodes.add,
-    bodies.SetNode: nodes.add,
-    bodies.UpdateNode: nodes.update,
-    bodies.RemoveNode: nodes.remove,
-    bodies.ConfigureCluster: nodes.configure,
-    bodies.ShowCluster: status.show,
-    bodies.SetRoutes: harper_routes.add,
-    bodies.GetRoutes: harper_routes.show,
-    bodies.DeleteRoutes: harper_routes.remove,
+    bodies.AddNode: add_node,
+    bodies.SetNode: add_node,
+    bodies.UpdateNode: update_node,
+    bodies.RemoveNode: remove_node,
+    bodies.ConfigureCluster: configure_cluster,
+    bodies.ShowCluster: cluster_status,
+    bodies.SetRoutes: set_routes,
+    bodies.GetRoutes: get_routes,
+    bodies.DeleteRoutes: delete_routes,
 }
 _SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
-
-_MAX_BODY: Final = 1 << 20
-routes = Routes()
 
 
 class _Named(msgspec.Struct, frozen=True):
@@ -69,3 +225,246 @@ async def operate(call: Call) -> Json[object]:
         raise BadRequestError(no_such("operation", name, _SHAPES))
     shape = _SHAPES[name]
     return answer(await _WORK[shape](call, call.parse(data, shape)))
+
+
+async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int:
+    """Link to a node, which joins this cluster if it is in none; return its node id."""
+    node, name = call.node, _name(order)
+    revoked = [parse_serial(one) for one in order.revoked_certificates]
+    if order.start_time is not None:
+        parse_start(order.start_time, node.wall.now_ms())
+    known = await find_node(call, name)
+    await _check_shard(call, order, known)
+    address = parse_address(complete(order.url or order.hostname, scheme_of(call)))
+    link = None if known is None else link_to(node, known)
+    # It answers only if it belongs to this cluster.
+    is_there = known is not None and await node.member.identify(address) == known
+    if order.authorization is not None and not is_there:
+        request = JoiningRequest(
+            address=address,
+            key=_key(order.authorization),
+            verify_tls=order.verify_tls,
+            start_time=UNSET if order.start_time is None else order.start_time,
+            sync_paths=terms.sync_paths,
+            direction=terms.direction,
+        )
+        node_id = (await joiner_of(call).join(request, is_host=True)).node_id
+    elif known is None:
+        raise BadRequestError(
+            f"{name:.80} is no node of this cluster: authorization needs a root key of it as"
+            " password; nothing was changed"
+        )
+    else:
+        if link is None:
+            fact = (await bridge.run(node.member.roster.facts.all)).get(known)
+            told = fact.addresses[0] if fact is not None and fact.addresses else address
+            await node.member.add_peer(told, node_id=known)
+        node_id = (await node.member.agree(known, terms)).node_id
+    if revoked:
+        await bridge.run(node.member.roster.revocations.add, revoked, call.intent)
+    return node_id
+
+
+async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None) -> None:
+    """Check that a node says itself that it is in the shard that a request names."""
+    if order.shard is None:
+        return
+    facts = await bridge.run(call.node.member.roster.facts.all)
+    fact = None if node_id is None else facts.get(node_id)
+    if fact is None or fact.zone != str(order.shard):
+        raise BadRequestError(
+            f"a node says itself in which shard it is: start {_name(order):.80} with --zone"
+            f" {order.shard!s:.80}; nothing was changed"
+        )
+
+
+def _name(order: ClusterNodeTerms) -> str:
+    """Return what a request calls a node."""
+    if not (order.hostname or order.url):
+        raise BadRequestError("hostname or url is required; nothing was changed")
+    return order.hostname or order.url
+
+
+def _key(stated: Credentials | str) -> str:
+    """Return the key in some credentials."""
+    if isinstance(stated, Credentials):
+        return stated.password
+    kind, _, rest = stated.strip().partition(" ")
+    if kind.lower() == "bearer" and rest:
+        return rest.strip()
+    try:
+        return read_password(rest.encode()) if kind.lower() == "basic" else stated.strip()
+    except UnauthorizedError as error:
+        raise BadRequestError(f"authorization: {error.message}; nothing was changed") from error
+
+
+def _connection(
+    peer: PeerState,
+    sums: Mapping[tuple[int, str], CycleSums],
+    written: Mapping[int, int],
+) -> ClusterConnection:
+    shown = of_link(peer.sync_paths, peer.direction)
+    sent, received = (sums.get((peer.node_id, way), CycleSums()) for way in ("push", "pull"))
+    return ClusterConnection(
+        replicateByDefault=shown is None,
+        replicates=peer.enabled,
+        url=peer.address,
+        name=peer.called,
+        subscriptions=shown,
+        database_sockets=[
+            DatabaseSocket(
+                database=database,
+                connected=peer.state == LinkState.ACTIVE.value,
+                latency=peer.round_trip_ms,
+                nodes=[peer.called],
+                lastCommitConfirmed=_time(max(sent.last_at, peer.last_push_at or 0)),
+                lastReceivedRemoteTime=_time(written.get(peer.node_id, 0)),
+                lastReceivedLocalTime=_time(received.last_at),
+                lastSendTime=_time(sent.last_at),
+            )
+            for database in _databases(shown)
+        ],
+    )
+
+
+def _databases(shown: list[Subscription] | None) -> list[str]:
+    """Return the folders at the root that are exchanged, each once."""
+    return [*dict.fromkeys(one.database or "*" for one in shown or (Subscription(),))]
+
+
+def _last_written(repository: Repository) -> dict[int, int]:
+    """Return when the last change that came from each node was written, by node id. Blocking."""
+    found: dict[int, int] = {}
+    with repository.view() as view:
+        for change in repository.changes(max(0, view.head.seq - _LOOKED_AT), _LOOKED_AT):
+            if change.via and (entry := view.entry(change.key)) is not None:
+                found[change.via] = max(wall_ms(one.stamp) for one in entry.versions)
+    return found
+
+
+def _time(at_ms: int) -> str | None:
+    return print_date(at_ms // 1000) if at_ms else None
+
+
+def _address(call: Call, route: AnyRoute) -> str:
+    """Return the base URL that a route stands for."""
+    if isinstance(route, str):
+        return parse_address(complete(route, scheme_of(call)))
+    host = f"[{route.hostname}]" if ":" in route.hostname else route.hostname
+    return parse_address(f"{scheme_of(call)}://{host}:{route.port}")
+
+
+def _route(call: Call, address: str) -> AnyRoute:
+    parts = urlsplit(address)
+    port = parts.port or _PORTS[parts.scheme]
+    if parts.scheme == scheme_of(call):
+        return Route(parts.hostname or "", port)
+    host = parts.netloc.removesuffix(f":{parts.port}")
+    return f"{_SOCKETS[parts.scheme]}://{host}:{port}"
+
+
+def scheme_of(call: Call) -> str:
+    """Return the scheme that nodes are reached by if nobody says another."""
+    return "https" if call.request.scope.get("scheme") == "https" else "http"
+
+
+async def find_node(call: Call, name: str) -> int | None:
+    """Return the id of the node with a name or address; None if this node knows none."""
+    node = call.node
+    removed = await node.member.roster.removed()
+    facts = await bridge.run(node.member.roster.facts.all)
+    known: dict[int, set[str]] = {}
+    labels = {peer.node_id: peer.label for peer in node.member.peers() if peer.label}
+    for node_id, called in {**await bridge.run(node.member.names), **labels}.items():
+        known.setdefault(node_id, set()).update((called, str(node_id)))
+    for node_id, fact in facts.items():
+        known.setdefault(node_id, set()).update((fact.name, *_spellings(fact.addresses)))
+    for peer in node.member.peers():
+        known.setdefault(peer.node_id, set()).update(_spellings((peer.address,)))
+    found = [one for one in known.keys() - removed if name in known[one]]
+    if not found and (address := _url(name, scheme_of(call))):
+        # It may answer at an address of which this node has not heard yet.
+        answering = await node.member.identify(address)
+        found = [one for one in known.keys() - removed if one == answering]
+    if len(found) > 1:
+        raise BadRequestError(f"{len(found)} nodes are called {name:.80}; say the port, too")
+    return next(iter(found), None)
+
+
+def _spellings(addresses: tuple[str, ...]) -> Iterator[str]:
+    """Yield the ways to write an address."""
+    for address in addresses:
+        parts = urlsplit(address)
+        yield from (address, parts.netloc, parts.hostname or "")
+
+
+def _url(name: str, scheme: str) -> str | None:
+    try:
+        return parse_address(complete(name, scheme))
+    except AeorError:
+        return None
+
+
+def link_to(node: Node, node_id: int) -> PeerState | None:
+    """Return the link to a node; None without one."""
+    return next((one for one in node.member.peers() if one.node_id == node_id), None)
+
+
+def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
+    """Return the settings of a link that exchanges this; None for everything.
+
+    A link has one list of globs and one direction, so all subscriptions must go the same way.
+    """
+    if subscriptions is None:
+        return PeerTerms(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
+    ways = {_WAYS.get((one.subscribe, one.publish)) for one in subscriptions}
+    if not ways or None in ways:
+        raise BadRequestError(
+            "each subscription needs subscribe, publish or both; leave subscriptions out for"
+            " everything; nothing was changed"
+        )
+    if len(ways) > 1:
+        raise BadRequestError(
+            "all subscriptions to one node must have the same subscribe and publish; nothing was"
+            " changed"
+        )
+    way = ways.pop() or Direction.BOTH
+    return PeerTerms(sync_paths=[*map(_glob, subscriptions)], direction=way.value)
+
+
+def of_link(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subscription] | None:
+    """Return the subscriptions that a link stands for; None for everything, both ways."""
+    subscribe, publish = _NAMES[direction]
+    if sync_paths is None:
+        if direction is Direction.BOTH:
+            return None
+        return [Subscription(path=_BELOW, subscribe=subscribe, publish=publish)]
+    return [_read(glob, subscribe, publish) for glob in sync_paths]
+
+
+def merged(
+    before: Iterable[Subscription] | None, news: Iterable[Subscription]
+) -> list[Subscription]:
+    """Return subscriptions in which new ones take the place of those to the same folders."""
+    return [*{_glob(one): one for one in (*(before or ()), *news)}.values()]
+
+
+def _glob(one: Subscription) -> str:
+    """Return the glob of a subscription."""
+    if one.path:
+        return one.path
+    names = (one.database or "", one.table or "")
+    if not all(names) or not _WILD.isdisjoint("".join(names)):
+        raise BadRequestError(
+            "a subscription needs a database and a table, each the name of a folder, or a path;"
+            " nothing was changed"
+        )
+    return f"/{names[0]}/{names[1]}{_BELOW}"
+
+
+def _read(glob: str, subscribe: bool, publish: bool) -> Subscription:  # noqa: FBT001
+    names = glob.removesuffix(_BELOW).split("/")
+    if glob.endswith(_BELOW) and len(names) == 3 and _WILD.isdisjoint("".join(names)):  # noqa: PLR2004
+        _, database, table = names
+        return Subscription(database=database, table=table, subscribe=subscribe, publish=publish)
+    return Subscription(path=glob, subscribe=subscribe, publish=publish)

@@ -1,16 +1,18 @@
-"""`/auth/keys`: the keys of the caller. `api.accounts.admin_keys` has those of other users.
+"""`/auth/keys`: the keys of the caller. `/auth/keys/admin`: those of all users.
 
     the caller has                         it can list, rename and revoke
     --------------                         ------------------------------
     a key without rules or bounds          all keys of its user
     a key with rules or bounds             itself, and the keys that were made with it
-    root, without rules                    by id: any key
+    root, without rules                    by id, and under ``admin``: any key
 
-For a caller who may not see a key, the key does not exist.
+For a caller who may not see a key, the key does not exist. A root key with rules is refused under
+``admin``: it could make a key that allows more, or learn the rules of other keys.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import TypeVar
 from uuid import UUID
 
@@ -25,11 +27,13 @@ from aeorsync.api.accounts.public_links import (
     linked,
 )
 from aeorsync.api.accounts.replies import (
+    AdminKeyMade,
     KeyItem,
     KeyMade,
     KeyPatch,
     KeyRequest,
     KeyRevoked,
+    KeysReply,
     KeyUpdated,
     UserName,
     UserNames,
@@ -52,6 +56,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.accounts import Accounts, new_key, no_key
+from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
 
@@ -348,3 +353,71 @@ def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
         return
     if all(record.key_id != key_id for record in own_keys(node, caller).records):
         raise no_key()
+
+
+@routes.add(
+    "POST",
+    "/auth/keys/admin",
+    request=KeyRequest,
+    status=201,
+    errors=(NotFoundError, ConflictError),
+    parameters=(ID,),
+)
+async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
+    """Make a key for a user, or without one a root key."""
+    data = await call.bytes(MAX_JSON)
+    request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
+    if request.public_link is not None:
+        return await make_link(call, request)
+    return await mint(call, request, lambda *made: answer(_made_by_admin(*made), 201, NO_STORE))
+
+
+def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
+    made = datetime.fromtimestamp(record.created_at / 1000, UTC)
+    return AdminKeyMade(
+        key_id=record.key_id,
+        api_key=text,
+        user_id=record.user_id,
+        created_at=made.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
+        label=record.label,
+        expires_at=record.expires_at,
+        rules=record.rules,
+        warnings=delegation.warnings(record.rules) or UNSET,
+    )
+
+
+@routes.add("GET", "/auth/keys/admin", parameters=BY_NAME)
+async def list_all_keys(call: Call) -> Json[KeysReply]:
+    """List the keys of everybody."""
+    reply = await bridge.run(_list_all, call.node, call.caller, address(call))
+    return listed(call, reply, lambda one: one.key_id)
+
+
+@routes.add(
+    "DELETE",
+    "/auth/keys/admin/{key_id}",
+    errors=(NotFoundError, ConflictError),
+    parameters=(ID, WITH_MADE),
+)
+async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
+    """Revoke any key, for ever and on all nodes."""
+    is_wide = Query(call.request.scope["query_string"]).flag("with_made")
+    return await revoke(call, id_of(call, "key_id"), with_made=is_wide)
+
+
+@routes.add(
+    "PATCH",
+    "/auth/keys/admin/{key_id}",
+    request=KeyPatch,
+    errors=(NotFoundError, ConflictError),
+    parameters=(ID,),
+)
+async def change_any_key(call: Call) -> Json[KeyUpdated]:
+    """Change the label, the rules or the end of any key."""
+    patch = await call.body(KeyPatch)
+    return await change(call, id_of(call, "key_id"), patch)
+
+
+def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
+    known = node.accounts.all()
+    return KeysReply(shown(node, base, known, caller.key_id, shows_bounds=True))

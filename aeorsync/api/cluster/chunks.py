@@ -5,13 +5,17 @@ frames    chunks as they are stored; the receiver checks them
           deltas where they are shorter, if it names delta bases (`storage.transfer.deltas`)
 JSON      plain chunks, checked here, in the order of the request; unknown or damaged ones are
           left out
+
+Where it can, it sends frames from the files of the store without reading them (`StoredFrames`).
+That answer states its length, so that a thread can write it to the socket, and the receiver need
+not search it for its end.
 """
 
 import re
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 from starlette.requests import Request
@@ -24,9 +28,9 @@ from aeorsync.api.bodies.frames import (
     wanted_encoding,
     wants_frames,
 )
-from aeorsync.api.cluster.diff_page import PROJECTED_MAX, projected
+from aeorsync.api.bodies.sending import Batch, FileResponse
+from aeorsync.api.cluster.diff import PROJECTED_MAX, projected
 from aeorsync.api.cluster.members import scope_of_caller
-from aeorsync.api.cluster.stored_frames import END, HEADER, answer_of, frame
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
@@ -40,14 +44,16 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
+from aeorsync.runtime.socket_writer import ByteSink, SocketWriter
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.transfer.deltas import Maker
 from aeorsync.wire import framing, limits
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import WANTS_TYPE, Bases, encode_delta, parse_wants
+from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     CHUNKS_HEADER,
     FRAMES_TYPE,
@@ -70,6 +76,21 @@ _FETCHED = 64
 """Chunks that are fetched from other nodes at a time, for whoever asked this one."""
 _NAME = re.compile(rf"[0-9A-Fa-f]{{{HASH_SIZE * 2}}}").fullmatch
 _encode = msgspec.json.Encoder().encode
+
+
+# In frames
+
+
+_Read = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]]
+"""Returns the frames of some chunks, in parts, and adds missing chunks to the given list."""
+
+
+HEADER: Final = framing.encode(framing.Kind.HEADER, pack({}))
+END: Final = framing.encode(framing.Kind.END, pack({}))
+_BATCH: Final = 2 * MIB
+"""Bytes that are read at a time, at least, where no thread can write to the socket."""
+_MOST: Final = 400
+"""Chunks that are read at a time there."""
 _log = get_logger(__name__)
 
 routes = Routes()
@@ -252,13 +273,6 @@ def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | N
     return None
 
 
-# In frames
-
-
-_Read = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]]
-"""Returns the frames of some chunks, in parts, and adds missing chunks to the given list."""
-
-
 def _reading(request: Request, repository: Repository, bases: Bases) -> _Read:
     """Return the function that reads chunks in the form that the caller asks for."""
     if wanted_encoding(request) is not Encoding.ZSTD:
@@ -385,3 +399,107 @@ async def _batches(
         size = sum(map(len, found))
         fitting = _BATCH_BYTES * count // size if size else _BATCH_MAX
         count = max(_BATCH_MIN, min(fitting, _BATCH_MAX))
+
+
+def frame(chunk: StoredChunk) -> tuple[Buffer, Buffer]:
+    """Return the frame of a chunk in two parts: the head, and the bytes as stored."""
+    codec = framing.Codec(chunk.codec)
+    return framing.encode_chunk_head(chunk.id, codec, chunk.size, len(chunk.data)), chunk.data
+
+
+class StoredFrames:
+    """The frames of some chunks, and END; a `Source`."""
+
+    is_light = True
+
+    def __init__(self, repository: Repository, ranges: Mapping[bytes, ChunkRange]) -> None:
+        """Prepare to send the chunks in these ranges, in this order."""
+        self._repository = repository
+        self._ranges = ranges
+        self._names = list(ranges)
+        self._at = 0
+        heads = len(ranges) * (framing.HEAD_SIZE + framing.CHUNK_HEAD_SIZE)
+        # Bytes of all frames.
+        self.length = sum(at.stored for at in ranges.values()) + heads + len(END)
+        self.is_ended = False
+
+    def pour(self, basin: ByteSink) -> None:
+        """See `Source`."""
+        wants_more = True
+        while wants_more and not self.is_ended:
+            if self._at == len(self._names):
+                basin.take(END)
+                self.is_ended = True
+            elif isinstance(basin, SocketWriter):
+                wants_more = self._send_next(basin)
+            else:
+                wants_more = self._read_next(basin)
+
+    def batch(self) -> Batch:
+        """See `Source`."""
+        return Batch(_BATCH)
+
+    def _send_next(self, basin: SocketWriter) -> bool:
+        name = self._names[self._at]
+        at = self._ranges[name]
+        head = framing.encode_chunk_head(name, framing.Codec(at.codec), at.size, at.stored)
+        sent = basin.take_file(head, at.file.descriptor, at.at, at.stored)
+        rest = b""
+        if sent < len(head) + at.stored:
+            rest = b"".join(frame(self._read_begun(name, sent)))[sent:]
+        self._at += 1
+        return basin.take(rest)
+
+    def _read_begun(self, name: bytes, sent: int) -> StoredChunk:
+        """Read a chunk of whose frame ``sent`` bytes were sent."""
+        try:
+            return self._read([name])[0]
+        except LostChunkError as error:
+            if not sent:
+                raise
+            # After a `LostChunkError` the frame would be sent from its beginning.
+            raise CorruptError(error.message) from error
+
+    def _read_next(self, basin: ByteSink) -> bool:
+        size, stop = 0, self._at
+        while size < _BATCH and stop < min(len(self._names), self._at + _MOST):
+            size += self._ranges[self._names[stop]].stored
+            stop += 1
+        names = self._names[self._at : stop]
+        parts = [part for chunk in self._read(names) for part in frame(chunk)]
+        self._at = stop
+        return [basin.take(part) for part in parts][-1]
+
+    def _read(self, names: Sequence[bytes]) -> list[StoredChunk]:
+        """Read chunks where they lie by now.
+
+        Raises:
+            LostChunkError: One was lost meanwhile.
+            CorruptError: One has another form by now, which does not fit into the answer.
+        """
+        found = self._repository.stored_chunks(names)
+        if len(found) < len(names):
+            lost = set(names).difference(chunk.id for chunk in found)
+            raise LostChunkError("a chunk was lost while it was sent", lost)
+        for chunk in found:
+            at = self._ranges[chunk.id]
+            if (chunk.codec, chunk.size, len(chunk.data)) != (at.codec, at.size, at.stored):
+                raise CorruptError("a chunk was stored anew while it was sent")
+        return found
+
+
+def answer_of(node: Node, names: Sequence[bytes]) -> FileResponse | None:
+    """Return the answer with some chunks; None if some lie in no file. Blocking."""
+    ranges = node.repository.store.ranges(names)
+    if len(ranges) < len(names):
+        return None
+    frames = StoredFrames(node.repository, {name: ranges[name] for name in names})
+    first = frames.batch()
+    first.take(HEADER)
+    if frames.length < MIB:
+        frames.pour(first)
+    fields = [
+        (b"content-type", FRAMES_TYPE.encode()),
+        (b"content-length", b"%d" % (len(HEADER) + frames.length)),
+    ]
+    return FileResponse(200, fields, first.rest, None if frames.is_ended else frames, node)

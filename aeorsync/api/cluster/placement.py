@@ -1,4 +1,7 @@
-"""``/sync/placement``: shows which nodes keep the content of which files (`core.placement`)."""
+"""``/sync/placement``: shows which nodes keep the content of which files (`core.placement`).
+
+By ``/sync/leaving`` this node hands all that only it keeps to others, and leaves the cluster.
+"""
 
 import asyncio
 from collections.abc import Mapping
@@ -6,10 +9,11 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, answer
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.placement.keeper import Moves
@@ -18,14 +22,37 @@ from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.placement import PARTITIONS, partition_of
 from aeorsync.core.policies import Copies, to_glob
 from aeorsync.core.versions import Kind
-from aeorsync.errors import AeorError, CorruptError, NotFoundError
+from aeorsync.errors import AeorError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.placement import EVERYWHERE, Placement, Rule
 
 _ASK_S: Final = 3.0
 """For so long, other nodes are waited for."""
 
+
 routes = Routes()
+
+
+@routes.add("GET", "/sync/leaving")
+async def show_leaving(call: Call) -> Json[LeavingState]:
+    """Show whether this node is leaving the cluster, and how far it is."""
+    return answer(call.node.member.leaving.state)
+
+
+@routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(ID,))
+async def leave(call: Call) -> Json[LeavingState]:
+    """Let this node leave: others take over all that only it has."""
+    permissions.require_person(call, "cannot make a node leave")
+    await call.node.member.leaving.begin(call.intent)
+    return answer(call.node.member.leaving.state)
+
+
+@routes.add("DELETE", "/sync/leaving", parameters=(ID,))
+async def stay(call: Call) -> Json[LeavingState]:
+    """Let this node stay after all."""
+    permissions.require_person(call, "cannot make a node stay")
+    await call.node.member.leaving.stay(call.intent)
+    return answer(call.node.member.leaving.state)
 
 
 class PartitionState(msgspec.Struct, frozen=True):

@@ -30,10 +30,10 @@ from aeorsync.api.dav.clients import (
     header,
     read_depth,
 )
-from aeorsync.api.dav.dead_properties import DeadProperties
 from aeorsync.api.dav.gate import Gate, require_folder_above
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.dav.places import parse_address
+from aeorsync.api.dav.properties import DeadProperties
+from aeorsync.api.dav.resources import parse_address
 from aeorsync.api.files import uploads
 from aeorsync.api.files.changes import keep_before, run_apart
 from aeorsync.api.files.uploads import CHECKSUMS, Statement, Written

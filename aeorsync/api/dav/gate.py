@@ -3,19 +3,40 @@
 the If header does not hold                    412
 the key may not                                403, or 404 where it may know of nothing
 locked, and the request does not show that     423
+
+The ``If`` header holds if all conditions of one of its lists do (RFC 4918, 10.4). Whatever it
+says, the tokens in it show which locks the client has.
 """
 
+import re
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
 from aeorsync.api.dav import resources
-from aeorsync.api.dav.conditions import Condition, holds, parse_if, tokens
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.dav.places import locate, parse_address, parse_place, require
+from aeorsync.api.dav.resources import locate, parse_address, parse_place, require
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind
-from aeorsync.errors import ConflictError, PreconditionError
+from aeorsync.errors import BadRequestError, ConflictError, PreconditionError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import View
+from aeorsync.wire.limits import MAX_HEADER
+
+_PART: Final = re.compile(
+    r"\s*(?:(?P<open>\()|(?P<close>\))|(?P<not>[Nn][Oo][Tt])\b"
+    r"|<(?P<uri>[^<>\s]*)>|\[(?P<tag>(?:W/)?\"[^\"\]]*\")\])"
+)
+_END: Final = re.compile(r"\s*\Z")
+
+
+class Condition(NamedTuple):
+    """One condition about a resource."""
+
+    token: str  # the lock that it has; empty for a condition about its ETag
+    tag: str  # the ETag that it has, quotes included; empty for a condition about a lock
+    is_negated: bool
 
 
 class Gate:
@@ -30,7 +51,7 @@ class Gate:
         self.locks = Locks(call.node.repository, call.node.wall.now_ms())
         text = call.request.headers.get("if")
         lists = () if text is None else parse_if(text)
-        self.tokens = tokens(lists)  # those that the client has shown
+        self.tokens = shown_tokens(lists)  # those that the client has shown
         if not holds(lists, self._is_true):
             raise PreconditionError("what the If header says does not hold; nothing was changed")
 
@@ -77,3 +98,73 @@ def require_folder_above(draft: Draft, path: TreePath) -> None:
     is_folder = not above or (sight is not None and sight.winner.kind == Kind.DIRECTORY)
     if not is_folder and not draft.has_inside(to_key(above)):
         raise ConflictError(f"{above} is no folder; make it first")
+
+
+class ConditionList(NamedTuple):
+    """Conditions that have to hold together."""
+
+    address: str  # the URL of the resource; empty for that of the request
+    conditions: tuple[Condition, ...]  # at least one
+
+
+def parse_if(text: str) -> tuple[ConditionList, ...]:
+    """Return the lists of an ``If`` header.
+
+    If: (<urn:uuid:1> ["tag"]) (Not <DAV:no-lock>)        about the path of the request
+    If: </dav/a.txt> (<urn:uuid:1>) </dav/b.txt> ([W/"x"])
+    """
+    if len(text) > MAX_HEADER:
+        raise BadRequestError("the If header is too long")
+    lists: list[ConditionList] = []
+    address, is_negated = "", False
+    open_list: list[Condition] | None = None
+    for part in _parts(text):
+        kind, value = part.lastgroup, part[part.lastgroup or 0]
+        if open_list is None:
+            if kind == "uri" and not is_negated:
+                address = value
+            elif kind == "open":
+                open_list = []
+            else:
+                break
+        elif kind == "close" and open_list and not is_negated:
+            lists.append(ConditionList(address, tuple(open_list)))
+            open_list = None
+        elif kind == "not" and not is_negated:
+            is_negated = True
+        elif kind in {"uri", "tag"}:
+            token, tag = (value, "") if kind == "uri" else ("", value)
+            open_list.append(Condition(token, tag, is_negated))
+            is_negated = False
+        else:
+            break
+    else:
+        if lists and open_list is None:
+            return tuple(lists)
+    raise BadRequestError("the If header is malformed")
+
+
+def _parts(text: str) -> Iterator[re.Match[str]]:
+    at = 0
+    while not _END.match(text, at):
+        found = _PART.match(text, at)
+        if found is None:
+            raise BadRequestError("the If header is malformed")
+        yield found
+        at = found.end()
+
+
+def shown_tokens(lists: tuple[ConditionList, ...]) -> frozenset[str]:
+    """Return the tokens that a client shows."""
+    return frozenset(one.token for part in lists for one in part.conditions if one.token)
+
+
+def holds(lists: tuple[ConditionList, ...], is_true: Callable[[str, Condition], bool]) -> bool:
+    """Whether a header is true; without any lists it is.
+
+    ``is_true`` tells of an address and a condition whether that is so, without the negation.
+    """
+    return not lists or any(
+        all(is_true(part.address, one) != one.is_negated for one in part.conditions)
+        for part in lists
+    )

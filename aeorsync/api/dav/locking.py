@@ -20,10 +20,10 @@ from aeorsync.api.dav.clients import (
     header,
     read_depth,
 )
-from aeorsync.api.dav.descriptions import print_lock
 from aeorsync.api.dav.documents import DAV
 from aeorsync.api.dav.gate import Gate, require_folder_above
 from aeorsync.api.dav.locks import LONGEST_S, Lock, Locks
+from aeorsync.api.dav.properties import print_lock
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op

@@ -4,7 +4,7 @@ the date of a file, under any of its names    becomes its modification time
 Apache's `executable`                         becomes its permission bit
 other times and attributes of Windows         are taken, and not kept
 what the node finds out by itself             403
-anything else                                 is kept as it is (`dead_properties`)
+anything else                                 is kept as it is (`DeadProperties`)
 """
 
 import re
@@ -17,12 +17,10 @@ from starlette.responses import Response
 
 from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import AGENT, FOR_PROGRAMS, IF, PATH, answer, client_of
-from aeorsync.api.dav.dead_properties import DeadProperties
-from aeorsync.api.dav.descriptions import EXECUTABLE, FOUND
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate
-from aeorsync.api.dav.places import parse_place, print_address
-from aeorsync.api.dav.resources import NS_PER_S
+from aeorsync.api.dav.properties import EXECUTABLE, FOUND, DeadProperties
+from aeorsync.api.dav.resources import NS_PER_S, parse_place, print_address
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.core.auth.access import EVERYTHING, Op, missing
 from aeorsync.core.paths import ROOT, TreePath

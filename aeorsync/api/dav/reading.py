@@ -27,9 +27,8 @@ from aeorsync.api.dav.clients import (
     is_windows,
     read_depth,
 )
-from aeorsync.api.dav.descriptions import Describer, Question
-from aeorsync.api.dav.places import locate, parse_place
-from aeorsync.api.dav.resources import Resource
+from aeorsync.api.dav.properties import Describer, Question
+from aeorsync.api.dav.resources import Resource, locate, parse_place
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond_with
 from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS

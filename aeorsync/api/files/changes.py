@@ -13,9 +13,9 @@ from typing import Final, Literal, TypeVar
 
 from msgspec import UNSET
 
-from aeorsync.api.conflicts.given_up import noting
 from aeorsync.api.files import json_patch
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
+from aeorsync.api.given_up import noting
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import FEW

@@ -11,20 +11,26 @@ A page by name (`api.request.paging`) reads only its own rows. They are in the o
 by the bytes of their names, with folders among files.
 """
 
-from collections.abc import Iterator
-from dataclasses import dataclass
-from itertools import islice
+import re
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import aclosing, closing, contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice, takewhile
+from typing import Any, Final
 
+import msgspec
 from blake3 import blake3
 from msgspec import UNSET, UnsetType
-from starlette.responses import Response
+from starlette.responses import Response, StreamingResponse
+from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.files.long_listing import LongListing, Order, sort_key
-from aeorsync.api.files.name_filter import NameFilter, WordFilter
+from aeorsync.api.bodies.sending import streamed
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging, brief, key_of, paged
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Parameter, answer
 from aeorsync.api.web.replies import Item, Listing
@@ -32,12 +38,14 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Glob, parse_stated, require_light
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath
+from aeorsync.core.paths import TreePath, fold, from_key, to_key
 from aeorsync.core.versions import Kind, decode_entry
-from aeorsync.errors import BadRequestError
+from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.limits import MAX_DEPTH
+from aeorsync.wire.limits import MAX_DEPTH, MIB
 
 HIDDEN = "/.aeordb-"
 """Names at the root that begin like this are not listed."""
@@ -75,6 +83,64 @@ PARAMETERS = (
     Parameter("sort", {"enum": list(_SORTS)}, "What to sort by, after folders."),
     Parameter("order", {"enum": list(_ORDERS)}, "Ascending or descending."),
 )
+
+
+MAX_WORDS: Final = 16
+
+
+HOLD_S: Final = 30.0
+MAX_KEYS: Final = 128 * MIB
+"""Bytes of the keys of one listing: about a million names."""
+_KEY_COST: Final = 48
+_SPARE: Final = 4096
+_ROWS: Final = 256
+_SENDING: Final = 3 * MIB
+_SIGN: Final = 1 << 63
+
+_encode = msgspec.json.Encoder().encode
+_now = SystemClock().monotonic
+
+
+class NameFilter:
+    """Chooses the entries whose names contain a text.
+
+    Case does not matter, nor how letters are composed. Names are judged by their keys in the tree,
+    so only the entries that are found get decoded.
+    """
+
+    def __init__(self, text: str) -> None:
+        self.text = fold(text)
+
+    def _may_have(self, key: str) -> bool:
+        """Whether a folded key, or a folder above it, may be found."""
+        return self.text in key
+
+    def _is_found(self, names: list[str]) -> bool:
+        """Whether a path is found, by its folded names."""
+        return self.text in names[-1]
+
+    def rows(self, items: Iterable[tuple[bytes, bytes]], before: bytes) -> Iterator[Child]:
+        """Yield the entries found, and the folders that exist only because they have contents.
+
+        ``items`` are live items of the tree in its order, after the key ``before``.
+        """
+        for key, data in items:
+            folded = fold(key.decode())
+            if self._may_have(folded):
+                yield from self._found(key, data, folded.split("\0"), before)
+            before = key
+
+    def _found(self, key: bytes, data: bytes, folded: list[str], before: bytes) -> Iterator[Child]:
+        names = key.split(b"\0")
+        # A folder comes right before its contents, so those above `before` had their turn.
+        pairs = zip(names, before.split(b"\0"), strict=False)
+        passed = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+        for count in range(passed + 1, len(names)):
+            if self._is_found(folded[:count]):
+                yield Child(from_key(b"\0".join(names[:count])))
+        if self._is_found(folded):
+            entry = decode_entry(data)
+            yield Child(from_key(key), entry, visible_versions(entry))
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,3 +350,263 @@ def _implied(path: TreePath, flags: str | UnsetType) -> Item:
         conflict=False,
         effective_permissions=flags,
     )
+
+
+class WordFilter(NameFilter):
+    """Chooses the entries whose paths have all words, in any order, and whose names have one.
+
+    A word with ``*`` in it stands for the whole name.
+    """
+
+    def __init__(self, text: str) -> None:
+        words = fold(text).replace("/", " ").split()
+        if not 0 < len(words) <= MAX_WORDS:
+            raise BadRequestError(f"words takes 1 to {MAX_WORDS} words")
+        self.text = "\0".join(["", *words])
+        self._plain = [word for word in words if "*" not in word]
+        self._patterns = [re.split(r"\*+", word) for word in words if "*" in word]
+        self._parts = {*self._plain, *(part for parts in self._patterns for part in parts)}
+
+    def _may_have(self, key: str) -> bool:
+        return all(part in key for part in self._parts)
+
+    def _is_found(self, names: list[str]) -> bool:
+        name, path = names[-1], "/".join(names)
+        if not all(word in path for word in self._plain):
+            return False
+        if self._patterns:
+            return all(_fits(name, parts) for parts in self._patterns)
+        return any(word in name for word in self._plain)
+
+
+def _fits(name: str, parts: list[str]) -> bool:
+    """Whether a name is these parts, with anything between them; it never goes back."""
+    first, *middle, last = parts
+    if not name.startswith(first):
+        return False
+    rest = name[len(first) :]
+    for part in middle:
+        _, found, rest = rest.partition(part)
+        if not found:
+            return False
+    return rest.endswith(last)
+
+
+def sort_key(sort: str) -> Callable[[Child], bytes]:
+    """Return the function that makes the sort key of a row: bytes that end in its path."""
+
+    def by_name(row: Child) -> bytes:
+        return f"{paths.name(row.path).casefold()}\0{row.path}".encode()
+
+    def number(value: int) -> bytes:
+        return (value + _SIGN).to_bytes(9, "big")
+
+    def by_size(row: Child) -> bytes:
+        return number(0 if row.version is None else row.version.content.size) + by_name(row)
+
+    def by_created(row: Child) -> bytes:
+        return number(0 if row.version is None else row.version.created) + by_name(row)
+
+    def by_updated(row: Child) -> bytes:
+        return number(0 if row.version is None else row.version.updated) + by_name(row)
+
+    def by_mtime(row: Child) -> bytes:
+        return number(0 if row.version is None else row.version.mtime) + by_name(row)
+
+    return {
+        "name": by_name,
+        "size": by_size,
+        "mtime": by_mtime,
+        "created_at": by_created,
+        "updated_at": by_updated,
+    }[sort]
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """The order of rows, and the page."""
+
+    sort: str
+    is_descending: bool  # whether the order is descending; folders always come first
+    limit: int | None  # rows of the page; None for all
+    offset: int  # rows before the page
+
+    @property
+    def stop(self) -> int | None:
+        """Rows up to the end of the page; None for all."""
+        return None if self.limit is None else self.offset + self.limit
+
+
+@dataclass(slots=True)
+class _Keys:
+    """Sort keys of folders, or of other rows: all, or those that may be on the page."""
+
+    order: Order
+    share: Share
+    kept: list[bytes] = field(default_factory=list)
+    count: int = 0
+    size: int = 0
+    _taken: int = 0
+    _is_part: bool = False
+
+    def add(self, key: bytes) -> None:
+        self.count += 1
+        self.kept.append(key)
+        self.size += len(key) + _KEY_COST
+        if self.size >= self._taken:
+            self._take()
+        stop = self.order.stop
+        if self._is_part and stop is not None and len(self.kept) > 2 * stop + _SPARE:
+            self._cut(stop)
+
+    def sort(self) -> None:
+        self.kept.sort(reverse=self.order.is_descending)
+
+    def _take(self) -> None:
+        if self.order.stop is not None and not self._is_part:
+            self._is_part = self._taken >= MAX_SORTED or not self.share.try_take(MIB)
+            if not self._is_part:
+                self._taken += MIB
+                return
+            self._cut(self.order.stop)
+            if self.size < self._taken:
+                return
+        if self._taken + MIB > MAX_KEYS:
+            text = "there are too many names in it for one listing; ask for a part, with limit"
+            raise TooLargeError(text)
+        self.share.take(MIB)
+        self._taken += MIB
+
+    def _cut(self, stop: int) -> None:
+        self.sort()
+        del self.kept[stop:]
+        self.size = sum(map(len, self.kept)) + _KEY_COST * len(self.kept)
+
+
+class LongListing(Response):
+    """Lists a folder with many entries in bounded memory, without delaying other requests.
+
+    It walks the folder once, in its turn, and keeps only a sort key of each row; these count as
+    memory of the request. Of too many, only those are kept that may be on the page. Else the next
+    page uses the same keys, until something in the folder changes. Then it reads the rows of the
+    page again, some at a time, and sends them.
+
+    The client sees the folder as it was when the walk began. If sending takes longer than
+    `HOLD_S`, the remaining rows are sent as they are by then, without those deleted meanwhile.
+
+    ``question`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
+    yields all of them, and blocks.
+    """
+
+    def __init__(  # all that a listing depends on
+        self,
+        node: Node,
+        question: Callable[[View], bytes],
+        rows: Callable[[View], Iterator[Child]],
+        order: Order,
+        item: Callable[[Child], Any],
+        share: Share,
+    ) -> None:
+        super().__init__()
+        self._node = node
+        self._question = question
+        self._rows = rows
+        self._order = order
+        self._item = item
+        self._share = share
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Gather the keys, then send the page."""
+        self._share.take(_SENDING)
+        # A walk that is ended has opened its view all the same.
+        with closing(_HeldView(self._node.tree)) as held:
+            gather = partial(self._gather, held)
+            page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
+            parts = streamed(self._print(held, page, total), self._in_turn)
+            async with aclosing(parts):
+                answer = StreamingResponse(parts, media_type="application/json")
+                await answer(scope, receive, send)
+
+    async def _in_turn(self, print_some: Callable[[], bytes]) -> bytes:
+        return await self._node.limits.walks.go_on(print_some, self._share.owner)
+
+    def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
+        view = held.begin()
+        question = self._question(view)
+        keys = self._node.files.orders.get(question)
+        total = 0 if keys is None else len(keys)
+        if keys is None:
+            keys, total = self._sort(view, question)
+        return keys[self._order.offset : self._order.stop], total
+
+    def _sort(self, view: View, question: bytes) -> tuple[list[bytes], int]:
+        """Walk the folder; returns sorted keys, at least to the end of the page, and the total."""
+        key_of = sort_key(self._order.sort)
+        folders, others = (_Keys(self._order, self._share) for _ in range(2))
+        for row in self._rows(view):
+            (folders if row.kind == Kind.DIRECTORY else others).add(key_of(row))
+        for keys in (folders, others):
+            keys.sort()
+        found, total = folders.kept + others.kept, folders.count + others.count
+        if self._order.limit is not None and len(found) == total:
+            # A client that asks for a page will ask for the next one.
+            self._node.files.orders.keep(question, found, folders.size + others.size)
+        return found, total
+
+    def _print(
+        self, held: "_HeldView", page: list[bytes], total: int
+    ) -> Generator[bytes, None, None]:
+        order, skip = self._order, 0 if self._order.sort == "name" else 9
+        yield b'{"items":['
+        before = b""
+        for at in range(0, len(page), _ROWS):
+            with held.now() as view:
+                found = (_row(view, key, skip) for key in page[at : at + _ROWS])
+                part = b",".join(_encode(self._item(row)) for row in found if row is not None)
+            if part:
+                yield before + part
+                before = b","
+        tail = _encode({"total": total, "limit": order.limit, "offset": order.offset})
+        yield b"]," + tail[1:]
+
+
+class _HeldView:
+    """Gives the tree as it was when the listing began; after `HOLD_S`, as it is by then."""
+
+    def __init__(self, tree: Revision) -> None:
+        self._tree = tree
+        self._view: View | None = None
+        self._until = 0.0
+
+    def begin(self) -> View:
+        """Open the tree as it is now. Blocking."""
+        view = self._view = self._tree.view()
+        self._until = _now() + HOLD_S
+        return view
+
+    @contextmanager
+    def now(self) -> Iterator[View]:
+        """Yield the view to read from. Blocking."""
+        if _now() > self._until:
+            self.close()
+        if self._view is not None:
+            yield self._view
+            return
+        with self._tree.view() as view:
+            yield view
+
+    def close(self) -> None:
+        """Release the view of the beginning."""
+        view, self._view = self._view, None
+        if view is not None:
+            view.close()
+
+
+def _row(view: View, key: bytes, skip: int) -> Child | None:
+    """Return a row by its sort key; None if it was deleted."""
+    path = TreePath(key[skip:].partition(b"\0")[2].decode())
+    data = view.live_data(to_key(path))
+    if data is not None:
+        entry = decode_entry(data)
+        return Child(path, entry, visible_versions(entry))
+    return Child(path) if view.has_inside(to_key(path)) else None

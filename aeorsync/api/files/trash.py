@@ -2,10 +2,14 @@
 
 The listing has the paths that the caller may read. To restore a path, the caller must be allowed
 to create it.
+
+A folder may come back with everything that was deleted together with it. Each file is checked
+first. If no node has all its bytes, the answer lists it as missing, and the others are restored.
+What was made in the folder since stays as it is.
 """
 
 import heapq
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import chain
@@ -15,7 +19,6 @@ from starlette.responses import Response
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import downloads
 from aeorsync.api.files.resolve import find
-from aeorsync.api.files.undelete import restore_folder
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
@@ -36,16 +39,18 @@ from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import (
     ConflictError,
+    CorruptError,
     NotFoundError,
     StaleError,
     UnavailableError,
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
+from aeorsync.storage.changes.operations import Deleted, deleted_with
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import View
@@ -218,3 +223,87 @@ def _held_content(node: Node, path: TreePath) -> Content | None:
         # If the deletion came from a peer, this node has not checked the deleted file yet.
         node.repository.check_content(last.content)
     return last.content
+
+
+async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
+    """Restore what was deleted last at a path, and everything below it that went with it."""
+    node, access = call.node, call.caller.access
+    found, is_there = await bridge.run(_find_deleted, node, path, access)
+    wanted = [one for one in found if access.may(one[0], Op.CREATE)]
+    if not wanted:
+        raise _in_the_way(path) if is_there else operations.nothing_deleted(path)
+    contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
+    with suppress(UnavailableError):
+        await node.member.past.bring(list(contents))
+    sound = {content for content in contents if await _is_sound(node, content)}
+    missing: list[str] = []
+    back: list[Deleted] = []
+    for at, version in wanted:
+        if version.kind == Kind.FILE and version.content not in sound:
+            missing.append(at)
+        else:
+            back.append((at, version))
+
+    def reply(result: tuple[list[str], list[str]]) -> Json[RestoredReply]:
+        done, taken = result
+        return answer(
+            RestoredReply(
+                restored=True,
+                path=path,
+                changed=len(done),
+                paths=done[:MAX_PAGE],
+                missing=missing,
+                taken=taken,
+            )
+        )
+
+    operation = partial(_bring_all_back, deleted=back, access=access)
+    return await call.commit(lambda by: node.repository.commit(operation, by), reply)
+
+
+def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[Deleted], bool]:
+    """Return what was deleted together, and whether a folder is there that the caller may see."""
+    with node.repository.view() as view:
+        sight = view.sight(path)
+        if path == ROOT or (sight is not None and sight.winner.kind != Kind.DIRECTORY):
+            raise _in_the_way(path)
+        return deleted_with(view, path), sight is not None and access.may_enter(path)
+
+
+def _in_the_way(path: TreePath) -> ConflictError:
+    return ConflictError(f"{path} exists; rename or delete it first")
+
+
+async def _is_sound(node: Node, content: Content) -> bool:
+    """Whether this node has, or could fetch, all bytes of a file, and they match its hash."""
+    try:
+        await with_recovery(node, node.repository.check_content, content)
+    except CorruptError:
+        return False
+    return True
+
+
+def _bring_all_back(
+    draft: Draft, deleted: Iterable[Deleted], access: rules.Access
+) -> tuple[list[str], list[str]]:
+    """Restore deleted paths; returns those that are back, and those that something prevents."""
+    done: list[str] = []
+    taken: list[str] = []
+    for one in deleted:
+        is_back = _bring_back(draft, one, access)
+        if is_back or access.may_know(one[0]):
+            (done if is_back else taken).append(one[0])
+    if taken and not done:
+        raise _in_the_way(TreePath(taken[0]))
+    return done, taken
+
+
+def _bring_back(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
+    path, version = deleted
+    entry = draft.entry(to_key(path))
+    if entry is None or draft.live(path) is not None or operations.last_of(entry) != version:
+        return False  # another client changed it meanwhile
+    with suppress(ConflictError):  # a file is where it had its folder, or the other way round
+        operations.restore(draft, path, access)
+        return True
+    return False

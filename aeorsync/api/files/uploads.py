@@ -18,7 +18,7 @@ from typing import Final, Protocol, TypeAlias
 from msgspec import UNSET
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.conflicts.given_up import noting
+from aeorsync.api.given_up import noting
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.web.endpoint import (

@@ -6,8 +6,20 @@
 Only the index of the archive stays in memory until the end. Its entries are limited, and it
 counts as memory of the request; their sizes have no limit (ZIP64). The archive keeps modification
 times, permission bits, empty folders and symlinks.
+
+    path asked for     names in the archive
+    /docs/a.txt        a.txt
+    /docs              docs/..., with everything in the folder
+    /                  everything in the root, without a folder around it
+    /x/a.txt as well   a (2).txt
+
+*Nothing is unpacked outside the target folder*: names come from tree paths, which have no ``..``
+and no empty component. A backslash and the colon of a drive letter become ``_``, because some
+systems give them a meaning. No entry lies below a symlink, not even on systems that ignore case or
+how letters are composed.
 """
 
+import re
 import stat
 import struct
 import zlib
@@ -24,7 +36,6 @@ from starlette.responses import Response, StreamingResponse
 from aeorsync.api.bodies.sending import GeneratedBody, streamed
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN
-from aeorsync.api.files.zip_names import Names, folders, safe
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Caller
@@ -41,7 +52,7 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op, missing
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath, fold
+from aeorsync.core.paths import ROOT, TreePath, fold, name
 from aeorsync.core.versions import Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime import bridge
@@ -74,6 +85,9 @@ _PACKED: Final = frozenset(
     f"application/{name}"
     for name in ("gzip", "zip", "zstd", "x-bzip2", "x-xz", "x-compress", "x-brotli", "pdf")
 ) | {"application/x-7z-compressed", "application/vnd.rar", "application/java-archive"}
+
+
+_DRIVE = re.compile(r"\A([A-Za-z]):")
 
 routes = Routes()
 
@@ -319,3 +333,41 @@ def _time(mtime_ns: int) -> datetime:
 
 def _is_hidden(path: TreePath) -> bool:
     return path.startswith(HIDDEN)
+
+
+class Names:
+    """Gives each path that the client asked for a unique name at the top of the archive."""
+
+    def __init__(self) -> None:
+        self._taken: set[str] = set()
+
+    def top(self, path: TreePath) -> str:
+        """Return the name of a path that the client asked for; empty for the root.
+
+        Names are unique without regard to case, because some systems ignore it.
+        """
+        if path == ROOT:
+            return ""
+        first = safe(name(path))
+        stem, dot, ending = first.rpartition(".") if "." in first[1:] else (first, "", "")
+        chosen, number = first, 1
+        while chosen.casefold() in self._taken:
+            number += 1
+            chosen = f"{stem} ({number}){dot}{ending}"
+        self._taken.add(chosen.casefold())
+        return chosen
+
+
+def safe(relative: str) -> str:
+    """Return a relative tree path as a name in an archive."""
+    return _DRIVE.sub(r"\1_", relative.replace("\\", "_"))
+
+
+def folders(names: Iterable[str]) -> set[str]:
+    """Return the folders, as folded names, that contain any of the names."""
+    found: set[str] = set()
+    for one in names:
+        parent = fold(one).rstrip("/")
+        while (parent := parent.rpartition("/")[0]) and parent not in found:
+            found.add(parent)
+    return found

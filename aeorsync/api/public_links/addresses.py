@@ -9,21 +9,33 @@
 
 A download that a page begins is counted by POST, which gives it an address for a day. So
 messengers that open the page, and scanners that follow its links, use up nothing.
+
+The page is HTML with a title, for whose contents a script asks (`js/public`). It names no file.
 """
 
 from collections.abc import Awaitable, Callable
+from html import escape
 from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.api.public_links import contents, page
+from aeorsync.api.console.pages import FIELDS, FOR_LINKS
+from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, visit
 from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
-from aeorsync.errors import AeorError, BadRangeError, EndedError, NotFoundError, PreconditionError
+from aeorsync.core.auth.public_links import UNTITLED
+from aeorsync.errors import (
+    AeorError,
+    BadRangeError,
+    EndedError,
+    NotFoundError,
+    PreconditionError,
+    UnauthorizedError,
+)
 
 _PROGRAMS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/")
 _TEXT: Final = {"type": "string"}
@@ -39,6 +51,32 @@ _LOOKING: Final = (
 )
 _ERRORS: Final = (NotFoundError, EndedError)
 _PATH: Final = f"{HOME}{{path:path}}"
+
+
+_STYLES: Final = ("base", "parts", "pages", "file", "public")
+_PAGE: Final = """<!doctype html>
+<html lang="en">
+<head>
+  <meta charset="utf-8">
+  <title>{title}</title>
+  <meta name="viewport" content="width=device-width, initial-scale=1">
+  <meta name="color-scheme" content="light dark">
+  <meta property="og:title" content="{title}">
+  <link rel="icon" href="{parts}icon.svg" type="image/svg+xml">
+{styles}
+  <script type="module" src="{parts}js/public/main.js"></script>
+</head>
+<body data-state="{state}">
+  <main class="public" id="main"><noscript><p>{hint}</p></noscript></main>
+  <div id="notices" popover="manual"></div>
+  <p id="said" class="unseen" aria-live="polite"></p>
+</body>
+</html>
+"""
+_HINT: Final = (
+    "This page needs JavaScript. A program gets the files without it:"
+    " curl -OJ, and the address of this page."
+)
 routes = Routes()
 
 
@@ -70,11 +108,11 @@ async def look(call: Call) -> Response:
     way = _way(call)
     try:
         here = await visit(call)
-        response = page.page(here.link.title) if way is None else await way(here)
+        response = _page(here.link.title) if way is None else await way(here)
     except AeorError as error:
         if way is not None or b"text/html" not in _wanted(call):
             raise
-        return _guarded(page.refusal(error), None)
+        return _guarded(_refusal_page(error), None)
     return _guarded(response, here)
 
 
@@ -120,3 +158,28 @@ def _guarded(response: Response, here: Visit | None) -> Response:
     if here is not None and here.cookie is not None:
         response.headers["Set-Cookie"] = here.cookie
     return response
+
+
+def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Response:
+    """Return the page of a link.
+
+    ``state`` is ``open``, ``password``, or why there is nothing to be seen: ``ended``,
+    ``nothing``, ``later``.
+    """
+    styles = "\n".join(
+        f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLES
+    )
+    text = _PAGE.format(
+        title=escape(title), state=state, styles=styles, parts=FOR_LINKS, hint=_HINT
+    )
+    return Response(text, status, FIELDS, "text/html; charset=utf-8")
+
+
+def _refusal_page(error: AeorError) -> Response:
+    """Return the page for somebody who may not see anything, or not yet."""
+    if isinstance(error, UnauthorizedError):
+        return _page(state="password", status=error.status)
+    state = {EndedError.status: "ended", NotFoundError.status: "nothing"}.get(
+        error.status, "later"
+    )
+    return _page(state=state, status=error.status)

@@ -11,15 +11,22 @@
 
 Errors never name the path of what is shared. The cookie of the console does not count here, so its
 owner sees what others see.
+
+By a *pass*, every node of the cluster knows what somebody may go on with for a day; nothing is
+stored for it. A browser that gave the password has one in a cookie, and a download that was
+counted has one in its address.
 """
 
+import hmac
 from dataclasses import dataclass, replace
 from typing import Final, Literal
 from urllib.parse import quote
+from uuid import UUID
+
+from blake3 import blake3
 
 from aeorsync.api.accounts.public_links import state_of
 from aeorsync.api.operations.jobs import announce
-from aeorsync.api.public_links.passes import LIFE_S, is_good, make_pass
 from aeorsync.api.request import credentials
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.bulletins import LINKS_USED, LinksUsed, LinkUsed
@@ -48,6 +55,10 @@ WHO: Final = (
 )
 """Headers by which a link with a password knows who may come in."""
 _COOKIE: Final = "aeorsync-link"
+
+
+PASS_LIFE_S: Final = 86_400
+_CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +174,8 @@ async def _check_password(here: Visit) -> str | None:
         raise UnauthorizedError("this is not the password of this link")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
     made = here.make_pass(stored)
-    return f"{_COOKIE}={made}; Path={here.home}; Max-Age={LIFE_S}; HttpOnly; SameSite=Lax{secure}"
+    reach = f"Path={here.home}; Max-Age={PASS_LIFE_S}"
+    return f"{_COOKIE}={made}; {reach}; HttpOnly; SameSite=Lax{secure}"
 
 
 async def count_download(here: Visit) -> None:
@@ -187,3 +199,24 @@ def tell(here: Visit, action: Literal["download", "hand_in"], path: TreePath) ->
     """Have event streams tell how a link was used."""
     used = LinkUsed(here.key.key_id, here.key.label, action, path)
     announce(here.call.node, LINKS_USED, LinksUsed((used,)))
+
+
+def make_pass(seal: bytes, key_id: UUID, purpose: str, now_ms: int) -> str:
+    """Return a new pass of a link; ``seal`` is `Node.seal_secret`."""
+    until = now_ms // 1000 + PASS_LIFE_S
+    return f"{until}.{_proof(seal, key_id, purpose, until)}"
+
+
+def is_good(text: str, seal: bytes, key_id: UUID, purpose: str, now_ms: int) -> bool:
+    """Whether a text is a pass for this purpose, and good until now."""
+    digits, _, proof = text.partition(".")
+    if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
+        return False
+    until = int(digits)
+    wanted = _proof(seal, key_id, purpose, until)
+    return now_ms // 1000 < until and hmac.compare_digest(proof.encode(), wanted.encode())
+
+
+def _proof(seal: bytes, key_id: UUID, purpose: str, until: int) -> str:
+    said = f"{until}\0{key_id}\0{purpose}".encode()
+    return blake3(seal + said, derive_key_context=_CONTEXT).hexdigest()[:32]

@@ -3,7 +3,7 @@
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.api.conflicts.given_up import kept
+from aeorsync.api.given_up import kept
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query

@@ -3,7 +3,7 @@
 A caller with rules may list the snapshots, and read in them the paths that its rules allow. Only
 root makes and restores snapshots, because they hold all files, also those that users delete later.
 One exception: a caller that may write at a path may restore a version that was given up there
-(`api.snapshots.bring_back`).
+(`api.snapshots.restores`).
 """
 
 from collections.abc import Callable, Generator
@@ -12,12 +12,10 @@ from typing import Final
 
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.conflicts.given_up import kept_now
+from aeorsync.api.given_up import kept_now
 from aeorsync.api.request import permissions, revision
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.snapshots.bring_back import bring_back, have_here, unless_changed
-from aeorsync.api.snapshots.moments import restore_at
 from aeorsync.api.snapshots.replies import (
     DeletedSnapshotReply,
     MomentReply,
@@ -31,6 +29,7 @@ from aeorsync.api.snapshots.replies import (
     SourceRequest,
     WhichRequest,
 )
+from aeorsync.api.snapshots.restores import bring_back, have_here, restore_at, unless_changed
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, answer
 from aeorsync.core.paths import ROOT, TreePath

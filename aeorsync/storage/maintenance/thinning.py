@@ -6,7 +6,7 @@ removes them by itself. A peer that still has one does not give it back, since t
 
 *Their bytes* take at most a quarter of the disk. On a full disk they go until a twentieth of it is
 free, those first that were replaced longest ago. Only bytes go: the list of versions stays, and
-another node that still has them gives them back (`api.snapshots.bring_back`). The node notes what
+another node that still has them gives them back (`api.snapshots.restores`). The node notes what
 it has let go, so that it does not fetch that again by itself (`cluster.placement.keeper`).
 """
 

@@ -11,9 +11,8 @@ import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.adapters.aeordb.batch import DEFER_MS, AeordbContext
 from aeorsync.adapters.aeordb.book import AeordbPeerBook
-from aeorsync.adapters.aeordb.cycle import run_aeordb_cycle
+from aeorsync.adapters.aeordb.cycle import DEFER_MS, AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.aeordb.remote import AeordbDiff
 from aeorsync.adapters.aeordb.states import parse_token

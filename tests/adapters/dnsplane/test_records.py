@@ -6,8 +6,7 @@ import msgspec
 import pytest
 
 from aeorsync.adapters.dnsplane.messages import Snapshot
-from aeorsync.adapters.dnsplane.records import RecordFiles, take_snapshot
-from aeorsync.adapters.dnsplane.senders import Senders
+from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, take_snapshot
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock

@@ -283,7 +283,7 @@ def test_what_a_peer_cannot_fetch_at_once_is_told_in_two_pages(call: Browser) ->
     for number in range(3):
         put(call.here.node.repository, f"/{number}", b"%d" % number * 1000)
     peer = call.here.mint(scope=SYNC)
-    with patch("aeorsync.api.cluster.diff_page.PROJECTED_MAX", 3000):
+    with patch("aeorsync.api.cluster.diff.PROJECTED_MAX", 3000):
         reply = diff(call, {}, token=peer)
         assert reply["more"]
         assert len(reply["changes"]["files_added"]) == 2

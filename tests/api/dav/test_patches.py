@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.dav import dead_properties
+from aeorsync.api.dav import properties
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, rows
 
@@ -87,7 +87,7 @@ def test_a_date_that_is_none_is_refused(dav: Dav) -> None:
 def test_there_is_room_for_so_many_notes(dav: Dav, monkeypatch: pytest.MonkeyPatch) -> None:
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
-    monkeypatch.setattr(dead_properties, "MAX_TOTAL", 100)
+    monkeypatch.setattr(properties, "MAX_TOTAL", 100)
     assert dav("PROPPATCH", "/a", update(f"<x:color>{'r' * 40}</x:color>")).status_code == 207
     assert dav("PROPPATCH", "/b", update("<x:color>red</x:color>")).status_code == 507
     assert color(dav, "/b") is None

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from aeorsync.api.queries import live, steps
+from aeorsync.api.queries import live
 from aeorsync.api.queries.questions import QueryRequest, Question
 from aeorsync.api.web import sse
 from aeorsync.core.auth.access import EVERYTHING
@@ -31,7 +31,7 @@ Told = list[tuple[str | None, str | None]]
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     """Runs a script against a node of its own."""
-    monkeypatch.setattr(steps, "PACE_S", 0.0)
+    monkeypatch.setattr(live, "PACE_S", 0.0)
 
     async def play(script: Script) -> None:
         async with running(tmp_path) as here, served(here) as there:
@@ -253,7 +253,7 @@ def test_a_stream_whose_trees_are_gone_in_the_middle_begins_anew(
 
 
 def test_a_large_change_is_told_in_parts(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(steps, "ROWS", 3)
+    monkeypatch.setattr(live, "ROWS", 3)
     monkeypatch.setattr(live, "ROWS", 3)
 
     async def script(there: Served) -> None:
@@ -278,9 +278,9 @@ def test_a_thousand_streams_compare_two_trees_once(
             while not client.is_current:
                 list(await client.news())
         compared = []
-        compare = steps.Steps._compare
+        compare = live.Steps._compare
         monkeypatch.setattr(
-            steps.Steps, "_compare", lambda *heads: compared.append(1) or compare(*heads)
+            live.Steps, "_compare", lambda *heads: compared.append(1) or compare(*heads)
         )
         for at in range(3):
             await write(there, f"/{at}")
@@ -475,9 +475,9 @@ async def change(here: Running, chance: random.Random) -> None:
 def test_a_client_that_applies_each_event_once_has_what_matches(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, seed: int
 ) -> None:
-    monkeypatch.setattr(steps, "PACE_S", 0.0)
+    monkeypatch.setattr(live, "PACE_S", 0.0)
     rows = 2 if seed % 2 else 500
-    monkeypatch.setattr(steps, "ROWS", rows)
+    monkeypatch.setattr(live, "ROWS", rows)
     monkeypatch.setattr(live, "ROWS", rows)
 
     async def script() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.snapshots import moments
+from aeorsync.api.snapshots import restores
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from tests.api.conftest import Browser
@@ -196,7 +196,7 @@ def test_a_long_history_is_told_page_by_page(call: Browser) -> None:
 def test_what_would_change_in_a_large_folder_is_told_page_by_page(
     call: Browser, days: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(moments, "_MOST", 2)
+    monkeypatch.setattr(restores, "_MOST", 2)
     call("PUT", "/sync/policies", json={"path": "/d", "keep_versions": "0"})
     call("PUT", "/files/d/b.txt", content=b"changed while nothing was kept")
     body, told, after = {"at": days[0], "dry_run": True}, [], None

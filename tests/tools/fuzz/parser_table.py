@@ -16,14 +16,14 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from aeorsync.adapters.aeordb import remote as remote_foreign
 from aeorsync.adapters.aeordb import states
-from aeorsync.adapters.aeordb.batch import _parse_path as parse_foreign_path
+from aeorsync.adapters.aeordb.cycle import _parse_path as parse_foreign_path
 from aeorsync.adapters.dnsplane import messages as dns_messages
 from aeorsync.adapters.dnsplane import records as dns_records
-from aeorsync.api.blobs.commit_request import CommitChunks
-from aeorsync.api.blobs.commits import _parse_header as parse_commit
+from aeorsync.api import events
 from aeorsync.api.cluster import diff, peers
-from aeorsync.api.dav import conditions, documents, places
-from aeorsync.api.events import events
+from aeorsync.api.commits import CommitChunks
+from aeorsync.api.commits import _parse_header as parse_commit
+from aeorsync.api.dav import documents, gate, resources
 from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.signs import parse_sign
@@ -766,9 +766,9 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lambda data: parse_commit(framing.Frame(framing.Kind.HEADER, data), CommitChunks()),
         [PACK(COMMIT)],
         (
-            "api.blobs.commits:_parse_header",
-            "api.blobs.commits:_plain",
-            "api.blobs.commits:_count",
+            "api.commits:_parse_header",
+            "api.commits:_plain",
+            "api.commits:_count",
         ),
         PACK,
     ),
@@ -780,7 +780,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             "api.web.json_body:parse_body",
             "api.web.json_body:_load",
             "api.web.endpoint:Call.parse",
-            "api.blobs.commits:_parse_json",
+            "api.commits:_parse_json",
         ),
     ),
     Parser(
@@ -808,7 +808,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             b'{"status":"healthy"}',
             b'{"chunks":[{"hash":"%b","data":"eA=="}]}' % HEX.encode(),
         ],
-        ("adapters.aeordb.remote:AeordbRemote._parse", "adapters.aeordb.batch:_parse_path"),
+        ("adapters.aeordb.remote:AeordbRemote._parse", "adapters.aeordb.cycle:_parse_path"),
     ),
     Parser(
         "dates",
@@ -953,7 +953,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "event mark",
         lambda data: cursor_or_refusal(events._parse(text(data))),
         [b"12-ab"],
-        ("api.events.events:_parse",),
+        ("api.events:_parse",),
     ),
     Parser(
         "hash",
@@ -1185,16 +1185,16 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "If",
-        latin(conditions.parse_if),
+        latin(gate.parse_if),
         lines('(<urn:a> ["b"]) (Not <DAV:no-lock>)', "<http://a/dav/b> (<urn:a>)"),
-        ("api.dav.conditions:parse_if",),
+        ("api.dav.gate:parse_if",),
     ),
     Parser(
         "address in WebDAV",
-        latin(places.parse_address),
+        latin(resources.parse_address),
         lines("/dav/a%20b", "http://host:1/dav/c/", "/dav"),
-        ("api.dav.places:parse_address", "api.dav.places:parse_place"),
-        lambda path: places.print_address(path, is_folder=False).encode(),
+        ("api.dav.resources:parse_address", "api.dav.resources:parse_place"),
+        lambda path: resources.print_address(path, is_folder=False).encode(),
     ),
     Parser(
         "etags",

@@ -1,0 +1,495 @@
+"""``/api/console/cluster/``: links and exchanges as consoles of ActiveDebianSync ask for them.
+
+It shows the same links, history and cycles as ``/sync/``, in other shapes. Refusals have the
+fields that those consoles read, beside those that all have.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import UTC, datetime
+from functools import wraps
+from typing import Final
+from urllib.parse import urlsplit
+
+import msgspec
+from starlette.responses import Response
+
+from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
+from aeorsync.cluster.on_demand import TriggerReport
+from aeorsync.cluster.peers.records import PeerState
+from aeorsync.core.addresses import PORT, complete
+from aeorsync.errors import AeorError, BadRequestError, NotFoundError
+from aeorsync.runtime import bridge
+from aeorsync.storage.records.sync_history import (
+    DIRECTIONS,
+    MAX_LIMIT,
+    STATUSES,
+    CycleRow,
+    CycleSums,
+)
+from aeorsync.wire.peers import PeerPatch, PeerTerms
+
+_PORTS: Final = {"http": 80, "https": 443}
+_ROWS: Final = 50
+_NO_SUMS: Final = CycleSums()
+_begun: Final[set[asyncio.Task[TriggerReport]]] = set()
+"""Cycles that somebody asked for without waiting."""
+
+Handler = Callable[[Call], Awaitable[Response]]
+
+_CLUSTER: Final = "/api/console/cluster"
+_MAX_BODY: Final = 64 * 1024
+routes = Routes()
+
+
+class Replication(msgspec.Struct, frozen=True, kw_only=True):
+    """The exchange that runs; all but ``running`` is empty while none does.
+
+    Attributes:
+        running: Whether files are being transferred.
+        current_peer: With which node.
+        direction: ``pull`` or ``push``.
+        progress: Percent of the bytes.
+        current_file: The file that is transferred now.
+        start_time: When it began.
+        estimated_end: When it ends if it goes on like this.
+    """
+
+    running: bool = False
+    current_peer: str = ""
+    direction: str = ""
+    progress: float = 0.0
+    current_file: str = ""
+    files_total: int = 0
+    files_done: int = 0
+    bytes_total: int = 0
+    bytes_done: int = 0
+    start_time: datetime | None = None
+    estimated_end: datetime | None = None
+
+
+class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """This node and the exchange that runs.
+
+    Attributes:
+        enabled: Always true.
+        node_name: Its name.
+        port: The port that answered.
+        auth_mode: Always ``token``: nodes show tokens signed with the key of the cluster.
+        auth_token_set: Always true; the key itself is never told.
+        auto_replicate: Whether any link exchanges files by itself.
+        compression: That of all links; ``mixed`` if they differ.
+        bandwidth_limit: Highest limit of a link in KB/s; 0 if one has none.
+        peers_count: How many links there are.
+        oauth_enabled: Always false.
+        replication: The exchange that runs.
+    """
+
+    enabled: bool = True
+    node_name: str
+    port: int
+    auth_mode: str = "token"
+    auth_token_set: bool = True
+    auto_replicate: bool
+    compression: str
+    bandwidth_limit: int
+    peers_count: int
+    oauth_enabled: bool = False
+    replication: Replication
+
+
+class ClusterStats(msgspec.Struct, frozen=True, kw_only=True):
+    """Sums over the exchanges of the last 30 days that did not fail.
+
+    Attributes:
+        total_nodes: How many links there are.
+        online_nodes: How many of them work.
+        last_replication: When the last one began.
+        active_replications: How many links transfer files now.
+        average_bandwidth: Bytes a second while files were transferred.
+        average_bandwidth_str: The same for people.
+    """
+
+    total_nodes: int
+    online_nodes: int
+    total_replications: int
+    total_bytes_synced: int
+    total_files_synced: int
+    last_replication: datetime | None
+    active_replications: int
+    average_bandwidth: float
+    average_bandwidth_str: str
+
+
+class ClusterNode(msgspec.Struct, frozen=True, kw_only=True):
+    """A link.
+
+    Attributes:
+        id: Node id of the peer.
+        name: Label of the link, else name of the node, else its id.
+        address: Its host.
+        port: Its port.
+        enabled: False while a person keeps the link paused.
+        last_seen: When this node last had everything of the peer's.
+        status: ``unknown`` (it never answered), ``online``, ``offline``, ``syncing`` or ``error``.
+        last_error: What is wrong.
+        created_at: When the link was added.
+        updated_at: When it last came or went.
+    """
+
+    id: int
+    name: str
+    address: str
+    port: int
+    enabled: bool
+    last_seen: datetime | None
+    status: str
+    last_error: str | None
+    total_pushes: int
+    total_pulls: int
+    bytes_pushed: int
+    bytes_pulled: int
+    created_at: datetime
+    updated_at: datetime
+
+
+class ClusterNodes(msgspec.Struct, frozen=True):
+    """The links by name."""
+
+    nodes: list[ClusterNode]
+
+
+class ClusterEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """A past exchange; see ``GET /sync/history``.
+
+    Attributes:
+        bandwidth: Bytes a second.
+    """
+
+    id: int
+    node_id: int
+    node_name: str
+    direction: str
+    start_time: datetime
+    end_time: datetime | None
+    duration_ms: int | None
+    bytes_transferred: int
+    files_transferred: int
+    files_skipped: int
+    status: str
+    error_message: str | None
+    bandwidth: float
+
+
+class ClusterEvents(msgspec.Struct, frozen=True):
+    """Past exchanges, newest first."""
+
+    events: list[ClusterEvent]
+
+
+class NodeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A link to add, or to change if there is one of that name.
+
+    Attributes:
+        name: Its label.
+        address: Host and port; the port is 6830 if it is missing, a URL can name ``https``.
+        enabled: False pauses it.
+    """
+
+    name: str = ""
+    address: str = ""
+    enabled: bool = True
+
+
+class NodeNameRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The link to remove."""
+
+    name: str = ""
+
+
+class ReplicateRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """With whom to exchange files now.
+
+    Attributes:
+        peer: Name of the node; empty for all.
+        direction: ``push`` or ``pull``.
+    """
+
+    peer: str = ""
+    direction: str = "push"
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """What became of a request.
+
+    Attributes:
+        status: ``success``; of a stop ``stopping`` or ``not_running``; of a refusal ``error``.
+        message: One sentence.
+    """
+
+    status: str
+    message: str
+
+
+def _answers(handler: Handler) -> Handler:
+    """Add to errors the fields that these consoles read."""
+
+    @wraps(handler)
+    async def answering(call: Call) -> Response:
+        try:
+            return await handler(call)
+        except AeorError as error:
+            error.details |= {"status": "error", "message": error.message}
+            raise
+
+    return answering
+
+
+# What there is
+
+
+@routes.add("GET", f"{_CLUSTER}/status")
+async def show_status(call: Call) -> Json[ClusterStatus]:
+    """This node and the exchange that runs."""
+    node, peers = call.node, await links_of(call.node)
+    names = await bridge.run(node.member.names)
+    kinds = {peer.compression.value for peer in peers} or {"zstd"}
+    limits = [peer.bandwidth_limit for peer in peers]
+    reply = ClusterStatus(
+        node_name=names.get(node.member.node_id) or str(node.member.node_id),
+        port=(call.request.scope.get("server") or ("", 0))[1] or 0,
+        auto_replicate=any(peer.enabled and peer.auto_sync for peer in peers),
+        compression=kinds.pop() if len(kinds) == 1 else "mixed",
+        bandwidth_limit=max(limits) if limits and all(limits) else 0,
+        peers_count=len(peers),
+        replication=_replication(node, peers),
+    )
+    return answer(reply)
+
+
+def _replication(node: Node, peers: list[PeerState]) -> Replication:
+    running = next((peer for peer in peers if peer.progress is not None), None)
+    if running is None or running.progress is None:
+        return Replication()
+    now, it = node.wall.now_ms(), running.progress
+    end = None
+    if it.bytes_done:
+        end = it.started_at + (now - it.started_at) * it.bytes_total // it.bytes_done
+    return Replication(
+        running=True,
+        current_peer=running.called,
+        direction=it.direction,
+        progress=round(100 * it.bytes_done / max(1, it.bytes_total), 1),
+        current_file=it.path or "",
+        files_total=it.files_total,
+        files_done=it.files_done,
+        bytes_total=it.bytes_total,
+        bytes_done=it.bytes_done,
+        start_time=_time(it.started_at),
+        estimated_end=_time(end),
+    )
+
+
+@routes.add("GET", f"{_CLUSTER}/stats")
+async def show_stats(call: Call) -> Json[ClusterStats]:
+    """Sums of the history."""
+    peers = await links_of(call.node)
+    sums = (await bridge.run(call.node.tally.history.sums)).values()
+    size, took_ms = sum(one.bytes for one in sums), sum(one.busy_ms for one in sums)
+    speed = size * 1000 / took_ms if took_ms else 0.0
+    reply = ClusterStats(
+        total_nodes=len(peers),
+        online_nodes=sum(_status(peer) in {"online", "syncing"} for peer in peers),
+        total_replications=sum(one.cycles for one in sums),
+        total_bytes_synced=size,
+        total_files_synced=sum(one.files for one in sums),
+        last_replication=_time(max((one.last_at for one in sums), default=None)),
+        active_replications=sum(peer.progress is not None for peer in peers),
+        average_bandwidth=speed,
+        average_bandwidth_str=f"{speed / 1e6:.2f} MB/s",
+    )
+    return answer(reply)
+
+
+@routes.add("GET", f"{_CLUSTER}/nodes")
+async def list_nodes(call: Call) -> Json[ClusterNodes]:
+    """The links by name."""
+    sums = await bridge.run(call.node.tally.history.sums)
+    found = [_node(peer, sums) for peer in await links_of(call.node)]
+    return answer(ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id))))
+
+
+def _node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:
+    url, status = urlsplit(peer.address), _status(peer)
+    pushed = sums.get((peer.node_id, "push"), _NO_SUMS)
+    pulled = sums.get((peer.node_id, "pull"), _NO_SUMS)
+    return ClusterNode(
+        id=peer.node_id,
+        name=peer.called,
+        address=url.hostname or "",
+        port=url.port or _PORTS.get(url.scheme, PORT),
+        enabled=peer.enabled,
+        last_seen=_time(peer.last_sync_at),
+        status=status,
+        last_error=None if status in {"online", "syncing"} else _problem(peer),
+        total_pushes=pushed.cycles,
+        total_pulls=pulled.cycles,
+        bytes_pushed=pushed.bytes,
+        bytes_pulled=pulled.bytes,
+        created_at=_moment(peer.added_at),
+        updated_at=_moment(peer.since),
+    )
+
+
+def _status(peer: PeerState) -> str:
+    if peer.progress is not None:
+        return "syncing"
+    if peer.state == "active":
+        return "error" if peer.sync_status.last_error else "online"
+    if peer.state == "honeymoon":
+        return "error"
+    return "unknown" if peer.last_sync_at is None else "offline"
+
+
+def _problem(peer: PeerState) -> str | None:
+    return peer.sync_status.last_error if peer.state == "active" else peer.reason
+
+
+# What can be done
+
+
+@routes.add("POST", f"{_CLUSTER}/nodes/add", request=NodeRequest, errors=(NotFoundError,))
+@_answers
+async def add_node(call: Call) -> Json[Outcome]:
+    """Add a link, or change the one of that name."""
+    request = await call.body(NodeRequest)
+    if not (request.name and request.address):
+        raise BadRequestError("Name and address are required")
+    member, address = call.node.member, complete(request.address)
+    known = await _find(call.node, request.name)
+    if known is None:
+        await member.add_peer(address, PeerTerms(label=request.name, enabled=request.enabled))
+    else:
+        await member.change_peer(known, PeerPatch(address=address, enabled=request.enabled))
+    return answer(Outcome("success", "Peer added successfully"))
+
+
+@routes.add("POST", f"{_CLUSTER}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
+@_answers
+async def remove_node(call: Call) -> Json[Outcome]:
+    """Remove a link."""
+    request = await call.body(NodeNameRequest)
+    if not request.name:
+        raise BadRequestError("Name is required")
+    known = await _find(call.node, request.name)
+    if known is not None:
+        await call.node.member.remove_peer(known)
+    return answer(Outcome("success", "Peer removed successfully"))
+
+
+@routes.add(
+    "POST",
+    f"{_CLUSTER}/replicate",
+    request=ReplicateRequest,
+    errors=(NotFoundError,),
+    may_be_empty=True,
+)
+@_answers
+async def replicate(call: Call) -> Json[Outcome]:
+    """Exchange files with every peer, or one, without waiting for the end."""
+    data = await call.bytes(_MAX_BODY)
+    request = call.parse(data, ReplicateRequest) if data.strip() else ReplicateRequest()
+    if request.direction not in DIRECTIONS:
+        raise BadRequestError(f"direction must be {' or '.join(DIRECTIONS)}")
+    known = await _wanted(call.node, request.peer)
+    cycle = call.node.member.trigger(node_id=known, is_push=request.direction == "push")
+    task = asyncio.create_task(cycle)
+    _begun.add(task)
+    task.add_done_callback(_begun.discard)
+    return answer(Outcome("success", "Replication started"))
+
+
+@routes.add("POST", f"{_CLUSTER}/stop")
+@_answers
+async def stop(call: Call) -> Json[Outcome]:
+    """Stop the exchanges that run."""
+    if call.node.member.stop_cycles():
+        return answer(Outcome("stopping", "Replication is stopping"))
+    return answer(Outcome("not_running", "No replication is running"))
+
+
+# What was done
+
+
+@routes.add(
+    "GET",
+    f"{_CLUSTER}/history",
+    errors=(NotFoundError,),
+    parameters=(
+        Parameter("limit", {"type": "integer", "minimum": 1}, "Rows at most; 50 without."),
+        Parameter("node", {"type": "string"}, "Only with the node of this name."),
+        Parameter("direction", {"enum": list(DIRECTIONS)}, "Only this way."),
+        Parameter("status", {"enum": list(STATUSES)}, "Only those that stand so."),
+    ),
+)
+@_answers
+async def show_history(call: Call) -> Json[ClusterEvents]:
+    """Past exchanges, newest first."""
+    query = Query(call.request.scope["query_string"])
+    links = {peer.node_id: peer.called for peer in await links_of(call.node)}
+    names = {**await bridge.run(call.node.member.names), **links}
+    rows = await bridge.run(
+        call.node.tally.history.rows,
+        peer=await _wanted(call.node, query.text("node") or ""),
+        direction=query.word("direction", (*DIRECTIONS, ""), "") or None,
+        status=query.word("status", (*STATUSES, ""), "") or None,
+        limit=min(query.whole("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
+    )
+    return answer(ClusterEvents([_event(row, names) for row in rows]))
+
+
+def _event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
+    took = row.duration_ms
+    return ClusterEvent(
+        id=row.id,
+        node_id=row.peer,
+        node_name=names.get(row.peer, str(row.peer)),
+        direction=row.direction,
+        start_time=_moment(row.started_at),
+        end_time=None if took is None else _moment(row.started_at + took),
+        duration_ms=took,
+        bytes_transferred=row.bytes,
+        files_transferred=row.files,
+        files_skipped=row.skipped,
+        status=row.status,
+        error_message=row.error,
+        bandwidth=row.bytes * 1000 / took if took else 0.0,
+    )
+
+
+# Names
+
+
+async def _find(node: Node, name: str) -> int | None:
+    """Return the node id of the peer with a name; None if none has it."""
+    return next((one.node_id for one in await links_of(node) if one.called == name), None)
+
+
+async def _wanted(node: Node, name: str) -> int | None:
+    """Return the node id of the peer that a request is about; None if it is about all."""
+    if not name:
+        return None
+    if (known := await _find(node, name)) is None:
+        raise NotFoundError(f"there is no peer {name:.80}")
+    return known
+
+
+def _moment(at_ms: int) -> datetime:
+    return datetime.fromtimestamp(at_ms / 1000, UTC)
+
+
+def _time(at_ms: int | None) -> datetime | None:
+    return _moment(at_ms) if at_ms else None

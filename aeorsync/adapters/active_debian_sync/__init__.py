@@ -1,1 +1,0 @@
-"""The calls that consoles of ActiveDebianSync make."""

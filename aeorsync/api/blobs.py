@@ -1,0 +1,431 @@
+"""``/blobs/*``: uploads files by chunks, so that an interrupted upload goes on where it ended.
+
+    GET   /blobs/config           how chunks are named
+    POST  /blobs/check            which chunks need not be sent
+    PUT   /blobs/chunks/{hash}    one chunk
+    POST  /blobs/chunks           many, in frames
+    GET   /blobs/{hash}           one chunk, or a file by its identity
+    POST  /blobs/parts, recipes   new chunks from old ones
+    POST  /blobs/stretches        bytes that the node cuts itself
+    POST  /blobs/commit           files of chunks, in one step: `api.commits`
+
+A chunk is checked on arrival. It is durable when the answer is sent or, with ``volatile``, when it
+is committed. Garbage collection leaves a chunk for a day after it was last stored durably or
+reported by a check, and for as long as a file needs it.
+
+A client that edits a file has overwritten the old bytes, so it cannot compute a delta. It asks for
+the *parts* of the old chunks, which are hashes of short pieces, and sends *recipes*: how to make
+the new chunks from the old ones and some new bytes. Both together have about a hundredth of the
+bytes. The node refuses each chunk that it cannot make, or whose old chunks the client may not
+read; the client sends those whole.
+
+A browser takes many times as long to cut and name chunks as to send their bytes. It sends a large
+file *stretch* by stretch, each from where the chunks of the one before end. These chunks are kept
+like all others, also if the body breaks off.
+"""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from starlette.responses import Response
+
+from aeorsync.api.bodies import media_types
+from aeorsync.api.bodies.frames import (
+    CHUNK_FRAME,
+    ChunkReceiver,
+    framed,
+    mismatch,
+    read_bytes,
+    read_frames,
+)
+from aeorsync.api.bodies.sending import with_recovery
+from aeorsync.api.files.downloads import FILE_FIELDS, get_version
+from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, Body, check_body
+from aeorsync.api.request import permissions
+from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.problems import MediaTypeError
+from aeorsync.core.chunks.chunking import Chunker
+from aeorsync.core.chunks.signature import describe, follow_steps
+from aeorsync.core.hashing import HASH_SIZE, chunk_id, parse_hash, parse_ids
+from aeorsync.core.versions import Kind as EntryKind
+from aeorsync.errors import (
+    BadRangeError,
+    BadRequestError,
+    CorruptError,
+    NotFoundError,
+    OverloadedError,
+    PreconditionError,
+    TooLargeError,
+)
+from aeorsync.runtime import bridge
+from aeorsync.storage.content.assembly import Taken
+from aeorsync.storage.content.files import LostChunkError
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.compression import PLAIN, pack, unpack
+from aeorsync.wire import framing, limits
+from aeorsync.wire.blobs import (
+    CHUNK_PREFIX,
+    HASH_ALGORITHM,
+    BatchReply,
+    CheckReply,
+    CheckRequest,
+    ConfigReply,
+    StoredReply,
+)
+from aeorsync.wire.deltas import MAX_DESCRIBED, Delta, RecipesReply, encode_parts, parse_recipe
+from aeorsync.wire.framing import Codec, Frame, Kind
+from aeorsync.wire.headers import COMING
+from aeorsync.wire.limits import MIB
+from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
+from aeorsync.wire.sync import pack as pack_map
+
+_DIGITS = 18
+FRAMES = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
+
+
+_GROUP: Final = 16
+"""Chunks that are made, or described, in one call of a thread."""
+
+
+MAX_STRETCH: Final = 64 * MIB
+
+routes = Routes()
+
+
+@routes.add("GET", "/blobs/config", access=Access.USER)
+async def config(call: Call) -> Json[ConfigReply]:
+    """Tell which cluster this is, and how chunks are named."""
+    return answer(
+        ConfigReply(
+            HASH_ALGORITHM,
+            limits.MAX_CHUNK,
+            CHUNK_PREFIX,
+            deltas=True,
+            packed=True,
+            cluster=call.node.cluster,
+            formerly=call.node.formerly,
+            remembers=True,
+        )
+    )
+
+
+@routes.add(
+    "POST",
+    "/blobs/check",
+    access=Access.USER,
+    request=CheckRequest,
+    media=(IDS_TYPE,),
+    parameters=(
+        Parameter("Content-Type", {"type": "string"}, f"{IDS_TYPE} for joined raw ids.", "header"),
+    ),
+    errors=(OverloadedError,),
+)
+async def check(call: Call) -> Json[CheckReply] | Response:
+    """Tell which chunks need not be sent.
+
+    Those stay for a day.
+    """
+    permissions.require_login(call)
+    caller, node = call.caller, call.node
+    with node.limits.budget.share(caller.payer) as share:
+        body = await read_bytes(call, share, limits.MAX_BLOBS_JSON)
+        if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
+            share.take(2 * len(body))  # each is an object of its own once it is read
+            ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
+            held = await _hold(call, set(ids))
+            needed = b"".join(name for name in ids if name not in held)
+            return Response(needed, media_type=IDS_TYPE)
+        share.take_parsed(body)
+        names = await bridge.run(_names, call, body)
+        held = await _hold(call, set(names.values()))
+        have = [text for text, name in names.items() if name in held]
+        return answer(CheckReply(have, [text for text, name in names.items() if name not in held]))
+
+
+def _names(call: Call, body: bytes) -> dict[str, bytes]:
+    return {text: parse_hash(text) for text in call.parse(body, CheckRequest).hashes}
+
+
+async def _hold(call: Call, wanted: set[bytes]) -> set[bytes]:
+    """Pin for a day the chunks that are here and that the caller may use, and return them."""
+    node, caller = call.node, call.caller
+    usable = await node.files.grants.usable(caller.owner, caller.access, wanted)
+    return usable - await bridge.run(node.repository.pin, usable)
+
+
+@routes.add(
+    "PUT", "/blobs/chunks/{hash}", access=Access.USER, status=201, also=(200,), takes_bytes=True
+)
+async def put_chunk(call: Call) -> Json[StoredReply]:
+    """Store one chunk."""
+    permissions.require_writer(call)
+    name = parse_hash(call.request.path_params["hash"])
+    data = await _small_body(call)
+    chunk = StoredChunk(name, 0, len(data), data)
+    taken = await bridge.run(_store, call, chunk)
+    before = await call.node.files.grants.note(call.caller.owner, call.caller.access, [name])
+    # A caller with rules must not learn which chunks others have uploaded.
+    is_new = taken.created if call.caller.access.is_everything else not before
+    if is_new:
+        return answer(StoredReply("created", name.hex()), 201)
+    return answer(StoredReply("exists", name.hex()))
+
+
+async def _small_body(call: Call) -> bytes:
+    try:
+        return await call.bytes(limits.MAX_CHUNK)
+    except TooLargeError as error:
+        text = call.request.headers.get("content-length", "")
+        refusal = BadRequestError(f"a chunk has at most {limits.MAX_CHUNK} bytes")
+        refusal.details["max"] = limits.MAX_CHUNK
+        refusal.details["got"] = int(text) if text.isdecimal() else limits.MAX_CHUNK + 1
+        raise refusal from error
+
+
+def _store(call: Call, chunk: StoredChunk) -> Taken:
+    repository = call.node.repository
+    try:
+        taken = repository.take_in([chunk])
+    except CorruptError as error:
+        raise mismatch(chunk, error) from error
+    repository.flush()
+    return taken
+
+
+@routes.add(
+    "POST",
+    "/blobs/chunks",
+    access=Access.USER,
+    errors=(OverloadedError,),
+    parameters=(
+        FRAMES,
+        Parameter("volatile", {"type": "boolean"}, "Answer before they are durable."),
+        Parameter("after", {"type": "string"}, "Has no effect; older clients send it."),
+        Parameter(COMING, {"type": "integer"}, "Bytes that are about to be sent.", "header"),
+    ),
+    takes_bytes=True,
+)
+async def put_chunks(call: Call) -> Json[BatchReply]:
+    """Store many chunks."""
+    permissions.require_writer(call)
+    query = Query(call.request.scope["query_string"])
+    coming = call.request.headers.get(COMING, "")
+    if coming.isdecimal() and len(coming) <= _DIGITS:
+        await bridge.run(call.node.repository.store.room.require, int(coming))
+    # Another process may get the request that commits them.
+    flushes = not query.flag("volatile") or call.node.repository.store.is_shared
+    with call.node.limits.budget.share(call.caller.payer) as share:
+        async with ChunkReceiver(call, share, flushes=flushes) as intake:
+            is_first = True
+            async for frames in read_frames(call, share, CHUNK_FRAME):
+                if is_first and frames[0].kind is not Kind.HEADER:
+                    raise BadRequestError("the chunks have no header")
+                await intake.take(frames[1:] if is_first else frames)
+                is_first = False
+        return answer(BatchReply(intake.created, intake.exists))
+
+
+@routes.add(
+    "GET",
+    "/blobs/{hash}",
+    access=Access.USER,
+    errors=(NotFoundError, PreconditionError, BadRangeError),
+    parameters=(*READ_CONDITIONS, *PART),
+    media=("*/*",),
+    also=(206, 304),
+    tells=(*FILE_FIELDS, Parameter("X-AeorDB-Hash", {"type": "string"}, "As asked.", "header")),
+)
+async def get(call: Call) -> Response:
+    """Read a chunk, or a file by its identity."""
+    name = parse_hash(call.request.path_params["hash"])
+    node, access = call.node, call.caller.access
+    headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
+    is_shown = bool(await node.files.grants.readable(access, [name]))
+    if is_shown and await bridge.run(_should_be_here, node, name):
+        with suppress(LostChunkError):
+            data = await with_recovery(node, node.repository.plain_chunk, name)
+            return Response(bytes(data), headers=headers, media_type=media_types.UNKNOWN)
+    found = await node.files.grants.find_file(access, name)
+    if found is None:
+        raise NotFoundError(f"there is no chunk and no file {name.hex()}")
+    path, version = found
+    response = await get_version(call, path, version.id)
+    response.raw_headers[:] = [
+        *(field for field in response.raw_headers if field[0] != b"x-aeordb-type"),
+        (b"x-aeordb-type", b"%d" % EntryKind.FILE),
+        (b"x-aeordb-hash", name.hex().encode()),
+    ]
+    return response
+
+
+def _should_be_here(node: Node, name: bytes) -> bool:
+    repository = node.repository
+    is_elsewhere = repository.placement.is_limited
+    return is_elsewhere or repository.damage.is_lost(name) or not repository.missing([name])
+
+
+@routes.add(
+    "POST",
+    "/blobs/parts",
+    access=Access.USER,
+    errors=(OverloadedError,),
+    parameters=(
+        Parameter("Content-Type", {"type": "string"}, f"{IDS_TYPE}: joined raw ids.", "header"),
+    ),
+    takes_bytes=True,
+    media=(FRAMES_TYPE,),
+)
+async def tell_parts(call: Call) -> Response:
+    """Tell what chunks are made of."""
+    permissions.require_login(call)
+    with call.node.limits.budget.share(call.caller.payer) as share:
+        body = await read_bytes(call, share, MAX_DESCRIBED * HASH_SIZE)
+    names = parse_ids(body)
+    allowed = await call.node.files.grants.readable(call.caller.access, names)
+    shown = [name for name in dict.fromkeys(names) if name in allowed]
+    return await framed(call.request, _parts(call.node.repository, shown))
+
+
+async def _parts(repository: Repository, names: Sequence[bytes]) -> AsyncIterator[bytes]:
+    yield framing.encode(Kind.HEADER, pack_map({}))
+    for at in range(0, len(names), _GROUP):
+        yield await bridge.run(_describe, repository, names[at : at + _GROUP])
+    yield framing.encode(Kind.END, pack_map({}))
+
+
+def _describe(repository: Repository, names: Sequence[bytes]) -> bytes:
+    found = _plain(repository, names)
+    return b"".join(encode_parts(name, describe(data)) for name, data in found.items())
+
+
+def _plain(repository: Repository, names: Sequence[bytes]) -> dict[bytes, bytes | memoryview]:
+    found: dict[bytes, bytes | memoryview] = {}
+    for chunk in repository.stored_chunks(names):
+        try:
+            found[chunk.id] = unpack(chunk)
+        except CorruptError:
+            continue  # the next read of a file with this chunk fetches it again
+    return found
+
+
+@routes.add(
+    "POST",
+    "/blobs/recipes",
+    access=Access.USER,
+    errors=(OverloadedError,),
+    parameters=(
+        Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE}: frames.", "header"),
+    ),
+    takes_bytes=True,
+)
+async def follow_recipes(call: Call) -> Json[RecipesReply]:
+    """Make chunks of those that are here."""
+    permissions.require_writer(call)
+    with call.node.limits.budget.share(call.caller.payer) as share:
+        body = await read_bytes(call, share, limits.MAX_RECIPES)
+        wanted = await bridge.run(_read_recipes, body)
+        bases = {base for recipe in wanted for base in recipe.bases}
+        allowed = await call.node.files.grants.readable(call.caller.access, bases)
+        refused: list[str] = []
+        async with ChunkReceiver(call, share) as intake:
+            for at in range(0, len(wanted), _GROUP):
+                group = wanted[at : at + _GROUP]
+                fair = [one for one in group if allowed.issuperset(one.bases)]
+                made = await bridge.run(_make, call.node.repository, fair)
+                await intake.take(list(made.values()))
+                refused += [one.id.hex() for one in group if one.id not in made]
+        return answer(RecipesReply(intake.created + intake.exists, refused))
+
+
+def _read_recipes(body: bytes) -> list[Delta]:
+    decoder = framing.Decoder()
+    frames = decoder.feed(body)
+    decoder.finish()
+    if frames[0].kind is not Kind.HEADER:
+        raise BadRequestError("the recipes have no header")
+    if any(frame.kind is not Kind.RECIPE for frame in frames[1:-1]):
+        raise BadRequestError("a frame does not belong among recipes")
+    return [parse_recipe(frame.payload) for frame in frames[1:-1]]
+
+
+def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, Frame]:
+    """Make chunks, and return them as CHUNK frames by id, without those that cannot be made."""
+    found: dict[bytes, Frame] = {}
+    for recipe in wanted:
+        plain = _plain(repository, recipe.bases)
+        if len(plain) < len(set(recipe.bases)):
+            continue
+        try:
+            old = b"".join(plain[base] for base in recipe.bases)
+            data = follow_steps(recipe.stored, old, recipe.size)
+        except BadRequestError:
+            continue
+        if chunk_id(data) == recipe.id:
+            chunk = pack(recipe.id, data)
+            codec = Codec(chunk.codec)
+            frame = framing.encode_chunk(chunk.id, codec, chunk.size, bytes(chunk.data))
+            found[recipe.id] = Frame(Kind.CHUNK, frame[framing.HEAD_SIZE :])
+    return found
+
+
+class StretchReply(msgspec.Struct, frozen=True):
+    """The chunks that a stretch begins with.
+
+    Attributes:
+        chunks: Their hashes, in order.
+        size: Their bytes together; the next stretch begins there.
+    """
+
+    chunks: list[str]
+    size: int
+
+
+@routes.add(
+    "POST",
+    "/blobs/stretches",
+    access=Access.USER,
+    errors=(OverloadedError, TooLargeError, MediaTypeError),
+    parameters=(Parameter("last", {"type": "boolean"}, "The file ends with these bytes."),),
+    takes_bytes=True,
+)
+async def put_stretch(call: Call) -> Json[StretchReply]:
+    """Cut up to 64 MiB of a file into chunks, and store those."""
+    permissions.require_writer(call)
+    is_last = Query(call.request.scope["query_string"]).flag("last")
+    headers = dict(call.request.scope["headers"])
+    check_body(headers)
+    body, share, chunker = Body(call, headers), call.share, Chunker()
+    _require_short(body.size)
+    await bridge.run(call.node.repository.store.room.require, body.size)
+    share.take(UPLOAD_COST)
+    names: list[str] = []
+    size = 0
+    async with ChunkReceiver(call, share) as intake:
+        while not body.is_ended:
+            piece = await body.head(PIECE)
+            chunks = await bridge.run(_cut, chunker, piece, is_last and body.is_ended)
+            share.give(len(piece))
+            size += sum(len(chunk.data) for chunk in chunks)
+            _require_short(size)
+            names += [chunk.id.hex() for chunk in chunks]
+            await intake.add(chunks)
+    return answer(StretchReply(names, size))
+
+
+def _require_short(size: int) -> None:
+    if size > MAX_STRETCH:
+        raise TooLargeError(f"a stretch has at most {MAX_STRETCH} bytes; send shorter ones")
+
+
+def _cut(chunker: Chunker, piece: bytes, is_end: bool) -> list[StoredChunk]:  # noqa: FBT001
+    """Return the chunks that are whole with the next bytes. Blocking."""
+    parts: list[bytes | memoryview] = [*chunker.feed(piece)]
+    if is_end:
+        parts.append(chunker.finish())
+    return [StoredChunk(chunk_id(part), PLAIN, len(part), part) for part in parts if part]

@@ -1,1 +1,0 @@
-"""Chunks uploaded by clients, and commits that make files of them."""

@@ -1,0 +1,185 @@
+"""Lets nodes compare what they have.
+
+``POST /sync/nodes`` sends tree nodes by id, so that a peer can find where two trees differ. A
+request without ids gets only the roots; if they are equal, the trees are. The trees of these roots
+stay readable for a while (`storage.tree.views`). If a tree node is gone all the same, the answer
+lists it as *missing*, and the peer begins again at the present roots. One answer holds some MiB;
+what did not fit is neither sent nor missing, and the peer asks for it again.
+
+``POST /sync/holding`` tells which files this node keeps, to one that is about to drop its own
+copies or to leave. Every file is read and checked first, so the answer may take a while.
+
+``POST /sync/repair`` has this node compare its trees with those of its peers now.
+"""
+
+import asyncio
+
+import msgspec
+from starlette.responses import Response
+
+from aeorsync import __version__
+from aeorsync.api.bodies.frames import wants_frames
+from aeorsync.api.cluster.diff import check_reader
+from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_of_caller
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.cluster.placement.holdings import MAX_ASKED
+from aeorsync.core.hashing import parse_hash, parse_ids
+from aeorsync.errors import (
+    BadRequestError,
+    DeniedError,
+    NotFoundError,
+    TooLargeError,
+)
+from aeorsync.runtime import bridge
+from aeorsync.storage.store.base import Head
+from aeorsync.storage.tree.nodes import NodeBodies
+from aeorsync.storage.tree.views import HOLD_S
+from aeorsync.wire import framing, limits
+from aeorsync.wire.holding import HoldingReply, HoldingRequest
+from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
+from aeorsync.wire.tree_nodes import (
+    ANSWER_BYTES,
+    MAX_NODES,
+    NodeData,
+    NodesEnd,
+    NodesHeader,
+    NodesReply,
+    NodesRequest,
+    RepairReply,
+)
+
+_MAX_BODY = limits.MAX_FRAME - 64
+"""Bytes of the largest tree node that fits into a frame."""
+_FRAME_BYTES = 512 * limits.KIB
+_pack = msgspec.msgpack.Encoder().encode
+
+routes = Routes()
+
+
+@routes.add(
+    "POST",
+    "/sync/nodes",
+    access=Access.SYNC,
+    request=NodesRequest,
+    errors=(NotFoundError,),
+    parameters=(
+        Parameter("Accept", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header"),
+        Parameter("Content-Type", {"type": "string"}, f"{IDS_TYPE} for joined raw ids.", "header"),
+    ),
+)
+async def nodes(call: Call) -> Json[NodesReply] | Response:
+    """Send nodes of the Merkle trees by id."""
+    check_reader(call.caller)
+    await require_not_away(call)
+    await admit_caller(call)
+    if not scope_of_caller(call).is_everything:
+        raise NotFoundError(
+            "this node gives you only a part of its tree, so trees cannot be compared; list it"
+        )
+    body = await call.bytes(limits.MAX_JSON)
+    is_raw = call.request.headers.get("content-type", "").startswith(IDS_TYPE)
+    names, sees_system = _raw_ids(body) if is_raw else _hex_ids(call.parse(body, NodesRequest))
+    if not (call.caller.is_peer or sees_system):
+        raise DeniedError(
+            "tree nodes hold the system namespace, too; ask with include_system: true"
+        )
+    head, found = await bridge.run(_read, call.node, names)
+    if not names:
+        asyncio.get_running_loop().call_later(HOLD_S + 1, call.node.files.compared.tidy)
+    if wants_frames(call.request):
+        frames = await bridge.run(_frames, call.node, head, found)
+        return Response(frames, media_type=FRAMES_TYPE)
+    return answer(
+        NodesReply(
+            node_id=head.node,
+            root_hash=head.root.hex(),
+            graves_hash=head.graves.hex(),
+            seq=head.seq,
+            nodes=[NodeData(name.hex(), body) for name, body in found.found.items()],
+            missing=[name.hex() for name in found.missing],
+            more=bool(found.rest),
+        )
+    )
+
+
+def _raw_ids(body: bytes) -> tuple[list[bytes], bool]:
+    return _checked(parse_ids(body)), False
+
+
+def _hex_ids(request: NodesRequest) -> tuple[list[bytes], bool]:
+    return _checked([parse_hash(text) for text in request.ids]), request.include_system
+
+
+def _checked(names: list[bytes]) -> list[bytes]:
+    if len(names) > MAX_NODES:
+        raise BadRequestError(f"ask for at most {MAX_NODES} tree nodes at a time")
+    return list(dict.fromkeys(names))
+
+
+def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
+    repository = node.repository
+    if not names:
+        view = repository.view()
+        node.files.compared.put(view)
+        return view.head, NodeBodies({}, [], [])
+    found = repository.trees.bodies(names, ANSWER_BYTES)
+    large = [name for name, body in found.found.items() if len(body) > _MAX_BODY]
+    for name in large:
+        del found.found[name]
+    return repository.head, NodeBodies(found.found, [*found.missing, *large], found.rest)
+
+
+def _frames(node: Node, head: Head, found: NodeBodies) -> bytes:
+    header = NodesHeader(
+        head.node,
+        node.repository.database_id,
+        head.root.hex(),
+        head.graves.hex(),
+        head.seq,
+        __version__,
+        away=not node.member.absence.is_over,
+    )
+    frames = [framing.encode(framing.Kind.HEADER, _pack(header))]
+    group: list[bytes] = []
+    size = 0
+    for body in found.found.values():
+        if group and size + len(body) > _FRAME_BYTES:
+            frames.append(framing.encode(framing.Kind.ENTRIES, _pack(group)))
+            group, size = [], 0
+        group.append(body)
+        size += len(body)
+    if group:
+        frames.append(framing.encode(framing.Kind.ENTRIES, _pack(group)))
+    frames.append(framing.encode(framing.Kind.MISSING, b"".join(found.missing)))
+    frames.append(framing.encode(framing.Kind.END, _pack(NodesEnd(bool(found.rest)))))
+    return b"".join(frames)
+
+
+@routes.add("POST", "/sync/holding", request=HoldingRequest)
+async def holding(call: Call) -> Json[HoldingReply]:
+    """Tell which files this node keeps, once it has read them."""
+    request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
+    if max(len(request.files), len(request.trees)) > MAX_ASKED:
+        raise TooLargeError(f"one request asks about at most {MAX_ASKED} files, and as many trees")
+    holdings = call.node.member.holdings
+    whole = await bridge.run(holdings.whole, request.trees)
+    reply = await holdings.confirm(request.files)
+    return answer(HoldingReply(reply.held, whole, reply.lost))
+
+
+@routes.add(
+    "POST",
+    "/sync/repair",
+    errors=(NotFoundError,),
+    parameters=(
+        Parameter("peer", {"type": "integer"}, "Node id of one peer; all of them without."),
+    ),
+)
+async def repair(call: Call) -> Json[RepairReply]:
+    """Compare the trees with the peers now, take over what differs, and tell how it went."""
+    peer = Query(call.request.scope["query_string"]).whole("peer", 1)
+    repaired = await call.node.member.repair(peer)
+    root = call.node.repository.head.root.hex()
+    return answer(RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root))

@@ -1,0 +1,632 @@
+"""``POST /blobs/commit``: makes many changes in one step, or none of them.
+
+1. The request is read, with the chunks that come in it.
+2. `to_batch` checks everything that does not depend on the current tree, composes the files from
+   their chunks, and finds their media types.
+3. One operation of the writer thread makes all changes (`storage.changes.batch`).
+
+A refusal names the ``path``, so that a client can leave it out and send the rest.
+
+A client may also send the id of a commit (`api.web.idempotency`) as ``op``. ``GET
+/blobs/commits/{op}`` returns the answer of that commit, so that it need not be sent again.
+"""
+
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Final, NamedTuple
+
+import msgspec
+from starlette.responses import Response
+
+from aeorsync.api.blobs import FRAMES
+from aeorsync.api.bodies import media_types
+from aeorsync.api.bodies.frames import ChunkReceiver, read_bytes, read_frames
+from aeorsync.api.files.symlinks import check_target
+from aeorsync.api.request import etag_headers, permissions
+from aeorsync.api.request.positions import FeedPositions
+from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.web.endpoint import (
+    ID,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Revisions,
+    Routes,
+    answer,
+)
+from aeorsync.api.web.idempotency import find, response_of
+from aeorsync.api.web.json_body import fit
+from aeorsync.cluster.write_answers import ask_about
+from aeorsync.core import modes, paths
+from aeorsync.core.auth.access import Op, missing
+from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
+from aeorsync.core.kept_answers import Answer, AnswerKey
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
+from aeorsync.core.versions import Content, Kind, Vector, nearest_time
+from aeorsync.errors import (
+    UNREADABLE,
+    AeorError,
+    BadRequestError,
+    ConflictError,
+    CorruptError,
+    NotFoundError,
+    OverloadedError,
+    PreconditionError,
+    TooLargeError,
+)
+from aeorsync.runtime import bridge
+from aeorsync.storage.changes import batch
+from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome, Put, error_path
+from aeorsync.storage.changes.operations import FileState, LinkState
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.content.assembly import Known, Plan, Taken
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.compression import unpack
+from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire import limits
+from aeorsync.wire.blobs import (
+    CommitDelete,
+    CommitFile,
+    CommitFolder,
+    CommitLink,
+    CommitReply,
+    CommitRequest,
+    Committed,
+)
+from aeorsync.wire.framing import Frame
+from aeorsync.wire.framing import Kind as FrameKind
+from aeorsync.wire.headers import SAID_HEADER, parse_closed
+from aeorsync.wire.sync import FRAMES_TYPE
+
+_UNPACKED = 4
+"""Bytes of memory that one byte of a msgpack header takes once it is parsed."""
+_LIST_HEADS = {b"\xdc": 3, b"\xdd": 5}
+"""How a list of msgpack begins, and where its length ends."""
+_decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
+
+
+_HEADS = 64
+"""Chunks read at a time to find media types."""
+
+routes = Routes()
+
+
+@routes.add(
+    "POST",
+    "/blobs/commit",
+    access=Access.USER,
+    request=CommitRequest,
+    errors=(ConflictError, PreconditionError, OverloadedError),
+    parameters=(FRAMES, ID),
+    sees=Revisions.PRESENT,
+)
+async def commit(call: Call) -> Json[CommitReply]:
+    """Make many changes in one step."""
+    permissions.require_login(call)
+    node, caller = call.node, call.caller
+    with node.limits.budget.share(caller.payer) as share:
+        chunks = CommitChunks()
+        if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
+            request = await _framed(call, share, chunks)
+        else:
+            body = await read_bytes(call, share, limits.MAX_BLOBS_JSON)
+            share.take_parsed(body)
+            request = await bridge.run(_parse_json, call, body, chunks)
+            _name(call, request, body)
+        await call.enter()
+        denied = chunks.awaited
+        if denied:
+            denied = denied - await node.files.grants.usable(caller.owner, caller.access, denied)
+        # The writer thread checks each path again, while everybody waits.
+        caller = replace(caller, access=caller.access.remembering())
+        checking = partial(to_batch, node, caller, request, chunks, denied)
+        changes = await (call.in_turn if caller.access.is_slow else bridge.run)(checking)
+        step = _Step(node, permissions.positions_of(call), request, changes)
+        reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.answered)
+        return await bridge.run(step.placed, reply)
+
+
+class _End(NamedTuple):
+    """The client's position in the changes after its commit."""
+
+    root_hash: str = ""  # the position; empty if the client has to ask for changes
+    # Folders that the commit made because the client's files lie in them.
+    above: tuple[str, ...] = ()
+
+
+_NOWHERE: Final = _End()
+
+
+@dataclass(slots=True)
+class _Step:
+    """One commit, and the client's position in the changes after it.
+
+    A client that follows the changes sends its position with the commit. If the commit was made on
+    exactly that revision, the answer has the position after the commit, which saves the client a
+    request for changes that it made itself. This holds only if the commit left no conflict, and
+    changed nothing but the listed paths and the folders above them.
+    """
+
+    node: Node
+    places: FeedPositions
+    request: CommitRequest
+    changes: Batch
+    # The draft that the commit was made on, if the client's position was that revision and the new
+    # ETags cover everything at their paths; else None.
+    draft: Draft | None = None
+    reply: CommitReply | None = None  # the answer, without the position
+    response: Json[CommitReply] = field(default_factory=Json)  # the same as it is sent
+
+    def run(self, draft: Draft) -> Outcome:
+        """Make the changes; see `storage.changes.batch.run`. Runs in the writer thread."""
+        outcome = batch.run(draft, self.changes)
+        covers_all = all(done.is_alone for done in outcome.puts)
+        self.draft = draft if covers_all and self._begins_on(draft) else None
+        self.reply = _reply(self.node, outcome, len(self.request.files))
+        self.response = answer(self.reply)
+        return outcome
+
+    def answered(self, _: Outcome) -> Json[CommitReply]:
+        """Return the answer without the position; it is stored for a repeat of the request."""
+        return self.response
+
+    def placed(self, response: Json[CommitReply]) -> Json[CommitReply]:
+        """Return the answer with the position, once the commit is durable. Blocking."""
+        end = self._end()
+        if self.reply is None or not end.root_hash:
+            return response
+        reply = msgspec.structs.replace(self.reply, root_hash=end.root_hash, above=end.above)
+        return answer(reply)
+
+    @property
+    def since(self) -> str | None:
+        """The position that the client sent."""
+        return self.request.since_root_hash
+
+    @property
+    def _epoch(self) -> int:
+        return self.node.repository.epoch
+
+    def _begins_on(self, draft: Draft) -> bool:
+        return self.since is not None and self.since == self.places.at(
+            draft.view.head, self._epoch
+        )
+
+    def _end(self) -> _End:
+        """Return the client's position after the commit; `_NOWHERE` if it has to ask."""
+        if self.reply is None:
+            return _NOWHERE
+        puts = (*self.reply.files, *self.reply.links)
+        dones = (*self.reply.deletes, *self.reply.folders, *puts)
+        if self.since is None or self.draft is None or any(done.conflict for done in dones):
+            return _NOWHERE
+        if self.draft.operations != 1:
+            return _NOWHERE  # the writer thread put changes of other clients in the same commit
+        made = self.draft.made
+        if made is None:
+            return _End(self.since)
+        wanted = {to_key(TreePath(done.path)): False for done in self.reply.deletes}
+        wanted |= {to_key(TreePath(done.path)): True for done in (*self.reply.folders, *puts)}
+        # What the node keeps of replaced versions is told to no client.
+        told = [row for row in made.changes if not is_system_key(row.key)]
+        others = [row for row in told if wanted.get(row.key) is not bool(row.now)]
+        if any(row.was or row.now != Kind.DIRECTORY for row in others):
+            return _NOWHERE
+        above = tuple(from_key(row.key) for row in others)
+        return _End(self.places.at(made.after, self._epoch), above)
+
+
+@routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
+async def committed(call: Call) -> Json[CommitReply] | Response:
+    """Tell again what became of a commit.
+
+    That of one that a peer made, too.
+    """
+    permissions.require_login(call)
+    node, owner, name = call.node, call.caller.owner, call.request.path_params["op"]
+    stored = await _find(node, owner, name)
+    if stored is None:
+        stored, _ = await ask_about(node.member.ways(), owner, name)
+    if stored is None:
+        raise NotFoundError("no commit of that name is remembered")
+    return response_of(stored)
+
+
+@routes.add(
+    "GET",
+    "/sync/commits/{owner}/{op}",
+    errors=(NotFoundError,),
+    tells=(Parameter(SAID_HEADER, {"type": "string"}, "What its request said.", "header"),),
+)
+async def committed_here(call: Call) -> Json[CommitReply] | Response:
+    """Tell a peer what became of a commit that was made here."""
+    owner, name = (call.request.path_params[part] for part in ("owner", "op"))
+    stored = None
+    with suppress(ValueError):
+        stored = await _find(call.node, bytes.fromhex(owner), name)
+    if stored is None:
+        raise NotFoundError("no commit of that name is remembered here")
+    response = response_of(stored)
+    response.headers[SAID_HEADER] = stored.said.hex()
+    return response
+
+
+async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
+    """Return the stored answer of a caller's write; if the write is running, wait for it."""
+    place = AnswerKey.of(owner, name)
+    await node.underway.over(place.name)
+    return await bridge.run(find, node, place)
+
+
+@dataclass(slots=True)
+class CommitChunks:
+    """The chunks that a commit names, and facts about those that arrive with it.
+
+    The facts are taken while the chunks arrive, so that they need not be read again.
+    """
+
+    plans: list[Plan] = field(default_factory=list)
+    # The media type of each file, as stated or by its name; None if its bytes decide.
+    stated: list[str | None] = field(default_factory=list)
+    whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
+    # Chunks whose first bytes decide the media type of a file.
+    heads: set[bytes] = field(default_factory=set)
+    # Content hash of those in ``whole`` that arrived.
+    hashes: dict[bytes, bytes] = field(default_factory=dict)
+    # Media type of those in ``heads`` that arrived.
+    kinds: dict[bytes, str] = field(default_factory=dict)
+    awaited: set[bytes] = field(default_factory=set)  # chunks that have not arrived
+
+    def expect(self, request: CommitRequest) -> None:
+        """Read which chunks the files of a request need; call it once, before `note`."""
+        _check_count(request)
+        for file in request.files:
+            try:
+                plan, kind = _plan(file), _stated_kind(file)
+            except AeorError as error:
+                error.details.setdefault("path", file.path)
+                raise
+            names = plan.chunks
+            self.plans.append(plan)
+            self.stated.append(kind)
+            self.awaited.update(names)
+            if len(names) == 1:
+                self.whole.add(names[0])
+            if names and kind is None:
+                self.heads.add(names[0])
+
+    def note(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
+        """Take the facts about chunks that were checked and stored."""
+        for chunk, plain in zip(chunks, taken.plain, strict=True):
+            name = chunk.id
+            self.awaited.discard(name)
+            if name in self.whole:
+                self.hashes[name] = content_hash(plain)
+            if name in self.heads:
+                self.kinds[name] = media_types.type_of_bytes(plain)
+
+
+async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitRequest:
+    """Read a commit in frames, and store the chunks that come with it."""
+    batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
+    first, rest = await _first(batches)
+    share.take(_UNPACKED * len(first.payload))
+    request = await bridge.run(_parse_header, first, chunks)
+    _name(call, request, first.payload)
+    async with ChunkReceiver(call, share, chunks.note, flushes=False) as intake:
+        await intake.take(rest)
+        async for frames in batches:
+            await intake.take(frames)
+    return request
+
+
+def _name(call: Call, request: CommitRequest, body: bytes) -> None:
+    """Use ``op`` as the id of the request if it has no other, and add the body to its digest."""
+    if call.asked is not None:
+        call.asked.name(request.op)
+        call.asked.say(body)
+
+
+async def _first(batches: AsyncIterator[list[Frame]]) -> tuple[Frame, list[Frame]]:
+    async for frames in batches:
+        if frames[0].kind is FrameKind.HEADER:
+            return frames[0], frames[1:]
+        break
+    raise BadRequestError("the frames do not begin with a header")
+
+
+def _parse_json(call: Call, body: bytes, chunks: CommitChunks) -> CommitRequest:
+    request = call.parse(body, CommitRequest)
+    chunks.expect(request)
+    return request
+
+
+class _Lists(msgspec.Struct, frozen=True):
+    """The lists of a header, not parsed."""
+
+    deletes: msgspec.Raw = msgspec.Raw()
+    folders: msgspec.Raw = msgspec.Raw()
+    files: msgspec.Raw = msgspec.Raw()
+    links: msgspec.Raw = msgspec.Raw()
+
+
+def _count(header: bytes) -> int:
+    """Return how many changes a header states in lists of over 15, without reading them."""
+    try:
+        lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_Lists))
+    except UNREADABLE:
+        return 0
+    heads = (bytes(memoryview(one)[:5]) for one in lists)
+    return sum(int.from_bytes(head[1 : _LIST_HEADS.get(head[:1], 0)]) for head in heads)
+
+
+def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
+    require_few(_count(frame.payload))
+    try:
+        request = _decode(frame.payload)
+    except UNREADABLE:
+        # This is slower, but its error says what is wrong.
+        request = fit(_plain(frame.payload), CommitRequest)
+    chunks.expect(request)
+    return request
+
+
+def _plain(payload: bytes) -> object:
+    try:
+        return msgspec.msgpack.decode(payload)
+    except UNREADABLE as error:
+        raise BadRequestError(f"the header is broken: {error}") from error
+
+
+def _reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
+    """Return the answer; the first ``files`` of the puts are files, the others symlinks."""
+    lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
+    made = [_committed(node, done) for done in lists]
+    return CommitReply(
+        committed=sum(map(len, lists)),
+        deletes=made[0],
+        folders=made[1],
+        files=made[2],
+        links=made[3],
+    )
+
+
+def _committed(node: Node, changes: Iterable[Done]) -> list[Committed]:
+    found = []
+    for done in changes:
+        version = done.version
+        is_conflict = done.is_conflict and node.repository.policies.at(done.path).asks
+        if version is None:
+            found.append(Committed(path=done.path, conflict=is_conflict))
+            continue
+        found.append(
+            Committed(
+                path=done.path,
+                size=0 if version.deleted else version.content.size,
+                etag=etag_headers.version_etag(node, done.path, version),
+                version=version.id,
+                conflict=is_conflict,
+            )
+        )
+    return found
+
+
+def to_batch(
+    node: Node,
+    caller: Caller,
+    request: CommitRequest,
+    chunks: CommitChunks,
+    denied: Collection[bytes] = frozenset(),
+) -> Batch:
+    """Check a request, and return its changes. Blocking.
+
+    The ``denied`` chunks count as missing.
+
+    Raises:
+        AeorError: A change is refused; ``path`` in the details names it.
+    """
+    deletes = [
+        Delete(*_place(node, caller, item, Op.DELETE), is_folder=item.folder)
+        for item in request.deletes
+    ]
+    folders = [_folder(item) for item in request.folders]
+    places = [_place(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
+    links = [_link(node, caller, item) for item in request.links]
+    _check_names(deletes, folders, [*places, *((link.path, link.base) for link in links)])
+    plans = chunks.plans
+    changed = [
+        path for (path, base), plan in zip(places, plans, strict=True) if base and plan.chunks
+    ]
+    old = _old_contents(node.repository, [*(change.path for change in deletes), *changed])
+    contents = node.repository.compose(plans, Known(chunks.hashes, old, denied))
+    kinds = _kinds(node.repository, plans, chunks)
+    files = [
+        Put(path, _state(file, content, kind), base)
+        for (path, base), file, content, kind in zip(
+            places, request.files, contents, kinds, strict=True
+        )
+    ]
+    return Batch(
+        access=caller.access,
+        deletes=deletes,
+        folders=folders,
+        puts=[*files, *links],
+        refuses=request.on_conflict == "refuse",
+        known=node.repository.known() if deletes else None,
+    )
+
+
+def _check_count(request: CommitRequest) -> None:
+    made = len(request.folders) + len(request.files) + len(request.links)
+    count = len(request.deletes) + made
+    if not count:
+        raise BadRequestError("there is nothing to commit")
+    require_few(count)
+
+
+def require_few(count: int) -> None:
+    """Refuse a commit of too many changes."""
+    if count > limits.MAX_COMMIT:
+        raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
+
+
+# Places
+
+
+def _place(
+    node: Node, caller: Caller, item: CommitFile | CommitLink | CommitDelete, *ops: Op
+) -> tuple[TreePath, Vector | None]:
+    """Return the path of a change, and the versions that the client had seen there."""
+    # Not `error_path`: a commit has thousands of changes, and `try` costs nothing without errors.
+    try:
+        path = _parsed(item.path)
+        if not caller.access.is_everything and not any(caller.access.may(path, op) for op in ops):
+            raise missing(path)
+        return path, None if item.base is None else etag_headers.base(node, path, item.base)
+    except AeorError as error:
+        error.details.setdefault("path", item.path)
+        raise
+
+
+def _parsed(text: str) -> TreePath:
+    path = paths.parse(text)
+    if path == ROOT:
+        raise BadRequestError("the root is always there, and cannot be replaced")
+    return path
+
+
+def _folder(item: CommitFolder) -> Folder:
+    with error_path(item.path):
+        return Folder(_parsed(item.path), _time(item.mtime_ns), parse_closed(item.mode))
+
+
+def _state(file: CommitFile, content: Content, kind: str) -> FileState:
+    try:
+        kept = modes.close(kind, parse_closed(file.mode))
+    except AeorError as error:
+        error.details.setdefault("path", file.path)
+        raise
+    return FileState(content, kept, file.executable, _time(file.mtime_ns))
+
+
+def _link(node: Node, caller: Caller, item: CommitLink) -> Put:
+    path, base = _place(node, caller, item, Op.CREATE, Op.UPDATE)
+    with error_path(item.path):
+        content = check_target(path, item.target)
+        return Put(path, LinkState(item.target, content, _time(item.mtime_ns)), base)
+
+
+def _time(mtime_ns: int | None) -> int | None:
+    return None if mtime_ns is None else nearest_time(mtime_ns)
+
+
+def _check_names(
+    deletes: Sequence[Delete],
+    folders: Sequence[Folder],
+    puts: Iterable[tuple[TreePath, Vector | None]],
+) -> None:
+    """Refuse paths that are listed twice, except files with a different base each time."""
+    puts = list(puts)
+    if not deletes and len({path for path, _ in puts}.union(f.path for f in folders)) == (
+        len(puts) + len(folders)
+    ):
+        return
+    gone: set[TreePath] = set()
+    for change in deletes:
+        if change.path in gone:
+            raise _twice(change.path)
+        gone.add(change.path)
+    made: dict[TreePath, set[Vector | None]] = {}
+    for folder in folders:
+        if made.setdefault(folder.path, {None}) != {None}:
+            raise _twice(folder.path)
+    for path, base in puts:
+        bases = made.setdefault(path, set())
+        if bases and (base is None or base in bases or None in bases):
+            raise _twice(path)
+        bases.add(base)
+
+
+def _twice(path: TreePath) -> BadRequestError:
+    error = BadRequestError(f"{path} is listed twice; nothing was changed")
+    error.details["path"] = path
+    return error
+
+
+# Bytes
+
+
+def _listed(file: CommitFile) -> list[bytes]:
+    listed = file.chunks or file.chunk_hashes or ()
+    if listed and file.chunk_ids:
+        raise BadRequestError("the chunks of a file are listed twice, in hex and as raw ids")
+    if max(len(listed), len(file.chunk_ids) // HASH_SIZE) > limits.MAX_FILE_CHUNKS:
+        raise TooLargeError(f"a file has at most {limits.MAX_FILE_CHUNKS} chunks")
+    return [parse_hash(text) for text in listed] if listed else parse_ids(file.chunk_ids)
+
+
+def _plan(file: CommitFile) -> Plan:
+    if file.path.endswith("/"):
+        raise BadRequestError("a path that ends in a slash is a folder")
+    whole = None if file.content_hash is None else parse_hash(file.content_hash)
+    return Plan(file.path, _listed(file), whole, file.size)
+
+
+def _old_contents(
+    repository: Repository, places: Sequence[TreePath]
+) -> dict[tuple[int, bytes], Content]:
+    """Return the contents of files that the commit deletes or changes, by depth and chunks.
+
+    A moved file is deleted and written again with the same bytes, so its content is known here.
+    """
+    found: dict[tuple[int, bytes], Content] = {}
+    if not places:
+        return found
+    with repository.view() as view:
+        for path in places:
+            entry = view.live_entry(path)
+            sight = None if entry is None else visible_versions(entry)
+            for version in () if sight is None else (sight.winner, *sight.losers):
+                content = version.content
+                if content.refs and not version.deleted:
+                    found[content.depth, content.refs] = content
+    return found
+
+
+# Kinds
+
+
+def _kinds(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
+    """Return the media type to store with each file."""
+    looks = chunks.kinds
+    unseen = chunks.heads.difference(looks)
+    if unseen:
+        looks = {**looks, **_look(repository, sorted(unseen))}
+    nothing = media_types.type_of_bytes(b"")
+    return [
+        kind or (looks.get(plan.chunks[0], media_types.UNKNOWN) if plan.chunks else nothing)
+        for plan, kind in zip(plans, chunks.stated, strict=True)
+    ]
+
+
+def _stated_kind(file: CommitFile) -> str | None:
+    """Return the media type as stated or by the name; None if the bytes decide."""
+    stated = None if file.content_type is None else file.content_type.encode()
+    return media_types.stated_type(stated, file.path.rpartition("/")[2])
+
+
+def _look(repository: Repository, names: Sequence[bytes]) -> dict[bytes, str]:
+    found = {}
+    for at in range(0, len(names), _HEADS):
+        for chunk in repository.stored_chunks(names[at : at + _HEADS]):
+            try:
+                found[chunk.id] = media_types.type_of_bytes(unpack(chunk))
+            except CorruptError:
+                continue  # a client that reads the file gets the error
+    return found

@@ -1,0 +1,527 @@
+"""`/sync/conflicts`: lists paths in conflict, resolves one or many of them, and undoes that.
+
+Readers see the winner of a conflict; the losers stay readable at ``/files/{path}?version=<id>``.
+A caller that may read the path sees its conflict, and one that may update it may decide.
+
+A `Decision` is an operation of the writer thread. Resolving writes a version that covers all
+others, so it holds on every node. Of many paths, each is decided for itself.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from itertools import islice
+from typing import TypeAlias, TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from aeorsync.api.given_up import kept_now, noting
+from aeorsync.api.request import etag_headers, permissions
+from aeorsync.api.request.paging import BY_NAME, Paging
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import (
+    ID,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Revisions,
+    Routes,
+    answer,
+    walked,
+)
+from aeorsync.api.web.steps import Steps
+from aeorsync.core import paths
+from aeorsync.core.auth import access as rules
+from aeorsync.core.auth.access import Op
+from aeorsync.core.merge import is_same_state
+from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.versions import Entry, Kind, Version
+from aeorsync.errors import (
+    AeorError,
+    BadRequestError,
+    ConflictError,
+    InvalidFieldError,
+    NotFoundError,
+    PreconditionError,
+    ReadOnlyError,
+    TooLargeError,
+)
+from aeorsync.runtime import bridge
+from aeorsync.storage.changes.resolve import Copy, give_up, keep_both, no_conflict, resolve, undo
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.given_up import Settlement, find_settlement
+from aeorsync.storage.repository import Conflict
+from aeorsync.storage.snapshots.history import history
+from aeorsync.storage.snapshots.snapshots import check_here
+from aeorsync.wire import limits
+from aeorsync.wire.conflicts import (
+    Ancestor,
+    BesideCopy,
+    ConflictsReply,
+    DismissedReply,
+    Kept,
+    Meta,
+    PickRequest,
+    ResolvedReply,
+    ResolveRequest,
+    Settled,
+    SettledReply,
+    SettleRequest,
+    Side,
+    VersionMeta,
+)
+
+_FILE_AND_FOLDER = "FileDirectory"
+
+
+_VERSION_ID = re.compile(r"[0-9a-f]{1,16}-[0-9a-f]{1,16}\Z")
+_WORDS = frozenset({"winner", "loser"})
+
+_IF_MATCH = Parameter(
+    "If-Match", {"type": "string"}, "Only if the conflict is still so.", "header"
+)
+T = TypeVar("T")
+
+
+_Begun: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
+"""Paths with the commits that were handed to the writer thread, or why there is none."""
+_CHOICE = "paths"
+
+routes = Routes()
+
+
+@routes.add("GET", "/sync/conflicts", access=Access.USER, parameters=BY_NAME)
+async def list_conflicts(call: Call) -> Json[ConflictsReply]:
+    """List the conflicts."""
+    permissions.require_login(call)
+    paging = Paging.read(Query(call.request.scope["query_string"]), limits.MAX_PAGE)
+    return await walked(call, partial(_list, call.node, call.caller.access, paging))
+
+
+@routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
+async def show_conflict(call: Call) -> Json[Meta]:
+    """Show one conflict."""
+    permissions.require(call, call.path, Op.READ, no_conflict(call.path).message)
+    return answer(await bridge.run(_show, call.node, call.path, call.caller.access))
+
+
+def _list(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
+    found = node.repository.conflicts(paging.key)
+    shown = filter(None, (visible(node, one, access) for one in found))
+    page, last = paging.cut(shown, lambda one: one.path)
+    return ConflictsReply([_meta(node, one) for one in page], more=last is not None, next=last)
+
+
+def _show(node: Node, path: TreePath, access: rules.Access) -> Meta:
+    conflict = node.repository.conflict(path)
+    shown = None if conflict is None else visible(node, conflict, access)
+    if shown is None:
+        raise no_conflict(path)
+    return _meta(node, shown, is_whole=True)
+
+
+def visible(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | None:
+    """Return a conflict as the caller may see it; None if the caller may not know of it.
+
+    A conflict between a file and a folder is hidden if the caller may know of nothing in the
+    folder.
+    """
+    if paths.is_system(conflict.path) or not access.may(conflict.path, Op.READ):
+        return None
+    if not conflict.is_file_and_folder or access.is_everything:
+        return conflict
+    with node.repository.view() as view:
+        is_both = permissions.has_shown(access, view, conflict.path)
+    return (
+        msgspec.structs.replace(conflict, is_file_and_folder=is_both)
+        if conflict.sight.losers or is_both
+        else None
+    )
+
+
+def _meta(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
+    path, sight = conflict.path, conflict.sight
+    versions = (sight.winner, *sight.losers)
+    loser = _side(path, sight.losers[0]) if sight.losers else Side()
+    kind = sight.conflict_type
+    if kind is None or conflict.is_file_and_folder:
+        kind = _FILE_AND_FOLDER
+    return Meta(
+        path=path,
+        conflict_type=kind,
+        auto_winner="winner",
+        created_at=max(version.updated for version in versions),
+        winner=_side(path, sight.winner),
+        loser=loser,
+        versions=[_version(node, conflict, version) for version in versions],
+        etag=etag_headers.etag(node, path, conflict.entry),
+        base=_base(node, path, versions, is_whole=is_whole),
+    )
+
+
+def _base(
+    node: Node, path: TreePath, versions: Sequence[Version], *, is_whole: bool
+) -> Ancestor | None:
+    """Return the common ancestor of all versions but deletions; None if it is not known.
+
+    With ``is_whole``, its bytes are searched in the history of the path, for a link to them.
+    """
+    bases = {version.base for version in versions if not version.deleted}
+    known = bases.pop() if len(bases) == 1 else b""
+    if not known:
+        return None
+    return Ancestor(known.hex(), _base_href(node, path, known) if is_whole else None)
+
+
+def _base_href(node: Node, path: TreePath, known: bytes) -> str | None:
+    past = history(node.repository, path)
+    versions = [step.version for step in past.steps]
+    versions += [one.version for one in past.past]
+    for version in versions:
+        if version.content.hash == known and version.kind == Kind.FILE:
+            return _href(path, version.id)
+    return None
+
+
+def _href(path: TreePath, version_id: str) -> str:
+    return f"/files{quote(path)}?version={version_id}"
+
+
+def _side(path: TreePath, version: Version) -> Side:
+    if version.deleted:
+        return Side(virtual_time=version.updated, node_id=version.node)
+    return Side(
+        hash=etag_headers.identity(path, version),
+        virtual_time=version.updated,
+        node_id=version.node,
+        size=version.content.size,
+        content_type=version.media_type or None,
+    )
+
+
+def _version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
+    path = conflict.path
+    # Equal ones are shown as one, so who deletes it deletes them all.
+    equal = tuple(v for v in conflict.entry.versions if is_same_state(v, version))
+    has_bytes = not version.deleted and version.kind == Kind.FILE
+    return VersionMeta(
+        id=version.id,
+        kind=Kind(version.kind).name.lower(),
+        deleted=version.deleted,
+        size=version.content.size,
+        content_hash=version.content.hash.hex(),
+        content_type=version.media_type or None,
+        target=version.target or None,
+        node_id=version.node,
+        updated_at=version.updated,
+        mtime=version.mtime // 1_000_000,
+        is_winner=version is conflict.sight.winner,
+        href=_href(path, version.id) if has_bytes else None,
+        etag=etag_headers.etag(node, path, Entry(equal)),
+        mtime_ns=version.mtime,
+        executable=version.executable,
+        node_name=node.member.names().get(version.node),
+        author=node.files.authors.of(version),
+    )
+
+
+@routes.add(
+    "POST",
+    "/sync/conflicts/{path:path}",
+    access=Access.USER,
+    request=PickRequest,
+    errors=(ConflictError, PreconditionError),
+    parameters=(ID, _IF_MATCH),
+    sees=Revisions.PRESENT,
+)
+async def pick_version(call: Call) -> Json[ResolvedReply]:
+    """Resolve a conflict, without a body in favour of the winner; or undo that."""
+    body = await call.bytes(limits.MAX_JSON)
+    request = call.parse(body, PickRequest) if body.strip() else PickRequest()
+    resolves = request.pick is not None or request.keep_both is not None
+    is_new = request.keep_both is not None or request.undo is not None
+    gives_up = request.give_up is not None and not (is_new and not request.give_up)
+    if resolves + gives_up + (request.undo is not None) > 1:
+        raise BadRequestError("pick a version, or give one up, or undo: one at a time")
+    if request.undo is not None:
+        return await _decide(call, await undoing(call, call.path, request.undo))
+    if request.give_up is not None and gives_up:
+        decision = giving_up(call, call.path, request.give_up)
+        return await _decide(call, decision, given_up=request.give_up)
+    return await _pick(call, request.pick, request.keep_both)
+
+
+@routes.add(
+    "POST",
+    "/sync/resolve/{path:path}",
+    access=Access.USER,
+    request=ResolveRequest,
+    errors=(ConflictError, PreconditionError),
+    parameters=(ID, _IF_MATCH),
+    sees=Revisions.PRESENT,
+)
+async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
+    """Resolve a conflict."""
+    body = await call.bytes(limits.MAX_JSON)
+    return await _pick(call, call.parse(body, ResolveRequest).pick if body.strip() else None)
+
+
+@routes.add(
+    "POST",
+    "/sync/dismiss/{path:path}",
+    access=Access.USER,
+    errors=(ConflictError, PreconditionError),
+    parameters=(ID, _IF_MATCH),
+    sees=Revisions.PRESENT,
+)
+async def dismiss(call: Call) -> Json[DismissedReply]:
+    """Resolve a conflict in favour of the winner."""
+
+    def reply(done: Decided) -> DismissedReply:
+        return DismissedReply(
+            dismissed=True, path=call.path, version=done.version.id, kept=done.kept
+        )
+
+    return await _carry_out(call, picking(call, call.path), reply)
+
+
+async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
+    if pick is not None and pick not in _WORDS and not _VERSION_ID.match(pick):
+        raise BadRequestError("pick must be winner, loser or the id of a version")
+    said = pick or ("winner" if name is None else None)
+    return await _decide(call, picking(call, call.path, pick, name), pick=said)
+
+
+class Decided(msgspec.Struct, frozen=True):
+    """What a decision did."""
+
+    version: Version  # what readers see from now on
+    kept: list[Kept]  # what was given up, and how each comes back
+    copies: list[BesideCopy] = []  # the versions that are beside the path now
+    resolved: bool = True  # whether the path is not in conflict any more
+
+
+Decision: TypeAlias = Callable[[Draft], Decided]
+
+
+async def _decide(call: Call, decision: Decision, **said: str | None) -> Json[ResolvedReply]:
+    def reply(done: Decided) -> ResolvedReply:
+        return ResolvedReply(
+            resolved=done.resolved,
+            path=call.path,
+            version=done.version.id,
+            etag=etag_headers.version_etag(call.node, call.path, done.version),
+            kept=done.kept,
+            copies=done.copies,
+            **said,
+        )
+
+    return await _carry_out(call, decision, reply)
+
+
+async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], T]) -> Json[T]:
+    path = call.path
+    permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
+    headers = dict(call.request.scope["headers"])
+    tags = etag_headers.conditions(call.node, path, headers).if_match
+
+    def operation(draft: Draft) -> Decided:
+        entry = draft.entry(to_key(path))
+        if isinstance(tags, tuple) and (entry is None or entry.context not in tags):
+            raise PreconditionError(f"{path} is not what If-Match names; nothing was changed")
+        return decision(draft)
+
+    return await call.commit(
+        lambda by: call.node.repository.commit(operation, by), lambda done: answer(reply(done))
+    )
+
+
+@routes.add(
+    "POST",
+    "/sync/conflicts",
+    access=Access.USER,
+    request=SettleRequest,
+    sees=Revisions.PRESENT,
+    parameters=(ID,),
+)
+async def resolve_many(call: Call) -> Json[SettledReply]:
+    """Resolve many conflicts in the same way, or undo that, each for itself."""
+    permissions.require_login(call)
+    request = await call.body(SettleRequest, limits.MAX_BLOBS_JSON)
+    steps, more = Steps(call, Settled), False
+    if request.undo is None:
+        places, more = await _first_places(call, request)
+        how = (None, "") if request.pick == "both" else (request.pick, None)
+        await steps.recall(places)
+        begun: _Begun = [
+            (path, steps.commit(path, partial(_decide_one, call, path, picking(call, path, *how))))
+            for path in places
+        ]
+    else:
+        if any((request.pick, request.paths, request.prefix)):
+            raise BadRequestError("undo names the paths itself, and picks nothing")
+        begun = await _undo(call, steps, request.undo)
+    items = [await _settled(path, future) for path, future in begun]
+    return answer(SettledReply(items, more))
+
+
+async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _Begun:
+    if len(wanted) > limits.MAX_PAGE:
+        raise TooLargeError(f"at most {limits.MAX_PAGE} paths are settled at a time")
+    begun: _Begun = []
+    versions = {paths.parse(path): wanted[path] for path in wanted}
+    await steps.recall(versions)
+    for path, version_id in versions.items():
+        if path in steps.done:
+            begun.append((path, steps.again(path)))
+            continue
+        try:
+            decision = await undoing(call, path, version_id)
+            begun.append((path, steps.commit(path, partial(_decide_one, call, path, decision))))
+        except AeorError as error:
+            begun.append((path, error))
+    return begun
+
+
+def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) -> Settled:
+    """Carry out a decision, and return what the answer says of it."""
+    done = decision(draft)
+    return Settled(
+        path=path,
+        resolved=done.resolved,
+        version=done.version.id,
+        etag=etag_headers.version_etag(call.node, path, done.version),
+        kept=done.kept,
+        copies=done.copies,
+    )
+
+
+async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Settled:
+    """Wait for a decision, and return what the answer says of it."""
+    try:
+        if isinstance(begun, AeorError):
+            raise begun
+        return await bridge.await_result(begun)
+    except ReadOnlyError:
+        raise
+    except AeorError as error:
+        return Settled(path=path, resolved=False, error=error.message, code=error.code)
+
+
+async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
+    """Return `_places` as they were when the request first came: a repeat tells of the same."""
+    places = await bridge.run(_places, call, request)
+    if request.prefix is None:
+        return places
+    choice = Steps(call, tuple[list[TreePath], bool])
+    await choice.recall([_CHOICE])
+    return await bridge.await_result(choice.commit(_CHOICE, lambda _: places))
+
+
+def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
+    """Return the paths to resolve, and whether the folder has more conflicts than that."""
+    if request.pick is None:
+        raise InvalidFieldError("say what to pick, or what to undo")
+    if (request.paths is None) == (request.prefix is None):
+        raise BadRequestError("name the paths, or a prefix")
+    if request.paths is not None:
+        if len(request.paths) > limits.MAX_PAGE:
+            raise TooLargeError(f"at most {limits.MAX_PAGE} paths are settled at a time")
+        return list(dict.fromkeys(map(paths.parse, request.paths))), False
+    folder = paths.parse(request.prefix or "")
+    node, access = call.node, call.caller.access
+    found = (
+        conflict.path
+        for conflict in node.repository.conflicts()
+        if paths.is_inside(conflict.path, folder) and visible(node, conflict, access) is not None
+    )
+    return list(islice(found, limits.MAX_PAGE)), next(found, None) is not None
+
+
+def picking(
+    call: Call, path: TreePath, pick: str | None = None, name: str | None = None
+) -> Decision:
+    """Return the decision for a version, by default the winner.
+
+    The others are given up; with a ``name``, which may be empty, they are saved beside the path.
+    """
+    access = call.caller.access
+
+    def pick_one(draft: Draft) -> tuple[Version, list[Copy]]:
+        if not access.may(path, Op.UPDATE):
+            raise no_conflict(path)
+        _require_asked(call, draft, path)
+        if name is not None:
+            return keep_both(draft, path, name, pick, access)
+        return resolve(draft, path, pick or "winner", access), []
+
+    def decide(draft: Draft) -> Decided:
+        (version, copies), kept = noting(draft, path, pick_one, access)
+        return Decided(version, kept, _beside(copies))
+
+    return decide
+
+
+def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
+    """Return the decision against one version that readers do not see."""
+
+    def decide(draft: Draft) -> Decided:
+        _require_asked(call, draft, path)
+        version, kept = noting(
+            draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
+        )
+        sight = draft.live(path)
+        return Decided(version, kept, resolved=sight is None or not sight.losers)
+
+    return decide
+
+
+async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
+    """Return the decision to bring back the conflict that a version resolved.
+
+    This node may never have had the bytes of its versions; then it asks its peers.
+    """
+    node, access = call.node, call.caller.access
+    unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} settled")
+    permissions.require(call, path, Op.UPDATE, unknown.message)
+
+    def find() -> Settlement | None:
+        with node.repository.view() as view:
+            return find_settlement(view, path, version_id)
+
+    known = await bridge.run(find)
+    if known is None:
+        raise unknown
+    files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
+    contents = [file.content for file in files]
+    await node.member.past.bring(contents)
+    await bridge.run(check_here, node.repository, contents)
+
+    def decide(draft: Draft) -> Decided:
+        if not access.may(path, Op.UPDATE):
+            raise unknown
+        entry = draft.entry(to_key(path))
+        version, copies = undo(draft, path, version_id, known, access)
+        # What resolved the conflict is given up, unless it is one of the versions that are back.
+        resolving = None if entry is None else entry.version(version_id)
+        gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
+        return Decided(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
+
+    return decide
+
+
+def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
+    """Refuse to decide where a policy says that nobody has to.
+
+    A file and a folder of one name are a conflict all the same.
+    """
+    if not call.node.repository.policies.at(path).asks and not draft.has_inside(to_key(path)):
+        raise no_conflict(path)
+
+
+def _beside(copies: list[Copy]) -> list[BesideCopy]:
+    return [BesideCopy(copy.path, copy.version.id) for copy in copies]

@@ -1,1 +1,0 @@
-"""Endpoints that list conflicts and resolve them."""

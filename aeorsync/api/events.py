@@ -1,0 +1,347 @@
+"""``GET /system/events``: streams changes of files to clients as they happen.
+
+Events about files come from the feed, and the id of an event is a row of the feed. A client that
+connects again with ``Last-Event-ID`` gets the events that it missed. If the feed does not reach
+back that far, or the id is not of this database, it gets a ``reset`` and must list everything
+again. The bus only wakes the stream, which then reads the feed; so a slow client misses nothing
+and costs no memory.
+
+A client that begins anew may ask for the last events before it connected. The feed has them, also
+after a restart.
+
+Events about sync cycles, tasks and the like are in no feed. They do not move the client's
+position, and a client that was not connected misses them.
+
+A caller with rules gets events about the paths that it may read, and those about the stream itself
+(greeting, heartbeat, reset), but no others. Its event ids are encrypted (`api.request.positions`).
+"""
+
+import re
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import closing
+from dataclasses import dataclass
+from itertools import chain, islice
+from weakref import WeakKeyDictionary
+
+from starlette.responses import Response
+
+from aeorsync import __version__
+from aeorsync.api.file_events import (
+    CONFLICT,
+    CREATED,
+    DELETED,
+    FileEvent,
+    Teller,
+    print_place,
+    read_past,
+    wrap,
+)
+from aeorsync.api.operations.stats import recent_figures
+from aeorsync.api.request import permissions
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.request.positions import FeedPositions
+from aeorsync.api.state.bulletins import Bulletin, LinksUsed
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
+from aeorsync.api.web.sse import (
+    PULSES,
+    EventStream,
+    Watch,
+    print_event,
+    print_mark,
+    pulse_of,
+    require_room,
+)
+from aeorsync.core.auth.access import Op
+from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, parse, to_key
+from aeorsync.errors import BadRequestError
+from aeorsync.runtime import bridge
+from aeorsync.runtime.concurrency.bus import Bus
+from aeorsync.storage.commit.writer import Committed
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import Change
+from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire.event_kinds import KINDS, OF_AEORDB, OF_AEORDB_BEGIN
+from aeorsync.wire.peers import Heartbeat
+
+_MARK = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
+"""Row of the feed, and the epoch it was numbered in (`Repository.epoch`)."""
+MAX_PAST = 500
+"""Past events that a client may ask for."""
+_LOST = -1
+"""Stands for a position that is not in the feed."""
+_tellers: WeakKeyDictionary[Bus[Committed], Teller] = WeakKeyDictionary()
+
+routes = Routes()
+
+
+@dataclass(frozen=True, slots=True)
+class _Filter:
+    """Chooses the events that a client asks for and may get."""
+
+    kinds: frozenset[str] | None  # types of events; None for all
+    folder: TreePath | None  # only events about paths in this folder; None for all events
+    places: FeedPositions  # encrypts event ids for the caller, and has its access
+
+    @classmethod
+    def read(cls, call: Call) -> "_Filter":
+        """Read the filter of a request; refuse one that no event can ever pass."""
+        query = Query(call.request.scope["query_string"])
+        kinds = query.text("events")
+        prefix = query.text("path_prefix")
+        return cls(
+            kinds=None if kinds is None else frozenset(map(_kind, kinds.split(","))),
+            folder=parse(prefix) if prefix else None,
+            places=permissions.positions_of(call),
+        )
+
+    @property
+    def hears_all(self) -> bool:
+        """Whether the caller has no rules."""
+        return self.places.access.is_everything
+
+    def takes(self, kind: str) -> bool:
+        """Whether the client asks for events of a type."""
+        return self.kinds is None or kind in self.kinds
+
+    def takes_pathless(self, kind: str) -> bool:
+        """Whether the client asks for events of a type that is about no path."""
+        return self.folder is None and self.takes(kind)
+
+    def may_take(self, row: Change) -> bool:
+        """Whether the client may get an event that a row of the feed makes."""
+        if is_system_key(row.key):
+            return self.hears_all and self.folder in {None, ROOT}
+        kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
+        return any(map(self.takes, kinds)) and self.has(from_key(row.key))
+
+    def choose(self, news: FileEvent) -> bytes | None:
+        """Return an event with the paths that the client gets; None if there are none."""
+        if not self.takes(news.kind):
+            return None
+        if self.hears_all and self.folder in {None, ROOT}:
+            return news.printed
+        mark = self.mark(news.seq, news.epoch)
+        root = "" if news.head is None else self.places.at(news.head, news.epoch)
+        data = news.chosen(self.has, self.places.access.may_know, mark, root)
+        return None if data is None else print_event(news.kind, data, mark)
+
+    def mark(self, seq: int, epoch: int) -> str:
+        """Return the event id for a row of the feed."""
+        return print_place(seq, epoch) if self.hears_all else self.places.encrypt_row(seq, epoch)
+
+    def row(self, repository: Repository, text: str) -> int:
+        """Return the row that an event id names; `_LOST` if the stream cannot go on from it."""
+        place = _parse(text) if self.hears_all else self.places.open_row(text)
+        if place is None:
+            return _LOST
+        seq, epoch = place
+        return seq if repository.has_feed_since(epoch, seq) else _LOST
+
+    def has(self, path: TreePath) -> bool:
+        """Whether the client asks for events about a path, and may get them."""
+        is_here = self.folder is None or is_inside(path, self.folder)
+        return is_here and self.places.access.may(path, Op.READ)
+
+
+@routes.add(
+    "GET",
+    "/system/events",
+    access=Access.USER,
+    media=("text/event-stream",),
+    is_for_pages=True,
+    tells=(PULSES,),
+    parameters=(
+        PULSES,
+        Parameter("events", {"type": "string"}, "Types to hear of, separated by commas."),
+        Parameter("path_prefix", {"type": "string"}, "Only what lies in this folder."),
+        Parameter(
+            "last",
+            {"type": "integer", "minimum": 0, "maximum": MAX_PAST},
+            "So many past events first; none when the stream goes on after an event id.",
+        ),
+        Parameter("last_event_id", {"type": "string"}, "As the header."),
+        Parameter("Last-Event-ID", {"type": "string"}, "Number of the last event had.", "header"),
+    ),
+)
+async def listen(call: Call) -> Response:
+    """Stream what happens to files, as server-sent events."""
+    require_room(call)
+    permissions.require_login(call)
+    query = Query(call.request.scope["query_string"])
+    wanted = _Filter.read(call)
+    if wanted.folder is not None and "*" in wanted.folder:
+        await bridge.run(_require_folder, call, wanted.folder)
+    # Some `EventSource` libraries send the last event id as a parameter, in either spelling.
+    stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
+    since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
+    position = None if since is None else await bridge.run(wanted.row, call.node.repository, since)
+    past = min(query.whole("last", 0, 0) or 0, MAX_PAST) if position is None else 0
+    return EventStream(_stream(call, wanted, position, past), pulse_of(call))
+
+
+def _kind(text: str) -> str:
+    """Return the type of events that a text names."""
+    kind = text.strip()
+    if kind and kind not in (*KINDS, *OF_AEORDB) and not kind.startswith(OF_AEORDB_BEGIN):
+        known = ", ".join(KINDS)
+        raise BadRequestError(f"there are no events {kind[:40]!r}, only {known}")
+    return kind
+
+
+def _require_folder(call: Call, folder: TreePath) -> None:
+    """Refuse a pattern in the place of a folder, since nothing would ever match. Blocking."""
+    with call.node.repository.view() as view:
+        is_there = view.live_data(to_key(folder)) is not None
+        is_there = is_there or next(view.walk(folder), None) is not None
+    if not (is_there and call.caller.access.may_know(folder)):
+        text = (
+            f"path_prefix is a folder, not a pattern like {folder[:80]!r}; POST /query takes one"
+        )
+        raise BadRequestError(text)
+
+
+def _parse(text: str) -> tuple[int, int] | None:
+    """Return the row and the epoch in an event id of `print_place`; None for any other text."""
+    match = _MARK.match(text)
+    return None if match is None else (int(match[1]), int(match[2], 16))
+
+
+async def _stream(
+    call: Call, wanted: _Filter, position: int | None, past: int
+) -> AsyncGenerator[bytes, None]:
+    # Listen first, then read the head, so that no commit between the two is missed.
+    with call.node.bus.listen(limit=1) as listener:
+        watch = Watch(call, listener)
+        reader = _Reader(call, wanted, position)
+        yield reader.greeting()
+        for event in [reader.reset()] if position == _LOST else await reader.past(past):
+            yield event
+        while True:
+            for event in chain(await reader.news(), reader.cycles(), reader.bulletins()):
+                yield event
+            turn = await watch.turn(waits=not reader.is_behind)
+            if turn is None:
+                return
+            if turn.pulse is not None:
+                yield turn.pulse
+            if turn.beat is not None:
+                yield reader.beat(turn.beat)
+                for event in await reader.figures():
+                    yield event
+
+
+class _Reader:
+    """Makes the events for one client, and keeps its position in the feed."""
+
+    def __init__(self, call: Call, wanted: _Filter, position: int | None) -> None:
+        node = self._node = call.node
+        self._sees_all = call.caller.is_root and call.caller.access.is_everything
+        self._wanted = wanted
+        self._teller = _teller(node)
+        self._cycle = node.tally.number
+        self._bulletin = node.bulletins.number
+        self._position = node.repository.head.seq if position in {None, _LOST} else position
+
+    def greeting(self) -> bytes:
+        """Return the first event; if the client does not want it, a comment with the position."""
+        if not self._wanted.takes_pathless("server_ready"):
+            return print_mark(self._mark(self._position))
+        now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
+        payload = {
+            "status": "ready",
+            "version": __version__,
+            "startup_time": started_ms,
+            "uptime_ms": max(0, now_ms - started_ms),
+        }
+        return self._print("server_ready", now_ms, payload)
+
+    async def past(self, count: int) -> list[bytes]:
+        """Return the last events before the client's position, oldest first, and the position."""
+        if not count:
+            return []
+        wanted, repository = self._wanted, self._node.repository
+
+        def read() -> list[bytes]:
+            found = read_past(repository, self._position, wanted.may_take, wanted.choose)
+            with closing(found):
+                return list(islice(found, count))
+
+        events = await bridge.run(read)
+        return [*reversed(events), print_mark(self._mark(self._position))]
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the feed has more."""
+        return self._position < self._node.repository.head.seq
+
+    async def news(self) -> Iterable[bytes]:
+        """Read the next page of the feed, and return its events for the client.
+
+        Each event is printed when it is sent, so a slow client costs no memory.
+        """
+        if not self.is_behind:
+            return ()
+        page = await self._teller.page(self._position)
+        if page is None:
+            self._position = self._node.repository.head.seq
+            return (self.reset(),)
+        self._position = page.end
+        return filter(None, map(self._wanted.choose, page.news))
+
+    def cycles(self) -> list[bytes]:
+        """Return events about the sync cycles that ended since the last call."""
+        after, self._cycle = self._cycle, self._node.tally.number
+        if after == self._cycle or not self._wanted.hears_all:
+            return []
+        return [
+            self._print(event.kind, event.at_ms, event.payload)
+            for event in self._node.tally.told
+            if event.number > after and self._wanted.takes_pathless(event.kind)
+        ]
+
+    def bulletins(self) -> list[bytes]:
+        """Return the bulletins since the last call that the client may hear."""
+        found = self._node.bulletins.after(self._bulletin)
+        self._bulletin = self._node.bulletins.number
+        return [
+            self._print(one.kind, one.at_ms, one.payload) for one in found if self._may_hear(one)
+        ]
+
+    def _may_hear(self, one: Bulletin) -> bool:
+        """Whether a bulletin is for the client: one about a path, or as root without rules."""
+        if isinstance(one.payload, LinksUsed):
+            return self._wanted.takes(one.kind) and self._wanted.has(one.payload.links[0].path)
+        return self._sees_all and self._wanted.takes_pathless(one.kind)
+
+    async def figures(self) -> list[bytes]:
+        """Return an event with the figures of the node; only for root without rules."""
+        if not (self._sees_all and self._wanted.takes_pathless("metrics")):
+            return []
+        figures = await recent_figures(self._node)
+        return [self._print("metrics", self._node.wall.now_ms(), figures)]
+
+    def _mark(self, seq: int) -> str:
+        return self._wanted.mark(seq, self._node.repository.epoch)
+
+    def reset(self) -> bytes:
+        """Return the event that says that events were missed; no filter hides it."""
+        reason = "events were missed that can no longer be told; list everything again"
+        return self._print("reset", self._node.wall.now_ms(), {"reason": reason})
+
+    def beat(self, beat: Heartbeat) -> bytes:
+        """Return the heartbeat; if the client does not want it, a comment with the position."""
+        if not self._wanted.takes_pathless("heartbeat"):
+            return print_mark(self._mark(self._position))
+        return self._print("heartbeat", beat.clock.construct_time, beat)
+
+    def _print(self, kind: str, now_ms: int, payload: object) -> bytes:
+        data = wrap(kind, self._mark(self._position), now_ms, payload)
+        return print_event(kind, data, self._mark(self._position))
+
+
+def _teller(node: Node) -> Teller:
+    teller = _tellers.get(node.bus)
+    if teller is None:
+        teller = _tellers[node.bus] = Teller(node.repository, node.wall)
+    return teller

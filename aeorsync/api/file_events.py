@@ -1,0 +1,404 @@
+"""Turns rows of the feed into events for clients.
+
+    row of the feed                event
+    ---------------                -----
+    a path was written             entries_created, also if it existed before
+      ... and is in conflict       conflicts_created, before the other event
+    a path was deleted             entries_deleted
+    a snapshot or fork was made    versions_created; before a restore also versions_restored
+      ... was deleted              versions_deleted; by a promotion versions_promoted
+      ... was renamed or written   no event
+    other system records           no event
+
+Consecutive rows of the same type make one event, or several if its line would be too long. Its
+number is that of the last row, so a client that has an event has everything up to its number.
+
+``conflicts_created`` has the number of the event before it: a client that resumes from there gets
+events twice rather than never. If one row makes two events, the first has the number of the row
+before, for the same reason.
+"""
+
+import asyncio
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import groupby, islice
+
+import msgspec
+
+from aeorsync.api.web.sse import print_event
+from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.versions import Kind
+from aeorsync.runtime import bridge
+from aeorsync.runtime.clock import WallClock
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import Change, Head
+from aeorsync.storage.tree.snapshot_records import (
+    SNAPSHOTS,
+    Fork,
+    ReadContent,
+    Snapshot,
+    is_record_key,
+    read_record,
+)
+from aeorsync.storage.tree.views import View, is_system_key
+from aeorsync.wire.event_kinds import MAX_LISTED
+
+PAGE_ROWS = 500
+_PAGES = 64
+_ROWS = 4 * PAGE_ROWS
+"""Pages, and rows on all of them, that are kept for streams that reach the same position. Rows are
+limited, because a client that was away for long reads full pages that no other stream reads."""
+CREATED = "entries_created"
+DELETED = "entries_deleted"
+CONFLICT = "conflicts_created"
+MAX_BACK = 10 * PAGE_ROWS
+"""Rows at the end of the feed in which past events are looked for."""
+MAX_INSIDE = 1000
+"""Paths in a folder that are searched for one that the client may know of."""
+
+
+_encode = msgspec.json.Encoder().encode
+
+
+_SNAPSHOTS = to_key(SNAPSHOTS)
+
+
+class EntryTold(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One path in an event; only the path is always there.
+
+    Attributes:
+        path: The path.
+        entry_type: ``file``, ``directory`` or ``symlink``.
+        content_type: Media type of a file.
+        size: Bytes.
+        hash: BLAKE3 of the whole content, hex; empty for a folder.
+        created_at: Milliseconds since the Unix epoch.
+        updated_at: Milliseconds since the Unix epoch.
+        mode: Permission bits for a copy, three octal digits; absent for a symlink.
+    """
+
+    path: TreePath
+    entry_type: str | msgspec.UnsetType = msgspec.UNSET
+    content_type: str | msgspec.UnsetType | None = msgspec.UNSET
+    size: int | msgspec.UnsetType = msgspec.UNSET
+    hash: str | msgspec.UnsetType = msgspec.UNSET
+    created_at: int | msgspec.UnsetType = msgspec.UNSET
+    updated_at: int | msgspec.UnsetType = msgspec.UNSET
+    mode: str | msgspec.UnsetType = msgspec.UNSET
+
+
+class Entries(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The payload of an event about paths.
+
+    Attributes:
+        entries: The paths.
+        root_hash: The ``root_hash`` of the changes up to here, as ``POST /sync/diff`` answers it:
+            who has that has all of this. Absent if there are later changes already.
+    """
+
+    entries: tuple[EntryTold, ...]
+    root_hash: str = ""
+
+
+class Envelope(msgspec.Struct, frozen=True):
+    """The data of an event.
+
+    Attributes:
+        event_id: The same as the ``id`` of the event, to resume after it.
+        event_type: Type of the event.
+        timestamp: When the event was made, in milliseconds since the Unix epoch.
+        user_id: Always ``system``: the feed does not record users.
+        payload: Data of the event; its type depends on ``event_type``.
+    """
+
+    event_id: str
+    event_type: str
+    timestamp: int
+    user_id: str
+    payload: object
+
+
+def print_place(seq: int, epoch: int) -> str:
+    """Return the event id for a row of the feed and the epoch in which it was numbered."""
+    return f"{seq}-{epoch:x}"
+
+
+def wrap(kind: str, place: str, now_ms: int, payload: object) -> bytes:
+    """Return the data of an event, on one line."""
+    return _encode(Envelope(place, kind, now_ms, "system", payload))
+
+
+class VersionTold(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One snapshot or fork in an event.
+
+    Attributes:
+        name: Its name.
+        version_type: ``snapshot`` or ``fork``.
+        root_hash: Root of its tree; of a fork the one it began with.
+        id: Its id; absent in ``versions_restored``.
+        created_at: Milliseconds since the Unix epoch; absent in ``versions_restored``.
+    """
+
+    name: str
+    version_type: str
+    root_hash: str
+    id: str | msgspec.UnsetType = msgspec.UNSET
+    created_at: int | msgspec.UnsetType = msgspec.UNSET
+
+
+@dataclass(frozen=True)
+class FileEvent:
+    """One event about paths."""
+
+    seq: int  # row of the feed that the client has reached once it has this event
+    epoch: int  # epoch in which the rows were numbered
+    kind: str
+    # When the feed was read, in milliseconds since the Unix epoch. A past event has the time of
+    # the change.
+    now_ms: int
+    # The paths it is about; empty for an event about snapshots and forks.
+    entries: tuple[EntryTold, ...] = ()
+    versions: tuple[VersionTold, ...] = ()  # the snapshots and forks it is about
+    # For files in conflict with a folder of the same path: paths in that folder.
+    inside: Mapping[TreePath, tuple[TreePath, ...]] = field(default_factory=dict)
+    head: Head | None = None  # the state that these changes led to; None if there are later ones
+
+    @cached_property
+    def printed(self) -> bytes:
+        """The whole event as bytes; printed once for all streams."""
+        root = "" if self.head is None else self.head.root.hex()
+        payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
+        data = wrap(self.kind, self.place, self.now_ms, payload)
+        return print_event(self.kind, data, self.place)
+
+    @property
+    def place(self) -> str:
+        """The event id (`print_place`)."""
+        return print_place(self.seq, self.epoch)
+
+    def chosen(
+        self,
+        is_wanted: Callable[[TreePath], bool],
+        may_know: Callable[[TreePath], bool],
+        place: str,
+        root_hash: str,
+    ) -> bytes | None:
+        """Return the event as JSON with only some of its paths; None if none is left.
+
+        A conflict between a file and a folder is left out if the client ``may_know`` of nothing in
+        the folder. ``place`` and ``root_hash`` are the event id and `head` as this client may see
+        them.
+        """
+        chosen = tuple(
+            entry
+            for entry in self.entries
+            if is_wanted(entry.path)
+            and (entry.path not in self.inside or any(map(may_know, self.inside[entry.path])))
+        )
+        payload = Entries(chosen, root_hash)
+        return wrap(self.kind, place, self.now_ms, payload) if chosen else None
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """The events for some rows of the feed."""
+
+    news: list[FileEvent]
+    end: int  # the last row that was read
+
+
+class Teller:
+    """Reads the feed for all streams of a node, once for all streams at the same position."""
+
+    def __init__(self, repository: Repository, wall: WallClock) -> None:
+        self._repository = repository
+        self._wall = wall
+        self._lock = asyncio.Lock()
+        self._pages: dict[int, Page] = {}
+        self._rows = 0
+
+    async def page(self, after: int) -> Page | None:
+        """Return the page after a row; None if the feed does not reach back to it."""
+        async with self._lock:
+            page = self._pages.get(after)
+            if page is None:
+                page = await bridge.run(read_page, self._repository, after, self._wall.now_ms())
+                if page is not None and page.end > after:
+                    self._remember(after, page)
+        return page
+
+    def _remember(self, after: int, page: Page) -> None:
+        self._pages[after] = page
+        self._rows += page.end - after
+        while len(self._pages) > _PAGES or self._rows > _ROWS:
+            oldest = next(iter(self._pages))
+            self._rows -= self._pages.pop(oldest).end - oldest
+
+
+def read_page(repository: Repository, after: int, now_ms: int) -> Page | None:
+    """Read at most `PAGE_ROWS` rows after a row; None when there is a gap. Blocking."""
+    with repository.view() as view:
+        head = view.head
+        rows = [row for row in repository.changes(after, PAGE_ROWS) if row.seq <= head.seq]
+        if after < head.seq and (not rows or rows[0].seq != after + 1):
+            return None
+        items = [item for row in rows for item in _row_items(view, repository, row)]
+    news = list(_group(items, after, now_ms, repository.epoch))
+    end = rows[-1].seq if rows else after
+    if news and end == head.seq:
+        news[-1] = replace(news[-1], head=head)
+    return Page(news, end)
+
+
+def read_past(
+    repository: Repository,
+    last: int,
+    may_take: Callable[[Change], bool],
+    choose: Callable[[FileEvent], bytes | None],
+) -> Generator[bytes, None, None]:
+    """Yield what the client gets of the events up to a row of the feed, latest first. Blocking.
+
+    Each path makes one event, which has the time of its last change.
+
+    ``choose`` returns an event as the client gets it, or None.
+    """
+    told: set[bytes] = set()
+    with repository.view() as view:
+        for stop in range(last, max(0, last - MAX_BACK), -PAGE_ROWS):
+            after = max(0, stop - PAGE_ROWS)
+            for row in reversed(repository.changes(after, stop - after)):
+                if row.key in told or not may_take(row):
+                    continue
+                told.add(row.key)
+                entry = view.entry(row.key)
+                if entry is not None:
+                    at_ms = visible_versions(entry).winner.updated
+                    items = _row_items(view, repository, row)
+                    events = _group(items, row.seq - 1, at_ms, repository.epoch)
+                    yield from filter(None, map(choose, reversed(list(events))))
+
+
+@dataclass(frozen=True, slots=True)
+class _RowItem:
+    """One item of an event, made from one row of the feed."""
+
+    seq: int
+    kind: str
+    entry: EntryTold | None
+    is_conflict: bool = False
+    inside: tuple[TreePath, ...] = ()
+    version: VersionTold | None = None
+
+
+def _row_items(view: View, repository: Repository, row: Change) -> Iterator[_RowItem]:
+    if is_system_key(row.key):
+        for kind, version in tell(view, repository.read, row):
+            yield _RowItem(row.seq, kind, None, version=version)
+    elif (item := _file_item(view, repository, row)) is not None:
+        yield item
+
+
+def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | None:
+    path = from_key(row.key)
+    if not row.now:
+        gone = EntryTold(path, _word(row.was)) if row.was else None
+        return None if gone is None else _RowItem(row.seq, DELETED, gone)
+    entry = view.entry(row.key)
+    sight = None if entry is None else repository.shown(path, visible_versions(entry))
+    if sight is None or not sight.is_live:
+        return None  # it was deleted since, and a later row makes that event
+    winner = sight.winner
+    inside: tuple[TreePath, ...] = ()
+    if winner.kind != Kind.DIRECTORY and not sight.losers:
+        inside = tuple(from_key(key) for key, _ in islice(view.walk(path), MAX_INSIDE))
+    is_conflict = bool(sight.losers or inside)
+    return _RowItem(row.seq, CREATED, _describe(path, sight), is_conflict, inside)
+
+
+def _describe(path: TreePath, sight: Visible) -> EntryTold:
+    version = sight.winner
+    return EntryTold(
+        path=path,
+        entry_type=_word(version.kind),
+        content_type=version.media_type or None,
+        size=version.content.size,
+        hash=version.content.hash.hex(),
+        created_at=version.created,
+        updated_at=version.updated,
+        mode=msgspec.UNSET if version.kind == Kind.SYMLINK else f"{version.mode:o}",
+    )
+
+
+def _short(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
+    """Yield items in groups, each of which fits into the line of an event."""
+    group: list[_RowItem] = []
+    size = 0
+    for item in items:
+        own = len(_encode(item.entry or item.version)) + 1
+        if group and size + own > MAX_LISTED:
+            yield group
+            group, size = [], 0
+        group.append(item)
+        size += own
+    yield group
+
+
+def _group(found: Iterable[_RowItem], after: int, now_ms: int, epoch: int) -> Iterator[FileEvent]:
+    same = (group for _, group in groupby(found, lambda item: item.kind))
+    groups = [group for items in same for group in _short(items)]
+    for at, items in enumerate(groups):
+        entries = tuple(item.entry for item in items if item.entry is not None)
+        versions = tuple(item.version for item in items if item.version is not None)
+        conflicts = tuple(
+            EntryTold(item.entry.path) for item in items if item.entry and item.is_conflict
+        )
+        if conflicts:
+            inside = {item.entry.path: item.inside for item in items if item.entry and item.inside}
+            yield FileEvent(after, epoch, CONFLICT, now_ms, conflicts, inside=inside)
+        is_half = at + 1 < len(groups) and groups[at + 1][0].seq == items[-1].seq
+        after = items[-1].seq - is_half
+        yield FileEvent(after, epoch, items[0].kind, now_ms, entries, versions)
+
+
+def _word(kind: int) -> str:
+    return Kind(kind).name.lower()
+
+
+class Versions(msgspec.Struct, frozen=True):
+    """The payload of an event about snapshots or forks."""
+
+    versions: tuple[VersionTold, ...]
+
+
+def tell(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionTold]]:
+    """Return the events for a row of the feed, each as its type and its snapshot or fork."""
+    if not is_record_key(row.key) or bool(row.was) == bool(row.now):
+        return []
+    entry = view.entry(row.key)
+    sight = None if entry is None else visible_versions(entry)
+    if sight is None or sight.is_live != bool(row.now):
+        return []  # it has changed since, and a later row makes that event
+    content = sight.winner.content
+    if row.key.startswith(_SNAPSHOTS):
+        snapshot = read_record(content, read, Snapshot)
+        return [] if snapshot is None else _tell_snapshot(snapshot, is_there=sight.is_live)
+    fork = read_record(content, read, Fork)
+    return [] if fork is None else [_tell_fork(fork, is_there=sight.is_live)]
+
+
+def _tell_snapshot(snapshot: Snapshot, *, is_there: bool) -> list[tuple[str, VersionTold]]:
+    item = VersionTold(snapshot.name, "snapshot", snapshot.root, snapshot.id, snapshot.created_at)
+    events = [("versions_created" if is_there else "versions_deleted", item)]
+    if is_there and snapshot.restored is not None:
+        name, root = snapshot.restored
+        events.append(("versions_restored", VersionTold(name, "snapshot", root)))
+    return events
+
+
+def _tell_fork(fork: Fork, *, is_there: bool) -> tuple[str, VersionTold]:
+    item = VersionTold(fork.name, "fork", fork.root, fork.id, fork.created_at)
+    if is_there:
+        return "versions_created", item
+    return "versions_promoted" if fork.is_promoted else "versions_deleted", item

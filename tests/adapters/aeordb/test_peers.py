@@ -1,0 +1,57 @@
+"""Whether an AeorDB node is there, which gives no sign of life between two pulls."""
+
+import asyncio
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+
+from aeorsync.adapters.aeordb.book import AeordbPeerBook
+from aeorsync.adapters.aeordb.peers import AeordbSession
+from aeorsync.cluster.links.status import PeerPresence
+from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
+from aeorsync.core.replication.peer_state import ClockEstimate
+from aeorsync.runtime.clock import WallClock
+from tests.tools.simulation.loop import Loop
+
+INTERVAL_S = 30
+
+
+@dataclass
+class _Healthy:
+    """An AeorDB node that answers."""
+
+    clock: ClockEstimate = field(default_factory=ClockEstimate)
+
+    async def unsettled(self, _: WallClock) -> str | None:
+        return None
+
+
+def test_an_aeordb_node_is_there_until_it_misses_three_intervals() -> None:
+    told: list[Presence] = []
+
+    async def main() -> None:
+        presence = PeerPresence(DetectorSettings(), lambda: told.append(presence.state))
+        site = SimpleNamespace(wall=None, sync_interval_s=INTERVAL_S)
+        link = SimpleNamespace(context=site, status=SimpleNamespace(), presence=presence)
+        session = AeordbSession(link, _Healthy(), AeordbPeerBook())  # type: ignore[arg-type]
+
+        async def pass_by(seconds: int) -> None:
+            for _ in range(seconds):
+                await asyncio.sleep(1)
+                presence.look(0, is_connected=True)
+
+        await asyncio.sleep(1)
+        for _ in range(40):
+            await session.unsettled()
+            await pass_by(INTERVAL_S)
+        await session.unsettled()
+        assert told == [Presence.ACTIVE]
+        await pass_by(3 * INTERVAL_S)
+        assert told == [Presence.ACTIVE]
+        await pass_by(20)
+        assert told == [Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED]
+
+    loop = Loop()
+    try:
+        loop.run_until_complete(main())
+    finally:
+        loop.close()

@@ -1,0 +1,56 @@
+"""Who is let in at the cluster port, and what a message may cost."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from aeorsync.adapters.dnsplane import messages as wire
+from aeorsync.adapters.dnsplane import port
+from aeorsync.adapters.dnsplane.port import Session, is_right
+from aeorsync.api.state.caller_limits import Budget
+
+
+def test_an_empty_secret_is_known_to_nobody() -> None:
+    assert not is_right("", "")
+    assert is_right("sésame", "sésame")
+    assert not is_right("sesam", "sesame")
+
+
+def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]) -> None:
+    """Let a client talk to a session that knows no answers."""
+
+    async def answer(_: wire.Asked) -> None:
+        return None
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await Session(reader, writer, "here", Budget(1 << 20)).run(lambda: "t", answer)
+        writer.close()
+
+    async def whole() -> None:
+        server = await asyncio.start_server(serve, "127.0.0.1", 0)
+        async with server, asyncio.timeout(30):
+            reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname()[:2])
+            await client(reader, writer)
+            writer.close()
+
+    asyncio.run(whole())
+
+
+def test_who_says_nothing_does_not_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(port, "AUTH_S", 0.05)
+
+    async def client(reader: asyncio.StreamReader, _: asyncio.StreamWriter) -> None:
+        assert await reader.read() == b""
+
+    talk(client)
+
+
+def test_a_message_that_memory_has_no_room_for_is_refused_before_it_is_read() -> None:
+    async def client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(wire.encode(wire.Auth("t")) + wire.MAX_FRAME.to_bytes(4))
+        told = await reader.read()
+        assert told.startswith(wire.encode(wire.AuthOk()))
+        assert b"too much to hold at once" in told
+
+    talk(client)

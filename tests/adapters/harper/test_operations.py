@@ -1,0 +1,54 @@
+"""Tables of Harper are folders here; what a link cannot do is refused."""
+
+import pytest
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from aeorsync.adapters.harper.bodies import Subscription
+from aeorsync.adapters.harper.operations import merged, of_link, to_terms
+from aeorsync.cluster.peers.records import Direction
+from aeorsync.errors import BadRequestError
+
+DOCS = Subscription(database="dev", table="docs", subscribe=True, publish=True)
+IMAGES = replace(DOCS, table="img")
+
+
+@pytest.mark.parametrize(
+    ("subscribe", "publish", "direction"),
+    [(True, True, "both"), (True, False, "pull"), (False, True, "push")],
+)
+def test_a_table_is_a_folder(*, subscribe: bool, publish: bool, direction: str) -> None:
+    wish = replace(DOCS, subscribe=subscribe, publish=publish)
+    terms = to_terms([wish])
+    assert (terms.sync_paths, terms.direction) == (["/dev/docs/**"], direction)
+    assert of_link(["/dev/docs/**"], Direction(direction)) == [wish]
+
+
+def test_without_subscriptions_everything_is_exchanged() -> None:
+    terms = to_terms(None)
+    assert (terms.sync_paths, terms.excludes, terms.direction) == (None, None, "both")
+    assert of_link(None, Direction.BOTH) is None
+
+
+@pytest.mark.parametrize(
+    "wishes",
+    [
+        [],
+        [replace(DOCS, subscribe=False, publish=False)],
+        [DOCS, replace(IMAGES, publish=False)],
+        [replace(DOCS, table=UNSET)],
+        [replace(DOCS, table="*")],
+        [replace(DOCS, database="dev/docs")],
+    ],
+)
+def test_what_a_link_cannot_do_is_refused_not_guessed(wishes: list[Subscription]) -> None:
+    with pytest.raises(BadRequestError, match="nothing was changed"):
+        to_terms(wishes)
+
+
+def test_an_update_leaves_other_folders_as_they_were() -> None:
+    assert merged([DOCS, IMAGES], [replace(DOCS, publish=False)]) == [
+        replace(DOCS, publish=False),
+        IMAGES,
+    ]
+    assert merged(None, [DOCS]) == [DOCS]

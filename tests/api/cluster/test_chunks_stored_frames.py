@@ -1,0 +1,135 @@
+"""Chunks that are sent as they lie in the files of the store."""
+
+import asyncio
+import os
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from starlette.types import Receive, Scope, Send
+
+from aeorsync.api.cluster import chunks
+from aeorsync.core.hashing import chunk_id
+from aeorsync.runtime import bridge
+from aeorsync.server.response import Sender
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.compression import pack, unpack
+from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
+from aeorsync.wire.limits import KIB, MIB
+from tests.server.site import GET, Site, talk
+from tests.support.repositories import open_repository
+
+pytestmark = pytest.mark.usefixtures("in_folder")
+
+PLAIN = [os.urandom(100 * KIB + number) for number in range(100)]
+PLAIN += [b"%d" % number * 20_000 for number in range(10)]
+NAMES = [chunk_id(plain) for plain in PLAIN]
+
+
+class Giver:
+    """Answers everything with the same chunks; peers know those in ``elsewhere``."""
+
+    def __init__(self, repository: Repository, elsewhere: Collection[bytes] = ()) -> None:
+        self.repository = repository
+        self.member = SimpleNamespace(source=SimpleNamespace(bring=self._bring))
+        self.elsewhere = elsewhere
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        node: Any = self
+        answer = await bridge.run(chunks.answer_of, node, NAMES)
+        assert answer is not None
+        await answer(scope, receive, send)
+
+    async def _bring(self, names: Collection[bytes], *_: object) -> bool:
+        found = [plain for plain in self.elsewhere if chunk_id(plain) in names]
+        self.repository.store.put_chunks([pack(chunk_id(plain), plain) for plain in found])
+        return bool(found)
+
+
+@pytest.fixture
+def repository(tmp_path: Path) -> Iterator[Repository]:
+    made = open_repository(tmp_path / "r")
+    made.store.put_chunks([pack(name, plain) for name, plain in zip(NAMES, PLAIN, strict=True)])
+    made.flush()
+    yield made
+    made.close()
+
+
+def fetched(giver: Giver, pause: float = 0) -> list[bytes]:
+    """The plain bytes of what comes, each chunk checked; the answer may break off."""
+    found: list[Chunk] = []
+    decoder = Decoder()
+
+    async def ask(site: Site) -> None:
+        reader, writer = await asyncio.open_connection("127.0.0.1", site.port, limit=64 * KIB)
+        writer.write(GET % 1)
+        head = await reader.readuntil(b"\r\n\r\n")
+        left = int(head.lower().partition(b"content-length: ")[2].partition(b"\r")[0])
+        while left and (piece := await reader.read(min(left, MIB))):
+            left -= len(piece)
+            frames = decoder.feed(piece)
+            found.extend(parse_chunk(f.payload) for f in frames if f.kind is Kind.CHUNK)
+            await asyncio.sleep(pause)
+        if not left:
+            decoder.finish()
+        writer.close()
+
+    talk(ask, app=giver)
+    return [bytes(unpack(StoredChunk(*chunk))) for chunk in found]
+
+
+@pytest.mark.parametrize("pause", [0, 0.002], ids=["fast", "slow"])
+def test_all_chunks_come_in_the_order_asked(repository: Repository, pause: float) -> None:
+    assert fetched(Giver(repository), pause) == PLAIN
+
+
+def test_they_come_as_well_where_no_thread_can_write_to_the_socket(repository: Repository) -> None:
+    with patch.object(Sender, "_may_lend", return_value=False):
+        assert fetched(Giver(repository)) == PLAIN
+
+
+def test_what_cannot_be_sent_from_where_it_lay_is_read_where_it_is(repository: Repository) -> None:
+    send, calls = os.sendfile, 0
+
+    def faulty(out: int, file: int, at: int, size: int) -> int:
+        nonlocal calls
+        calls += 1
+        if calls % 3 == 0:
+            return 0  # the pack was cut: a compaction moved the chunk
+        if calls % 3 == 1:
+            raise OSError(5, "a bad sector")
+        return send(out, file, at, min(size, 1000))
+
+    with patch.object(os, "sendfile", faulty):
+        assert fetched(Giver(repository)) == PLAIN
+    assert calls > len(PLAIN)
+
+
+@pytest.mark.parametrize("is_known", [True, False])
+def test_a_chunk_that_is_lost_meanwhile_comes_from_a_peer_or_the_answer_breaks_off(
+    repository: Repository, *, is_known: bool
+) -> None:
+    giver = Giver(repository, [PLAIN[50]] if is_known else ())
+    ranges = repository.store.ranges
+
+    def late(names: Collection[bytes]) -> object:
+        found = ranges(names)
+        repository.store.quarantine([NAMES[50]])
+        return found
+
+    with (
+        patch.object(repository.store, "ranges", late),
+        patch.object(Sender, "_may_lend", return_value=False),
+    ):
+        found = fetched(giver)
+    assert found == PLAIN[: len(PLAIN) if is_known else min(len(found), 50)]
+    assert (NAMES[50] in repository.missing(NAMES)) is not is_known
+
+
+def test_chunks_that_lie_in_no_file_are_left_to_others(repository: Repository) -> None:
+    node: Any = Giver(repository)
+    assert chunks.answer_of(node, [*NAMES, b"x" * 32]) is None
