@@ -79,19 +79,6 @@ LARGEST_INLINE: Final = 4 * KIB
 """Bytes of the largest inline file: of the same order of magnitude as its entry."""
 
 
-class Page(msgspec.Struct, frozen=True):
-    """One page of changes."""
-
-    items: list[Item]
-    cursor: Cursor  # the reader's cursor once it has taken the page
-    has_more: bool
-    head: Head
-    # The first files, about `MOST_INLINE`, that were written on this node since the reader's
-    # cursor. They are sent inline, since the reader can seldom have them yet.
-    fresh: list[Content] = []
-    kept_back: bool = False  # whether the filters of this node hid any change from the reader
-
-
 class ReaderFilter(msgspec.Struct, frozen=True):
     """Decides which changes a reader gets."""
 
@@ -123,70 +110,26 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         return may_read and is_wanted(self.wanted, key) and is_wanted(self.given.filter, key)
 
 
-def read_page(
-    repository: Repository,
-    cursor: Cursor | None,
-    reader_filter: ReaderFilter,
-    max_content: int | None = None,
-    held: tuple[str, str] | None = None,
-) -> Page:
-    """Read the next page from one view. Blocking.
+def is_wanted(wanted: Filter, key: bytes) -> bool:
+    """Return whether the filter of a link lets a path pass.
 
-    Without a usable cursor, a listing of all entries begins; but not if this node's trees are
-    those that the reader has (``held``: hex roots of live entries and of tombstones). The files of
-    a page have at most ``max_content`` bytes together, unless it is a single one. After a
-    StaleError the request can be repeated.
+    Most of the system namespace always passes. Snapshots and forks never pass a filter, since each
+    names a tree of all files. A node that got the record but not the tree would wait for the tree
+    for ever, and would keep every replaced tree node meanwhile.
     """
-    items: list[Item] = []
-    fresh: list[Content] = []
-    size = content = 0
-    kept_back = False
-    with repository.view() as view:
-        head = view.head
-        if cursor is None or not is_usable(cursor, head, repository):
-            cursor = start(repository, head)
-            if held == (head.root.hex(), head.graves.hex()):
-                cursor = Cursor(repository.epoch, head.seq)
-        for step in walk(repository, view, cursor, reader_filter):
-            if max_content is not None:
-                content += sum(file.size for file in _contents(step))
-                if items and content > max_content:
-                    break
-            cursor = step.cursor
-            kept_back = kept_back or step.kept_back
-            if step.key is not None and step.data is not None:
-                items.append((step.key, step.data))
-                size += len(step.key) + len(step.data)
-                fresh += _written_here(step) if len(fresh) < MOST_INLINE else ()
-            if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
-                break
-    return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
-
-
-def entry_frames(items: Sequence[Item]) -> list[bytes]:
-    """Return the ENTRIES frames that carry some items."""
-    frames: list[bytes] = []
-    first = size = 0
-    for at, (key, data) in enumerate(items):
-        if at > first and (at - first >= _FRAME_ITEMS or size + len(data) > _FRAME_BYTES):
-            frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:at]))))
-            first, size = at, 0
-        size += len(key) + len(data)
-    if items:
-        frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:]))))
-    return frames
-
-
-def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]:
-    """Return the ids of all chunks of the files in some entries. Blocking."""
-    versions = (version for _, data in items for version in decode_entry(data).versions)
-    files = set(contents_of(versions))
-    return {name for content in files for name in chunks_of(repository, content)}
-
-
-def contents_of(versions: Iterable[Version]) -> list[Content]:
-    """Return the files among some versions; those of deleted versions need not be stored."""
-    return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
+    if wanted.is_everything:
+        return True
+    if not is_system_key(key):
+        return wanted.passes(from_key(key))
+    if is_record_key(key):
+        return False
+    # So does the record of a purge if the path does, or something in it.
+    purged = path_in_purge(key)
+    if purged is not None:
+        return wanted.passes(purged) or wanted.leads_through(purged)
+    # What is kept of the past of a path passes if the path does.
+    path = path_in_fork(key)
+    return path is None or (key.startswith(OF_PATHS) and wanted.passes(path))
 
 
 class FeedRange(msgspec.Struct, frozen=True):
@@ -197,6 +140,25 @@ class FeedRange(msgspec.Struct, frozen=True):
     was: int  # kind of the entry before that row; 0 if there was none
     kinds: frozenset[int]  # every kind that the entry had before, between and after the rows
     via: int  # node id of the peer that sent the last change; 0 if it was made on this node
+
+
+def spans(rows: Iterable[Change]) -> list[FeedRange]:
+    """Return one span for each path, in the order of their first rows."""
+    found: dict[bytes, tuple[Change, set[int], Change]] = {}
+    for row in rows:
+        first, kinds, _ = found.get(row.key, (row, {row.was}, row))
+        kinds.add(row.now)
+        found[row.key] = (first, kinds, row)
+    return [
+        FeedRange(first.key, first.seq, first.was, frozenset(kinds - {0}), last.via)
+        for first, kinds, last in found.values()
+    ]
+
+
+def gone(span: FeedRange, now: int, *, exact: bool) -> set[int]:
+    """Return the kinds that a reader may have and that are gone; ``now`` is the present kind."""
+    had = {span.was} if exact else span.kinds
+    return set(had - {0, now})
 
 
 class Step(msgspec.Struct, frozen=True, dict=True):
@@ -222,56 +184,6 @@ class Step(msgspec.Struct, frozen=True, dict=True):
         if self.stored is None and self.found is not None:
             return encode_entry(self.found)
         return self.stored
-
-
-def _written_here(step: Step) -> list[Content]:
-    """Return the files of a step of the feed, if they were written on this node."""
-    return _contents(step) if step.span is not None and not step.span.via else []
-
-
-def _contents(step: Step) -> list[Content]:
-    return [] if step.entry is None else contents_of(step.entry.versions)
-
-
-def spans(rows: Iterable[Change]) -> list[FeedRange]:
-    """Return one span for each path, in the order of their first rows."""
-    found: dict[bytes, tuple[Change, set[int], Change]] = {}
-    for row in rows:
-        first, kinds, _ = found.get(row.key, (row, {row.was}, row))
-        kinds.add(row.now)
-        found[row.key] = (first, kinds, row)
-    return [
-        FeedRange(first.key, first.seq, first.was, frozenset(kinds - {0}), last.via)
-        for first, kinds, last in found.values()
-    ]
-
-
-def gone(span: FeedRange, now: int, *, exact: bool) -> set[int]:
-    """Return the kinds that a reader may have and that are gone; ``now`` is the present kind."""
-    had = {span.was} if exact else span.kinds
-    return set(had - {0, now})
-
-
-def is_wanted(wanted: Filter, key: bytes) -> bool:
-    """Return whether the filter of a link lets a path pass.
-
-    Most of the system namespace always passes. Snapshots and forks never pass a filter, since each
-    names a tree of all files. A node that got the record but not the tree would wait for the tree
-    for ever, and would keep every replaced tree node meanwhile.
-    """
-    if wanted.is_everything:
-        return True
-    if not is_system_key(key):
-        return wanted.passes(from_key(key))
-    if is_record_key(key):
-        return False
-    # So does the record of a purge if the path does, or something in it.
-    purged = path_in_purge(key)
-    if purged is not None:
-        return wanted.passes(purged) or wanted.leads_through(purged)
-    # What is kept of the past of a path passes if the path does.
-    path = path_in_fork(key)
-    return path is None or (key.startswith(OF_PATHS) and wanted.passes(path))
 
 
 def is_usable(cursor: Cursor, head: Head, repository: Repository) -> bool:
@@ -363,6 +275,94 @@ def is_news(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool
         for committed in batch.events
         for change in committed.changes
     )
+
+
+class Page(msgspec.Struct, frozen=True):
+    """One page of changes."""
+
+    items: list[Item]
+    cursor: Cursor  # the reader's cursor once it has taken the page
+    has_more: bool
+    head: Head
+    # The first files, about `MOST_INLINE`, that were written on this node since the reader's
+    # cursor. They are sent inline, since the reader can seldom have them yet.
+    fresh: list[Content] = []
+    kept_back: bool = False  # whether the filters of this node hid any change from the reader
+
+
+def read_page(
+    repository: Repository,
+    cursor: Cursor | None,
+    reader_filter: ReaderFilter,
+    max_content: int | None = None,
+    held: tuple[str, str] | None = None,
+) -> Page:
+    """Read the next page from one view. Blocking.
+
+    Without a usable cursor, a listing of all entries begins; but not if this node's trees are
+    those that the reader has (``held``: hex roots of live entries and of tombstones). The files of
+    a page have at most ``max_content`` bytes together, unless it is a single one. After a
+    StaleError the request can be repeated.
+    """
+    items: list[Item] = []
+    fresh: list[Content] = []
+    size = content = 0
+    kept_back = False
+    with repository.view() as view:
+        head = view.head
+        if cursor is None or not is_usable(cursor, head, repository):
+            cursor = start(repository, head)
+            if held == (head.root.hex(), head.graves.hex()):
+                cursor = Cursor(repository.epoch, head.seq)
+        for step in walk(repository, view, cursor, reader_filter):
+            if max_content is not None:
+                content += sum(file.size for file in _contents(step))
+                if items and content > max_content:
+                    break
+            cursor = step.cursor
+            kept_back = kept_back or step.kept_back
+            if step.key is not None and step.data is not None:
+                items.append((step.key, step.data))
+                size += len(step.key) + len(step.data)
+                fresh += _written_here(step) if len(fresh) < MOST_INLINE else ()
+            if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
+                break
+    return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
+
+
+def entry_frames(items: Sequence[Item]) -> list[bytes]:
+    """Return the ENTRIES frames that carry some items."""
+    frames: list[bytes] = []
+    first = size = 0
+    for at, (key, data) in enumerate(items):
+        if at > first and (at - first >= _FRAME_ITEMS or size + len(data) > _FRAME_BYTES):
+            frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:at]))))
+            first, size = at, 0
+        size += len(key) + len(data)
+    if items:
+        frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:]))))
+    return frames
+
+
+def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]:
+    """Return the ids of all chunks of the files in some entries. Blocking."""
+    versions = (version for _, data in items for version in decode_entry(data).versions)
+    files = set(contents_of(versions))
+    return {name for content in files for name in chunks_of(repository, content)}
+
+
+def contents_of(versions: Iterable[Version]) -> list[Content]:
+    """Return the files among some versions; those of deleted versions need not be stored."""
+    return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
+
+
+def _written_here(step: Step) -> list[Content]:
+    """Return the files of a step of the feed, if they were written on this node."""
+    return _contents(step) if step.span is not None and not step.span.via else []
+
+
+def _contents(step: Step) -> list[Content]:
+    return [] if step.entry is None else contents_of(step.entry.versions)
 
 
 class InlineFiles(msgspec.Struct, frozen=True):

@@ -15,7 +15,7 @@ While a link is active, these tasks of its `NodeSession` run at the same time:
     pull         pulls at news, and at every sync interval
     greet        tells the peer that this node is there, so that it need not sit out a pause
     push         sends what the peer does not pull by itself (`cluster.links.loops`)
-    repair       compares the trees when they should be equal and are not (the same)
+    repair       compares the trees when they should be equal and are not (`loops`, too)
     rewrite      gives new stamps to versions from the future, once (`rewrite_once`)
     notes        tells the peer how the cycles went, and how far this node is (`CycleNotes`)
     calibrate    sends clock probes with heartbeats; if the clocks no longer agree, all tasks end

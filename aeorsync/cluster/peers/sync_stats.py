@@ -122,6 +122,38 @@ class Sums:
     failures: int = 0  # cycles that failed in a row, up to the last one
 
 
+class CycleStopped(msgspec.Struct, frozen=True):
+    """A cycle that a person stopped.
+
+    Attributes:
+        node_id: The peer.
+        direction: ``pull`` or ``push``.
+    """
+
+    node_id: int
+    direction: str
+
+
+class Interrupted(msgspec.Struct, frozen=True):
+    """What is known of a cycle that was stopped; see `cluster.pull.cycle.Report`."""
+
+    files: int
+    bytes: int
+    complaint: str
+    told: int = 0
+    skipped: int = 0
+    changed: int = 0
+    conflicts: int = 0
+
+
+class StoppedError(AeorError):
+    """A person stopped the cycle; ``report`` says what it had transferred."""
+
+    def __init__(self, files: int, size: int) -> None:
+        super().__init__("stopped by a person; the next run goes on from there")
+        self.report = Interrupted(files, size, self.message)
+
+
 class Progress:
     """The files of one cycle. Belongs to the event loop.
 
@@ -356,35 +388,3 @@ def _why(error: BaseException) -> str:
     if isinstance(error, asyncio.CancelledError):
         return "the cycle was broken off: the link was lost, or this node let go of it"
     return "this is a bug; the log says more"
-
-
-class CycleStopped(msgspec.Struct, frozen=True):
-    """A cycle that a person stopped.
-
-    Attributes:
-        node_id: The peer.
-        direction: ``pull`` or ``push``.
-    """
-
-    node_id: int
-    direction: str
-
-
-class Interrupted(msgspec.Struct, frozen=True):
-    """What is known of a cycle that was stopped; see `cluster.pull.cycle.Report`."""
-
-    files: int
-    bytes: int
-    complaint: str
-    told: int = 0
-    skipped: int = 0
-    changed: int = 0
-    conflicts: int = 0
-
-
-class StoppedError(AeorError):
-    """A person stopped the cycle; ``report`` says what it had transferred."""
-
-    def __init__(self, files: int, size: int) -> None:
-        super().__init__("stopped by a person; the next run goes on from there")
-        self.report = Interrupted(files, size, self.message)
