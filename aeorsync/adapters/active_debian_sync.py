@@ -297,7 +297,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
 async def show_stats(call: Call) -> Json[ClusterStats]:
     """Sums of the history."""
     peers = await links_of(call.node)
-    sums = (await bridge.run(call.node.tally.history.sums)).values()
+    sums = (await bridge.run(call.node.sync_stats.history.sums)).values()
     size, took_ms = sum(one.bytes for one in sums), sum(one.busy_ms for one in sums)
     speed = size * 1000 / took_ms if took_ms else 0.0
     reply = ClusterStats(
@@ -317,7 +317,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
 @routes.add("GET", f"{_CLUSTER}/nodes")
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """The links by name."""
-    sums = await bridge.run(call.node.tally.history.sums)
+    sums = await bridge.run(call.node.sync_stats.history.sums)
     found = [_node(peer, sums) for peer in await links_of(call.node)]
     return answer(ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id))))
 
@@ -442,7 +442,7 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
     links = {peer.node_id: peer.called for peer in await links_of(call.node)}
     names = {**await bridge.run(call.node.member.names), **links}
     rows = await bridge.run(
-        call.node.tally.history.rows,
+        call.node.sync_stats.history.rows,
         peer=await _wanted(call.node, query.text("node") or ""),
         direction=query.word("direction", (*DIRECTIONS, ""), "") or None,
         status=query.word("status", (*STATUSES, ""), "") or None,

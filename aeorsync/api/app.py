@@ -302,7 +302,7 @@ class _Sender:
     def _count(self, status: int) -> None:
         if self._node is not None:
             seconds = self._node.wall.monotonic() - self._began
-            self._node.meter.note_request(self._method, status, seconds)
+            self._node.counters.note_request(self._method, status, seconds)
 
 
 def _raw_path(scope: Scope) -> bytes:

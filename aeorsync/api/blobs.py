@@ -155,7 +155,7 @@ def _names(call: Call, body: bytes) -> dict[str, bytes]:
 async def _hold(call: Call, wanted: set[bytes]) -> set[bytes]:
     """Pin for a day the chunks that are here and that the caller may use, and return them."""
     node, caller = call.node, call.caller
-    usable = await node.files.grants.usable(caller.owner, caller.access, wanted)
+    usable = await node.files.chunk_access.usable(caller.owner, caller.access, wanted)
     return usable - await bridge.run(node.repository.pin, usable)
 
 
@@ -169,7 +169,7 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     data = await _small_body(call)
     chunk = StoredChunk(name, 0, len(data), data)
     taken = await bridge.run(_store, call, chunk)
-    before = await call.node.files.grants.note(call.caller.owner, call.caller.access, [name])
+    before = await call.node.files.chunk_access.note(call.caller.owner, call.caller.access, [name])
     # A caller with rules must not learn which chunks others have uploaded.
     is_new = taken.created if call.caller.access.is_everything else not before
     if is_new:
@@ -221,14 +221,14 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     # Another process may get the request that commits them.
     flushes = not query.flag("volatile") or call.node.repository.store.is_shared
     with call.node.limits.budget.share(call.caller.payer) as share:
-        async with ChunkReceiver(call, share, flushes=flushes) as intake:
+        async with ChunkReceiver(call, share, flushes=flushes) as receiver:
             is_first = True
             async for frames in read_frames(call, share, CHUNK_FRAME):
                 if is_first and frames[0].kind is not Kind.HEADER:
                     raise BadRequestError("the chunks have no header")
-                await intake.take(frames[1:] if is_first else frames)
+                await receiver.take(frames[1:] if is_first else frames)
                 is_first = False
-        return answer(BatchReply(intake.created, intake.exists))
+        return answer(BatchReply(receiver.created, receiver.exists))
 
 
 @routes.add(
@@ -246,12 +246,12 @@ async def get(call: Call) -> Response:
     name = parse_hash(call.request.path_params["hash"])
     node, access = call.node, call.caller.access
     headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
-    is_shown = bool(await node.files.grants.readable(access, [name]))
+    is_shown = bool(await node.files.chunk_access.readable(access, [name]))
     if is_shown and await bridge.run(_should_be_here, node, name):
         with suppress(LostChunkError):
             data = await with_recovery(node, node.repository.plain_chunk, name)
             return Response(bytes(data), headers=headers, media_type=media_types.UNKNOWN)
-    found = await node.files.grants.find_file(access, name)
+    found = await node.files.chunk_access.find_file(access, name)
     if found is None:
         raise NotFoundError(f"there is no chunk and no file {name.hex()}")
     path, version = found
@@ -287,7 +287,7 @@ async def tell_parts(call: Call) -> Response:
     with call.node.limits.budget.share(call.caller.payer) as share:
         body = await read_bytes(call, share, MAX_DESCRIBED * HASH_SIZE)
     names = parse_ids(body)
-    allowed = await call.node.files.grants.readable(call.caller.access, names)
+    allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
     return await framed(call.request, _parts(call.node.repository, shown))
 
@@ -331,16 +331,16 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
         body = await read_bytes(call, share, limits.MAX_RECIPES)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
-        allowed = await call.node.files.grants.readable(call.caller.access, bases)
+        allowed = await call.node.files.chunk_access.readable(call.caller.access, bases)
         refused: list[str] = []
-        async with ChunkReceiver(call, share) as intake:
+        async with ChunkReceiver(call, share) as receiver:
             for at in range(0, len(wanted), _GROUP):
                 group = wanted[at : at + _GROUP]
                 fair = [one for one in group if allowed.issuperset(one.bases)]
                 made = await bridge.run(_make, call.node.repository, fair)
-                await intake.take(list(made.values()))
+                await receiver.take(list(made.values()))
                 refused += [one.id.hex() for one in group if one.id not in made]
-        return answer(RecipesReply(intake.created + intake.exists, refused))
+        return answer(RecipesReply(receiver.created + receiver.exists, refused))
 
 
 def _read_recipes(body: bytes) -> list[Delta]:
@@ -406,7 +406,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     share.take(UPLOAD_COST)
     names: list[str] = []
     size = 0
-    async with ChunkReceiver(call, share) as intake:
+    async with ChunkReceiver(call, share) as receiver:
         while not body.is_ended:
             piece = await body.head(PIECE)
             chunks = await bridge.run(_cut, chunker, piece, is_last and body.is_ended)
@@ -414,7 +414,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
             size += sum(len(chunk.data) for chunk in chunks)
             _require_short(size)
             names += [chunk.id.hex() for chunk in chunks]
-            await intake.add(chunks)
+            await receiver.add(chunks)
     return answer(StretchReply(names, size))
 
 

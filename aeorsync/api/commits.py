@@ -122,7 +122,9 @@ async def commit(call: Call) -> Json[CommitReply]:
         await call.enter()
         denied = chunks.awaited
         if denied:
-            denied = denied - await node.files.grants.usable(caller.owner, caller.access, denied)
+            denied = denied - await node.files.chunk_access.usable(
+                caller.owner, caller.access, denied
+            )
         # The writer thread checks each path again, while everybody waits.
         caller = replace(caller, access=caller.access.remembering())
         checking = partial(to_batch, node, caller, request, chunks, denied)
@@ -154,7 +156,7 @@ class _Step:
     """
 
     node: Node
-    places: FeedPositions
+    positions: FeedPositions
     request: CommitRequest
     changes: Batch
     # The draft that the commit was made on, if the client's position was that revision and the new
@@ -194,7 +196,7 @@ class _Step:
         return self.node.repository.epoch
 
     def _begins_on(self, draft: Draft) -> bool:
-        return self.since is not None and self.since == self.places.at(
+        return self.since is not None and self.since == self.positions.at(
             draft.view.head, self._epoch
         )
 
@@ -219,7 +221,7 @@ class _Step:
         if any(row.was or row.now != Kind.DIRECTORY for row in others):
             return _NOWHERE
         above = tuple(from_key(row.key) for row in others)
-        return _End(self.places.at(made.after, self._epoch), above)
+        return _End(self.positions.at(made.after, self._epoch), above)
 
 
 @routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
@@ -319,10 +321,10 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
     share.take(_UNPACKED * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _name(call, request, first.payload)
-    async with ChunkReceiver(call, share, chunks.note, flushes=False) as intake:
-        await intake.take(rest)
+    async with ChunkReceiver(call, share, chunks.note, flushes=False) as receiver:
+        await receiver.take(rest)
         async for frames in batches:
-            await intake.take(frames)
+            await receiver.take(frames)
     return request
 
 

@@ -81,7 +81,7 @@ class _Filter:
 
     kinds: frozenset[str] | None  # types of events; None for all
     folder: TreePath | None  # only events about paths in this folder; None for all events
-    places: FeedPositions  # encrypts event ids for the caller, and has its access
+    positions: FeedPositions  # encrypts event ids for the caller, and has its access
 
     @classmethod
     def read(cls, call: Call) -> "_Filter":
@@ -92,13 +92,13 @@ class _Filter:
         return cls(
             kinds=None if kinds is None else frozenset(map(_kind, kinds.split(","))),
             folder=parse(prefix) if prefix else None,
-            places=permissions.positions_of(call),
+            positions=permissions.positions_of(call),
         )
 
     @property
     def hears_all(self) -> bool:
         """Whether the caller has no rules."""
-        return self.places.access.is_everything
+        return self.positions.access.is_everything
 
     def takes(self, kind: str) -> bool:
         """Whether the client asks for events of a type."""
@@ -122,17 +122,19 @@ class _Filter:
         if self.hears_all and self.folder in {None, ROOT}:
             return news.printed
         mark = self.mark(news.seq, news.epoch)
-        root = "" if news.head is None else self.places.at(news.head, news.epoch)
-        data = news.chosen(self.has, self.places.access.may_know, mark, root)
+        root = "" if news.head is None else self.positions.at(news.head, news.epoch)
+        data = news.chosen(self.has, self.positions.access.may_know, mark, root)
         return None if data is None else print_event(news.kind, data, mark)
 
     def mark(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
-        return print_place(seq, epoch) if self.hears_all else self.places.encrypt_row(seq, epoch)
+        return (
+            print_place(seq, epoch) if self.hears_all else self.positions.encrypt_row(seq, epoch)
+        )
 
     def row(self, repository: Repository, text: str) -> int:
         """Return the row that an event id names; `_LOST` if the stream cannot go on from it."""
-        place = _parse(text) if self.hears_all else self.places.open_row(text)
+        place = _parse(text) if self.hears_all else self.positions.open_row(text)
         if place is None:
             return _LOST
         seq, epoch = place
@@ -141,7 +143,7 @@ class _Filter:
     def has(self, path: TreePath) -> bool:
         """Whether the client asks for events about a path, and may get them."""
         is_here = self.folder is None or is_inside(path, self.folder)
-        return is_here and self.places.access.may(path, Op.READ)
+        return is_here and self.positions.access.may(path, Op.READ)
 
 
 @routes.add(
@@ -239,7 +241,7 @@ class _Reader:
         self._sees_all = call.caller.is_root and call.caller.access.is_everything
         self._wanted = wanted
         self._teller = _teller(node)
-        self._cycle = node.tally.number
+        self._cycle = node.sync_stats.number
         self._bulletin = node.bulletins.number
         self._position = node.repository.head.seq if position in {None, _LOST} else position
 
@@ -291,12 +293,12 @@ class _Reader:
 
     def cycles(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
-        after, self._cycle = self._cycle, self._node.tally.number
+        after, self._cycle = self._cycle, self._node.sync_stats.number
         if after == self._cycle or not self._wanted.hears_all:
             return []
         return [
             self._print(event.kind, event.at_ms, event.payload)
-            for event in self._node.tally.told
+            for event in self._node.sync_stats.told
             if event.number > after and self._wanted.takes_pathless(event.kind)
         ]
 

@@ -207,7 +207,7 @@ def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[
             if node.wall.monotonic() - rested > _REST_S:
                 rested = node.wall.monotonic()
                 node.repository.rest()
-                node.files.orders.rest()
+                node.files.sorted_folders.rest()
                 node.files.told.tidy()
                 resources.give_back()
             for item in due(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):

@@ -232,10 +232,10 @@ async def _running(  # a node is put together here, by name
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
     given, settings = settings, await bridge.run(with_changes, settings, data.repository)
-    bus, meter = _listeners(data)
+    bus, counters = _listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await bridge.run(_open_book, folder)
-    tally = await _open_tally(folder, data, bus)
+    sync_stats = await _open_stats(folder, data, bus)
     tls = NodeTls(settings, data.key, shown)
     member = Member(
         data.repository,
@@ -246,7 +246,7 @@ async def _running(  # a node is put together here, by name
         own_url=own_url(settings, port),
         answers_at=answers_at(settings, port),
         facts=own_facts(settings, port),
-        stats=tally,
+        stats=sync_stats,
         commits=bus,
         grave_retention_s=settings.grave_retention,
         dial=dialer(tls.trust),
@@ -275,8 +275,8 @@ async def _running(  # a node is put together here, by name
         jwt_expiry=settings.jwt_expiry,
         started_ms=wall.now_ms(),
         folder=folder.path,
-        tally=tally,
-        meter=meter,
+        sync_stats=sync_stats,
+        counters=counters,
         gc_interval=settings.gc_interval,
         formerly=await bridge.run(former_names, data.repository, data.key),
         address=known_url(settings, port),
@@ -319,7 +319,7 @@ async def _running(  # a node is put together here, by name
         gate.close()
         await _stop(node, supervisor, drain)
         await bridge.run(aeordb_book.close)
-        await bridge.run(tally.history.close)
+        await bridge.run(sync_stats.history.close)
         await bridge.run(data.repository.close)
 
 
@@ -341,19 +341,19 @@ def _listeners(data: Data) -> tuple[Bus[Committed], Counters]:
     """Return what hears of each commit: event streams and links, and the counters."""
     bus: Bus[Committed] = Bus()
     data.repository.listen(bus.publish_threadsafe)
-    meter = Counters()
-    data.repository.listen(meter.note_commit)
-    return bus, meter
+    counters = Counters()
+    data.repository.listen(counters.note_commit)
+    return bus, counters
 
 
-async def _open_tally(folder: DataFolder, data: Data, bus: Bus[Committed]) -> SyncStats:
+async def _open_stats(folder: DataFolder, data: Data, bus: Bus[Committed]) -> SyncStats:
     """Return the statistics of all cycles, with those of earlier runs."""
     wall = SystemClock()
     history = await bridge.run(SyncHistory, folder.path / "ledger.sqlite3", wall.now_ms())
-    tally = SyncStats(history, wall)
+    sync_stats = SyncStats(history, wall)
     # A commit without changes only wakes the listeners, so that they look at the statistics.
-    tally.listen(lambda: bus.publish(Committed(data.repository.head, ())))
-    return tally
+    sync_stats.listen(lambda: bus.publish(Committed(data.repository.head, ())))
+    return sync_stats
 
 
 def _open_book(folder: DataFolder) -> AeordbPeerBook:

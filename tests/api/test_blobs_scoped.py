@@ -298,7 +298,7 @@ def test_who_may_do_nothing_is_refused(call: Browser) -> None:
 def test_root_gets_no_chunk_of_the_system_namespace_by_way_of_a_file(call: Browser) -> None:
     call.here.make_key(label="a secret label")
     repository = call.here.node.repository
-    hidden = sorted(call.run(call.here.node.files.grants.hidden()))
+    hidden = sorted(call.run(call.here.node.files.chunk_access.hidden()))
     assert hidden
     asked = {"hashes": [name.hex() for name in hidden]}
     assert call("POST", "/blobs/check", json=asked).json()["have"] == []

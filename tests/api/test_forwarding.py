@@ -211,7 +211,7 @@ def test_a_caretaker_that_is_gone_is_said_clearly(tmp_path: Path) -> None:
 
 def test_only_the_caretaker_answers_what_needs_links(tmp_path: Path) -> None:
     async def conversation(both: Pair) -> None:
-        count = both.caretaker.here.node.meter
+        count = both.caretaker.here.node.counters
         async with both.client() as client:
             for path, is_forwarded in {
                 "/files/": False,

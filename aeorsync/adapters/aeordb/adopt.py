@@ -82,14 +82,14 @@ def adopt(draft: Draft, finding: Finding) -> Adopted:
 
 
 def _adopt_deletion(draft: Draft, finding: Finding, entry: Entry | None) -> Adopted:
-    standing = [] if entry is None else [v for v in entry.versions if _is_leaf(v)]
-    if not standing or finding.had is None:
+    live = [] if entry is None else [v for v in entry.versions if _is_leaf(v)]
+    if not live or finding.had is None:
         return Adopted(None)
     context = finding.had.context
-    known = [version for version in standing if covers(context, version.dot)]
+    known = [version for version in live if covers(context, version.dot)]
     # Without a base hash if the peer deleted an older version: the newer ones stay, in conflict.
-    best = max(known or standing, key=lambda version: version.rank)
-    base = best.content.hash if len(known) == len(standing) == 1 else b""
+    best = max(known or live, key=lambda version: version.rank)
+    base = best.content.hash if len(known) == len(live) == 1 else b""
     draft.write(finding.path, state_of(best, deleted=True, base=base, author=NOBODY), context)
     return Adopted(None, changed=True, conflict=_is_conflict(draft, finding.path))
 

@@ -114,19 +114,19 @@ class AeordbSession:
 
     async def _pull(self, _: str | None) -> Report:
         link, peer = self._link, self._peer
-        site = link.context
+        context = link.context
         await self._judge()
-        context = AeordbContext(
-            site.repository,
+        ours = AeordbContext(
+            context.repository,
             self._book,
             peer.remote,
-            site.rights.taking(link.record),
+            context.rights.taking(link.record),
             peer.node,
-            site.wall.now_ms(),
+            context.wall.now_ms(),
             peer.is_first,
         )
-        cycle = partial(run_aeordb_cycle, context)
-        report = await site.stats.watch(link.record, "pull", cycle)
+        cycle = partial(run_aeordb_cycle, ours)
+        report = await context.stats.watch(link.record, "pull", cycle)
         peer.root, peer.is_first = report.root, False
         return report
 

@@ -204,17 +204,17 @@ class AeordbPeer:
 
 async def greet(remote: Remote) -> AeordbPeer:
     """Identify the AeorDB node at the address of a peer that knows no clock probe."""
-    foreign = AeordbRemote(remote.connection)
+    calls = AeordbRemote(remote.connection)
     try:
-        await foreign.look()
+        await calls.look()
     except BadRequestError as error:
         raise UnavailableError(
             f"neither aeorsync nor AeorDB answers at {remote.address}; check the address"
         ) from error
     node = await remote.node_id()
     if node is None:
-        return AeordbPeer(foreign, "", None)
-    return AeordbPeer(foreign, str(node), node if is_id(node) else None)
+        return AeordbPeer(calls, "", None)
+    return AeordbPeer(calls, str(node), node if is_id(node) else None)
 
 
 def _millis(date: str) -> int | None:

@@ -138,7 +138,7 @@ async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
     """Show the links."""
     node, peers = call.node, await links_of(call.node)
     names = await bridge.run(node.member.names)
-    sums = await bridge.run(node.tally.history.sums)
+    sums = await bridge.run(node.sync_stats.history.sums)
     written = await bridge.run(_last_written, node.repository)
     own = node.member.node_id
     return ClusterConnections(

@@ -156,7 +156,9 @@ class ChunkReceiver:
         if self._flushes:
             await bridge.run(self._repository.flush)
         caller = self._call.caller
-        before = await self._call.node.files.grants.note(caller.owner, caller.access, self._names)
+        before = await self._call.node.files.chunk_access.note(
+            caller.owner, caller.access, self._names
+        )
         if not caller.access.is_everything:
             # A caller with rules must not learn which chunks others have uploaded.
             self.created = len(set(self._names)) - len(before)

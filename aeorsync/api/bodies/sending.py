@@ -65,8 +65,8 @@ class Source(Protocol):
     is_ended: bool
     is_light: bool  # whether it does next to nothing but write; see `Outlets`
 
-    def pour(self, basin: ByteSink) -> None:
-        """Write the next bytes to ``basin``, until it is full or the body ends. Blocking.
+    def pour(self, sink: ByteSink) -> None:
+        """Write the next bytes to ``sink``, until it is full or the body ends. Blocking.
 
         Raises:
             LostChunkError: The next chunk is missing or damaged. Once it is here again, another
@@ -97,7 +97,7 @@ class Pieces:
         self.pour(batch)
         return batch.rest
 
-    def pour(self, basin: ByteSink) -> None:
+    def pour(self, sink: ByteSink) -> None:
         """See `Source`."""
         start = self._at
         if self._rest is None:
@@ -105,7 +105,7 @@ class Pieces:
         try:
             for piece in self._rest:
                 self._at += len(piece)
-                if not basin.take(piece):
+                if not sink.take(piece):
                     return
         except LostChunkError:
             # The pieces before the lost chunk are right, so they are sent first. The next call
@@ -198,9 +198,9 @@ class FileResponse(Response):
             if pieces.is_ended:
                 break
             async with outlets(is_light=pieces.is_light) as outlet:
-                basin = outlet or pieces.batch()
-                await with_recovery(node, pieces.pour, basin)
-            body = basin.rest
+                sink = outlet or pieces.batch()
+                await with_recovery(node, pieces.pour, sink)
+            body = sink.rest
         await send({"type": "http.response.body", "body": b""})
 
 

@@ -138,13 +138,15 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     if not call.caller.is_peer:
         # A delta reveals parts of its base, so the caller must be allowed to read that, too.
         known = {base for some in bases.values() for base in some}
-        allowed = await call.node.files.grants.readable(call.caller.access, known.union(names))
+        allowed = await call.node.files.chunk_access.readable(
+            call.caller.access, known.union(names)
+        )
         bases = {name: [one for one in some if one in allowed] for name, some in bases.items()}
         allowed = allowed.intersection(names)
     elif not (given := scope_of_caller(call)).is_everything:
         # Bases need no check: a node may name any, and a delta has only bytes of allowed chunks.
-        readable = await call.node.files.grants.readable(given.access, names)
-        allowed = readable.union((await call.node.files.grants.hidden()).intersection(names))
+        readable = await call.node.files.chunk_access.readable(given.access, names)
+        allowed = readable.union((await call.node.files.chunk_access.hidden()).intersection(names))
     if wants_frames(call.request):
         read = _reading(call.request, repository, bases)
         if read is _frame_batch and len(allowed) == len(names):
@@ -423,32 +425,32 @@ class StoredFrames:
         self.length = sum(at.stored for at in ranges.values()) + heads + len(END)
         self.is_ended = False
 
-    def pour(self, basin: ByteSink) -> None:
+    def pour(self, sink: ByteSink) -> None:
         """See `Source`."""
         wants_more = True
         while wants_more and not self.is_ended:
             if self._at == len(self._names):
-                basin.take(END)
+                sink.take(END)
                 self.is_ended = True
-            elif isinstance(basin, SocketWriter):
-                wants_more = self._send_next(basin)
+            elif isinstance(sink, SocketWriter):
+                wants_more = self._send_next(sink)
             else:
-                wants_more = self._read_next(basin)
+                wants_more = self._read_next(sink)
 
     def batch(self) -> Batch:
         """See `Source`."""
         return Batch(_BATCH)
 
-    def _send_next(self, basin: SocketWriter) -> bool:
+    def _send_next(self, sink: SocketWriter) -> bool:
         name = self._names[self._at]
         at = self._ranges[name]
         head = framing.encode_chunk_head(name, framing.Codec(at.codec), at.size, at.stored)
-        sent = basin.take_file(head, at.file.descriptor, at.at, at.stored)
+        sent = sink.take_file(head, at.file.descriptor, at.at, at.stored)
         rest = b""
         if sent < len(head) + at.stored:
             rest = b"".join(frame(self._read_begun(name, sent)))[sent:]
         self._at += 1
-        return basin.take(rest)
+        return sink.take(rest)
 
     def _read_begun(self, name: bytes, sent: int) -> StoredChunk:
         """Read a chunk of whose frame ``sent`` bytes were sent."""
@@ -460,7 +462,7 @@ class StoredFrames:
             # After a `LostChunkError` the frame would be sent from its beginning.
             raise CorruptError(error.message) from error
 
-    def _read_next(self, basin: ByteSink) -> bool:
+    def _read_next(self, sink: ByteSink) -> bool:
         size, stop = 0, self._at
         while size < _BATCH and stop < min(len(self._names), self._at + _MOST):
             size += self._ranges[self._names[stop]].stored
@@ -468,7 +470,7 @@ class StoredFrames:
         names = self._names[self._at : stop]
         parts = [part for chunk in self._read(names) for part in frame(chunk)]
         self._at = stop
-        return [basin.take(part) for part in parts][-1]
+        return [sink.take(part) for part in parts][-1]
 
     def _read(self, names: Sequence[bytes]) -> list[StoredChunk]:
         """Read chunks where they lie by now.

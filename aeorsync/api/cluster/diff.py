@@ -129,7 +129,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, named = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
         )
-        await call.node.files.grants.tell(reader_filter.rules, named)
+        await call.node.files.chunk_access.tell(reader_filter.rules, named)
         return await framed(call.request, body)
     since = _check_hex(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
@@ -153,7 +153,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     else:
         body, named = await recovered(call.node, partial(call.in_turn, page))
     call.share.take(len(body))
-    await call.node.files.grants.tell(reader_filter.rules, named)
+    await call.node.files.chunk_access.tell(reader_filter.rules, named)
     return Response(body, media_type="application/json")
 
 
@@ -300,17 +300,19 @@ class _Base:
     begins: bool = False  # whether the listing begins with this page
 
 
-def _base(repository: Repository, head: Head, since: str | None, places: FeedPositions) -> _Base:
-    place = None if since is None else _place(repository, since, places)
+def _base(
+    repository: Repository, head: Head, since: str | None, positions: FeedPositions
+) -> _Base:
+    place = None if since is None else _place(repository, since, positions)
     if place is not None and is_usable(place.cursor, head, repository):
         return _Base(place, full=place.cursor.phase != 0)
     return _Base(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
 
 
-def _place(repository: Repository, since: str, places: FeedPositions) -> FeedPosition | None:
+def _place(repository: Repository, since: str, positions: FeedPositions) -> FeedPosition | None:
     """Return the position in a token; None if it is not valid any more."""
-    if not places.access.is_everything:
-        return places.open_place(since)
+    if not positions.access.is_everything:
+        return positions.open_place(since)
     token = parse_hex(since)
     if token is not None:
         return FeedPosition(token, exact=False)
@@ -321,9 +323,9 @@ def _place(repository: Repository, since: str, places: FeedPositions) -> FeedPos
     return None
 
 
-def _token(place: FeedPosition, head: Head, places: FeedPositions) -> str:
-    if not places.access.is_everything:
-        return places.encrypt_position(place)
+def _token(place: FeedPosition, head: Head, positions: FeedPositions) -> str:
+    if not positions.access.is_everything:
+        return positions.encrypt_position(place)
     return head.root.hex() if place.exact else print_hex(place.cursor)
 
 
@@ -335,10 +337,10 @@ def _page(
     *,
     is_peer: bool,
 ) -> tuple[bytes, set[bytes]]:
-    repository, places = node.repository, FeedPositions(node.seal_secret, reader_filter.rules)
+    repository, positions = node.repository, FeedPositions(node.seal_secret, reader_filter.rules)
     with repository.view() as view:
         head = view.head
-        base = _base(repository, head, since, places)
+        base = _base(repository, head, since, positions)
         page = DiffPage(
             repository,
             node.seal_secret,
@@ -356,10 +358,10 @@ def _page(
                     break
                 cursor = step.cursor
                 page.add(step)
-            if places.access.is_everything or is_done(cursor, head):
+            if positions.access.is_everything or is_done(cursor, head):
                 break
     place = FeedPosition(cursor, exact=is_done(cursor, head))
-    token = _token(place, head, places)
+    token = _token(place, head, positions)
     reply = page.reply(token, more=not place.exact, full=base.full, begins=base.begins)
     reply = msgspec.structs.replace(
         reply, cluster=node.cluster, policies=_policies(node, reader_filter)

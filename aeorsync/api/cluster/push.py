@@ -39,9 +39,9 @@ async def take_offer(call: Call) -> Json[OfferReply]:
     offer = await read_offer(_frames(call, MAX_FRAME))
     node = call.node
     sender = offer.header.node_id
-    stance = node.member.push_policy(sender)
+    policy = node.member.push_policy(sender)
     await node.member.links.note_given(offer.header)
-    reply = await node.offers.take(node.repository, offer, stance)
+    reply = await node.offers.take(node.repository, offer, policy)
     link = node.member.links.known(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:
         link.status.note_offer()

@@ -533,7 +533,7 @@ class LongListing(Response):
     def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
         view = held.begin()
         question = self._question(view)
-        keys = self._node.files.orders.get(question)
+        keys = self._node.files.sorted_folders.get(question)
         total = 0 if keys is None else len(keys)
         if keys is None:
             keys, total = self._sort(view, question)
@@ -550,7 +550,7 @@ class LongListing(Response):
         found, total = folders.kept + others.kept, folders.count + others.count
         if self._order.limit is not None and len(found) == total:
             # A client that asks for a page will ask for the next one.
-            self._node.files.orders.keep(question, found, folders.size + others.size)
+            self._node.files.sorted_folders.keep(question, found, folders.size + others.size)
         return found, total
 
     def _print(

@@ -68,7 +68,7 @@ async def show_metrics(call: Call) -> Response:
         names=await bridge.run(node.member.names),
         waiting_clients=len(node.member.guarantees.writers.waiting),
         progress=await bridge.run(_progress, node.member, peers),
-        sums=dict(node.tally.sums),
+        sums=dict(node.sync_stats.sums),
         verdict=_verdict(node),
         waiting=node.repository.waiting,
         streams=node.bus.listeners,
@@ -88,7 +88,7 @@ def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerProgress]
 def _render(node: Node, facts: Facts) -> bytes:
     from aeorsync.api.operations.prometheus import render  # noqa: PLC0415 - see there
 
-    return render(node.meter, facts, node.repository, node.wall)
+    return render(node.counters, facts, node.repository, node.wall)
 
 
 @routes.add("GET", "/sync/health")
@@ -128,7 +128,7 @@ async def show_history(call: Call) -> Json[CyclesReply]:
         raise BadRequestError(f"limit must be a whole number from 1 to {MAX_LIMIT}")
     # One row more than the limit shows whether there are older ones.
     rows = await bridge.run(
-        call.node.tally.history.rows,
+        call.node.sync_stats.history.rows,
         peer=_number(query, "peer"),
         direction=_word(query, "direction", DIRECTIONS),
         status=_word(query, "status", STATUSES),

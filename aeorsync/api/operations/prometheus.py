@@ -38,46 +38,46 @@ SampleSums: TypeAlias = dict[str, float]
 """Sums of samples by the name of their series, over all labels."""
 
 
-def sums(meter: Counters) -> SampleSums:
+def sums(counters: Counters) -> SampleSums:
     """Return sums of all counters since the start, and figures of the process. Blocking."""
     found: SampleSums = {}
-    for family in _counted(meter):
+    for family in _counted(counters):
         for sample in family.samples:
             if "le" not in sample.labels:
                 found[sample.name] = found.get(sample.name, 0.0) + sample.value
     return found
 
 
-def _counted(meter: Counters) -> Iterator[Metric]:
+def _counted(counters: Counters) -> Iterator[Metric]:
     """Yield the counters, and figures of the process. Blocking."""
-    with meter.lock:
+    with counters.lock:
         yield HistogramMetricFamily(
             "aeorsync_commit_seconds",
             "Time from taking operations up until they were durable.",
-            meter.commits.buckets(),
-            meter.commits.sum,
+            counters.commits.buckets(),
+            counters.commits.sum,
         )
         yield CounterMetricFamily(
-            "aeorsync_changes", "Entries changed by commits since the start.", meter.changes
+            "aeorsync_changes", "Entries changed by commits since the start.", counters.changes
         )
         requests = CounterMetricFamily(
             "aeorsync_http_requests",
             "Requests answered, by method and class of status.",
             labels=("method", "status"),
         )
-        for (method, status), count in meter.requests.items():
+        for (method, status), count in counters.requests.items():
             requests.add_metric((method, f"{status}xx"), count)
         yield requests
         latency = HistogramMetricFamily(
             "aeorsync_http_request_seconds", "Time until an answer began.", labels=("method",)
         )
-        for method, spread in meter.latency.items():
+        for method, spread in counters.latency.items():
             latency.add_metric((method,), spread.buckets(), spread.sum)
         yield latency
     yield from ProcessCollector(namespace="aeorsync", registry=None).collect()
 
 
-def render(meter: Counters, facts: Facts, repository: Repository, wall: WallClock) -> bytes:
+def render(counters: Counters, facts: Facts, repository: Repository, wall: WallClock) -> bytes:
     """Return all metrics in the text format. Blocking."""
     registry = CollectorRegistry(auto_describe=False)
     families = (
@@ -85,11 +85,11 @@ def render(meter: Counters, facts: Facts, repository: Repository, wall: WallCloc
         *_peer_families(facts),
         *_replication_families(facts),
         *_cycle_families(facts),
-        *_store_families(meter.sizes(repository, wall), _entries(repository)),
+        *_store_families(counters.sizes(repository, wall), _entries(repository)),
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
         _gauge("room_bytes", "Bytes that files may still take.", repository.store.room.spare()),
-        *_counted(meter),
+        *_counted(counters),
     )
     registry.register(_Once(families))
     return generate_latest(registry)

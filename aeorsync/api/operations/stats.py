@@ -159,7 +159,7 @@ async def show(call: Call) -> Json[StatsReply]:
 
 async def figures(node: Node) -> StatsReply:
     """Collect the figures of the node."""
-    sums = list(node.tally.sums.values())
+    sums = list(node.sync_stats.sums.values())
     links = _Links(
         peers=len(node.member.peers()),
         verdict=sync_health(node.member.peers(), node.wall.now_ms(), node.started_ms),
@@ -195,8 +195,8 @@ def _figures(node: Node, links: _Links) -> StatsReply:
     from aeorsync.api.operations.prometheus import sums  # noqa: PLC0415 - see there
 
     repository, now_ms = node.repository, node.wall.now_ms()
-    held = node.meter.sizes(repository, node.wall)
-    counted = sums(node.meter)
+    held = node.counters.sizes(repository, node.wall)
+    counted = sums(node.counters)
     disk = None if node.folder is None else shutil.disk_usage(node.folder)
     with repository.view() as view:
         entries, system_entries = view.count(), view.count_system()

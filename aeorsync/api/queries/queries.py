@@ -205,10 +205,10 @@ def _page_by_name(node: Node, question: Question, page: _Page, share: Share) -> 
 def _sorted_page(node: Node, question: Question, page: _Page, share: Share) -> Listing:
     with node.tree.view() as view:
         name = question.digest + page.sort.encode() + view.mark(question.folder)
-        keys = page.choose(node.files.orders.get(name) or [])
+        keys = page.choose(node.files.sorted_folders.get(name) or [])
         if keys is None:
             known, size = _sorted_keys(view, question, page, share)
-            node.files.orders.keep(name, known, size)
+            node.files.sorted_folders.keep(name, known, size)
             keys = page.choose(known) or []
         found = (question.row(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
         rows = [row for row in found if row is not None]

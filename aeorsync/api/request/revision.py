@@ -95,16 +95,18 @@ def find_snapshot(node: Node, text: str) -> Snapshot:
     return snapshot
 
 
-def find_root(node: Node, text: str, places: FeedPositions | None = None) -> tuple[bytes, bytes]:
+def find_root(
+    node: Node, text: str, positions: FeedPositions | None = None
+) -> tuple[bytes, bytes]:
     """Return the roots of a tree that this node has: of its entries, and of its tombstones.
 
     The root of tombstones is `EMPTY` where only the entries were kept. Blocking.
 
-    ``text`` is the root as the caller got it: encrypted by ``places``, or plain without them.
+    ``text`` is the root as the caller got it: encrypted by ``positions``, or plain without them.
     """
     root = bytes.fromhex(text) if len(text) == _HASH_DIGITS else b""
-    if places is not None and not places.access.is_everything:
-        root = _named_root(node, text.lower(), places)
+    if positions is not None and not positions.access.is_everything:
+        root = _named_root(node, text.lower(), positions)
     view = node.repository.view()
     if root == view.head.root:
         # The view is kept, because the tree may have changed before it is read.
@@ -121,14 +123,14 @@ def find_root(node: Node, text: str, places: FeedPositions | None = None) -> tup
     return root, EMPTY
 
 
-def _named_root(node: Node, text: str, places: FeedPositions) -> bytes:
+def _named_root(node: Node, text: str, positions: FeedPositions) -> bytes:
     """Return the root that the caller knows as ``text``; empty if there is none.
 
     See `FeedPositions.root`.
     """
     kept = [*(one.trees[0] for one in snapshots(node.repository)), *kept_roots(node.repository)]
     for root in (node.repository.head.root, *kept):
-        if places.root(root.hex()) == text:
+        if positions.root(root.hex()) == text:
             return root
     return b""
 
@@ -149,6 +151,8 @@ def _root(query: Query) -> str | None:
 
 
 def _past(
-    node: Node, snapshot: str | None, root: str | None, places: FeedPositions
+    node: Node, snapshot: str | None, root: str | None, positions: FeedPositions
 ) -> tuple[bytes, bytes]:
-    return find_snapshot(node, snapshot).trees if snapshot else find_root(node, root or "", places)
+    return (
+        find_snapshot(node, snapshot).trees if snapshot else find_root(node, root or "", positions)
+    )

@@ -108,14 +108,14 @@ async def abandon(call: Call) -> Json[AbandonedReply]:
     )
 
 
-def _list(node: Node, places: FeedPositions) -> ForksReply:
-    return ForksReply([_reply(node, fork, places) for fork in snapshots.forks(node.repository)])
+def _list(node: Node, positions: FeedPositions) -> ForksReply:
+    return ForksReply([_reply(node, fork, positions) for fork in snapshots.forks(node.repository)])
 
 
-def _reply(node: Node, fork: Fork, places: FeedPositions) -> ForkReply:
+def _reply(node: Node, fork: Fork, positions: FeedPositions) -> ForkReply:
     return ForkReply(
         name=fork.name,
-        root_hash=places.root(fork.root),
+        root_hash=positions.root(fork.root),
         created_at=fork.created_at,
         id=fork.id,
         base=fork.base or None,

@@ -54,12 +54,12 @@ def _unknown(path: TreePath) -> NotFoundError:
     return NotFoundError(f"nothing is known of {path}")
 
 
-def _show(call: Call, paging: Paging, places: FeedPositions) -> HistoryReply:
+def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     node, path = call.node, call.path
     found = history(node.repository, path)
     if not (found.steps or found.unseen or found.past):
         raise _unknown(path)
-    head = places.root(found.head.hex())
+    head = positions.root(found.head.hex())
     # The mark of a server that told of versions on the first page only has no second part.
     step_mark, _, past_mark = paging.after.partition("/")
     older = (step for step in found.steps if not step_mark or _place(step) < step_mark)

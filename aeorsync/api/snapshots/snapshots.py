@@ -294,10 +294,10 @@ def _name(restored: Restored) -> str | None:
     return None if restored.before is None else restored.before.name
 
 
-def _list(node: Node, places: FeedPositions) -> SnapshotsReply:
+def _list(node: Node, positions: FeedPositions) -> SnapshotsReply:
     return SnapshotsReply(
         [
-            _reply(one, places.root(one.root), is_here=node.repository.has_trees(one.trees))
+            _reply(one, positions.root(one.root), is_here=node.repository.has_trees(one.trees))
             for one in snapshots.snapshots(node.repository)
         ]
     )

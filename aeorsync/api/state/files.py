@@ -43,10 +43,10 @@ class Files:
         self.compared = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.
         self.exposed = ExposedKeys(repository, accounts, key)
-        self.grants = ChunkAccess(repository, wall)
+        self.chunk_access = ChunkAccess(repository, wall)
         self.last_read = LastRead()
         self.locking = threading.Lock()  # held while a WebDAV client gets or loses a lock
-        self.orders = SortedFolders()
+        self.sorted_folders = SortedFolders()
         # Views of trees that clients are reading page by page.
         self.shelf = PinnedViews(_monotonic)
         # Views of the trees that clients of live queries have.

@@ -141,8 +141,8 @@ class Node:
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
     chosen: ChosenPaths = field(default_factory=ChosenPaths)  # what browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
-    tally: SyncStats = field(default_factory=SyncStats)
-    meter: Counters = field(default_factory=Counters)
+    sync_stats: SyncStats = field(default_factory=SyncStats)
+    counters: Counters = field(default_factory=Counters)
     # Receives changes from peers that this node cannot connect to.
     offers: PushReceiver = field(default_factory=PushReceiver)
     tasks: TaskBoard = field(default_factory=TaskBoard)

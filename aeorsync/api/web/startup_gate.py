@@ -31,7 +31,7 @@ _STATUSES = {"starting": (200, 503), "failed": (500, 500)}
 
 
 @dataclass(frozen=True, slots=True)
-class _Stand:
+class _Progress:
     """The progress of the start."""
 
     status: Literal["starting", "failed"]
@@ -48,7 +48,9 @@ class StartupGate:
         self._wall = wall
         self._started_ms = wall.now_ms()
         self._began = wall.monotonic()
-        self._stand = _Stand("starting", "opening", "The node is starting.", 0.0, self._started_ms)
+        self._progress = _Progress(
+            "starting", "opening", "The node is starting.", 0.0, self._started_ms
+        )
         self._node: Node | None = None
         self._is_decided = asyncio.Event()
 
@@ -60,17 +62,17 @@ class StartupGate:
     @property
     def waiting(self) -> str | None:
         """One sentence for a person about why the node does not answer; None once it is ready."""
-        return self._stand.message if self._node is None else None
+        return self._progress.message if self._node is None else None
 
     def report(self, phase: str, message: str, progress: float) -> None:
         """Set what answers report: a word for programs, a sentence for a person, and 0 to 1."""
         now = self._wall.now_ms()
-        self._stand = _Stand("starting", phase, message, min(max(progress, 0.0), 1.0), now)
+        self._progress = _Progress("starting", phase, message, min(max(progress, 0.0), 1.0), now)
 
     def fail(self, message: str) -> None:
         """Answer every request with this error from now on: the start failed."""
-        self._stand = replace(
-            self._stand,
+        self._progress = replace(
+            self._progress,
             status="failed",
             phase="startup_failed",
             message=message,
@@ -91,23 +93,23 @@ class StartupGate:
 
     def respond(self, endpoint: Endpoint | None) -> Response:
         """Answer while the node is not ready; ``endpoint`` is None for an unknown path."""
-        stand = self._stand
-        if stand.status == "starting" and endpoint is not None and endpoint.is_for_pages:
+        now = self._progress
+        if now.status == "starting" and endpoint is not None and endpoint.is_for_pages:
             # The `EventSource` of a page connects again when a stream ends, never after a refusal.
             return EventStream(self._silence(), PULSE_S)
         is_health = endpoint is not None and not endpoint.needs_ready
         reply = StartingReply(
-            status=stand.status,
-            phase=stand.phase,
-            message=stand.message,
+            status=now.status,
+            phase=now.phase,
+            message=now.message,
             version=__version__,
             started_at=_rfc3339(self._started_ms),
-            updated_at=_rfc3339(stand.updated_ms),
-            progress=stand.progress,
+            updated_at=_rfc3339(now.updated_ms),
+            progress=now.progress,
             eta=None,
             elapsed_ms=int((self._wall.monotonic() - self._began) * 1000),
         )
-        as_health, as_other = _STATUSES[stand.status]
+        as_health, as_other = _STATUSES[now.status]
         return answer(reply, as_health if is_health else as_other)
 
     async def _silence(self) -> AsyncGenerator[bytes, None]:

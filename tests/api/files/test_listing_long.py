@@ -45,7 +45,7 @@ def test_a_long_listing_says_what_a_short_one_says(
     monkeypatch.setattr(listing, "_SPARE", 2)
     monkeypatch.setattr(listing, "_ROWS", 4)
     assert [many("GET", url).content for url in urls] == short
-    monkeypatch.setattr(many.here.node.files.orders, "get", lambda _: None)
+    monkeypatch.setattr(many.here.node.files.sorted_folders, "get", lambda _: None)
     monkeypatch.setattr(listing, "MAX_SORTED", 0)
     assert [many("GET", url).content for url in urls] == short
 
@@ -75,11 +75,11 @@ def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
     many("DELETE", f"/files/d/{whole[-1]}")
     assert names() == whole[:-1]
     assert len(sorted_anew) == 3
-    many.here.node.files.orders.rest()
+    many.here.node.files.sorted_folders.rest()
     names()
     assert len(sorted_anew) == 3
-    many.here.node.files.orders.rest()
-    many.here.node.files.orders.rest()
+    many.here.node.files.sorted_folders.rest()
+    many.here.node.files.sorted_folders.rest()
     names()
     assert len(sorted_anew) == 4
 

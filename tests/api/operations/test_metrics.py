@@ -75,11 +75,11 @@ def links() -> Links:
 
 @pytest.fixture
 def call(loop: asyncio.Runner, tmp_path: Path, links: Links) -> Iterator[Browser]:
-    context = running(tmp_path, member=links, tally=SyncStats(SyncHistory(None), FakeClock()))
+    context = running(tmp_path, member=links, sync_stats=SyncStats(SyncHistory(None), FakeClock()))
     here = loop.run(context.__aenter__())
     guarantees = cast("Any", here.node.member.guarantees)
     guarantees.writers, guarantees.progress = SimpleNamespace(waiting=["a client"]), links.progress
-    here.node.repository.listen(here.node.meter.note_commit)
+    here.node.repository.listen(here.node.counters.note_commit)
     yield Browser(loop, here)
     loop.run(context.__aexit__(None, None, None))
 
@@ -106,7 +106,7 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
 @pytest.mark.parametrize("path", ["/metrics", "/system/metrics"])
 def test_a_scrape_parses_and_tells_of_everything(call: Browser, links: Links, path: str) -> None:
     links.states = [PEER, replace_state(node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
-    call.here.node.tally.sums[2, "pull"] = Sums({"success": 3, "failed": 1}, 500, 7)
+    call.here.node.sync_stats.sums[2, "pull"] = Sums({"success": 3, "failed": 1}, 500, 7)
     put(call.here.node.repository, "/a/b", b"x" * 5000)
     samples = scrape(call, path)
     assert value(samples, "build_info", node="7", version="0.1.0") == 1
@@ -179,7 +179,7 @@ def test_requests_are_counted_by_method_and_class_of_status(call: Browser) -> No
 def test_who_is_no_longer_linked_leaves_no_series(call: Browser, links: Links) -> None:
     links.states = [PEER]
     for number in range(2, 40):
-        call.here.node.tally.sums[number, "pull"] = Sums({"success": 1})
+        call.here.node.sync_stats.sums[number, "pull"] = Sums({"success": 1})
     names = {key for key in scrape(call) if ("peer", "3") in key[1]}
     assert names == set()
 
@@ -287,7 +287,7 @@ def test_health_has_four_fields_and_names_who_is_missing(call: Browser, links: L
 
 
 def fill(call: Browser) -> list[int]:
-    ledger = call.here.node.tally.history
+    ledger = call.here.node.sync_stats.history
     ids = []
     for number in range(9):
         at = NOW + number
@@ -359,7 +359,7 @@ def test_a_filter_that_cannot_be_meant_is_refused_with_what_can(
 
 def test_the_greatest_node_id_can_be_asked_for(call: Browser) -> None:
     greatest = (1 << 63) - 1
-    row = call.here.node.tally.history.begin(greatest, "http://b:1", "pull", NOW)
+    row = call.here.node.sync_stats.history.begin(greatest, "http://b:1", "pull", NOW)
     assert history(call, f"?peer={greatest}") == ([row], False)
 
 
@@ -370,7 +370,7 @@ def wake(repository: Repository, there: Served) -> None:
 def test_cycles_are_told_as_events_that_move_no_mark(tmp_path: Path) -> None:
     async def main() -> None:
         async with running(tmp_path) as here, served(here) as there:
-            repository, tally = here.node.repository, here.node.tally
+            repository, tally = here.node.repository, here.node.sync_stats
             tally.listen(lambda: wake(repository, there))
             await asyncio.to_thread(put, repository, "/a", b"1")
             seq = repository.head.seq

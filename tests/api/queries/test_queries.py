@@ -115,10 +115,12 @@ def test_the_next_page_needs_no_second_walk(
 ) -> None:
     fill(call, FILES)
     first = ask(call, sort="size", limit=2)
-    seen = call.here.node.files.orders.get
+    seen = call.here.node.files.sorted_folders.get
     asked: list[object] = []
     monkeypatch.setattr(
-        call.here.node.files.orders, "get", lambda name: asked.append(seen(name)) or asked[-1]
+        call.here.node.files.sorted_folders,
+        "get",
+        lambda name: asked.append(seen(name)) or asked[-1],
     )
     ask(call, sort="size", limit=2, after=first["next"])
     assert asked != [None]
