@@ -324,6 +324,7 @@ async def list_nodes(call: Call) -> Json[ClusterNodes]:
 
 def _node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:
     url, status = urlsplit(peer.address), _status(peer)
+    problem = peer.sync_status.last_error if peer.state == "active" else peer.reason
     pushed = sums.get((peer.node_id, "push"), _NO_SUMS)
     pulled = sums.get((peer.node_id, "pull"), _NO_SUMS)
     return ClusterNode(
@@ -334,7 +335,7 @@ def _node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> Cluster
         enabled=peer.enabled,
         last_seen=_time(peer.last_sync_at),
         status=status,
-        last_error=None if status in {"online", "syncing"} else _problem(peer),
+        last_error=None if status in {"online", "syncing"} else problem,
         total_pushes=pushed.cycles,
         total_pulls=pulled.cycles,
         bytes_pushed=pushed.bytes,
@@ -352,10 +353,6 @@ def _status(peer: PeerState) -> str:
     if peer.state == "honeymoon":
         return "error"
     return "unknown" if peer.last_sync_at is None else "offline"
-
-
-def _problem(peer: PeerState) -> str | None:
-    return peer.sync_status.last_error if peer.state == "active" else peer.reason
 
 
 # What can be done
@@ -438,7 +435,7 @@ async def stop(call: Call) -> Json[Outcome]:
 @_answers
 async def show_history(call: Call) -> Json[ClusterEvents]:
     """Past exchanges, newest first."""
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     links = {peer.node_id: peer.called for peer in await links_of(call.node)}
     names = {**await bridge.run(call.node.member.names), **links}
     rows = await bridge.run(

@@ -37,7 +37,6 @@ from aeorsync.api.bodies.frames import (
     ChunkReceiver,
     framed,
     mismatch,
-    read_bytes,
     read_frames,
 )
 from aeorsync.api.bodies.sending import with_recovery
@@ -134,7 +133,7 @@ async def check(call: Call) -> Json[CheckReply] | Response:
     permissions.require_login(call)
     caller, node = call.caller, call.node
     with node.limits.budget.share(caller.payer) as share:
-        body = await read_bytes(call, share, limits.MAX_BLOBS_JSON)
+        body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
             share.take(2 * len(body))  # each is an object of its own once it is read
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
@@ -214,7 +213,7 @@ def _store(call: Call, chunk: StoredChunk) -> Taken:
 async def put_chunks(call: Call) -> Json[BatchReply]:
     """Store many chunks."""
     permissions.require_writer(call)
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     coming = call.request.headers.get(COMING, "")
     if coming.isdecimal() and len(coming) <= _DIGITS:
         await bridge.run(call.node.repository.store.room.require, int(coming))
@@ -285,7 +284,7 @@ async def tell_parts(call: Call) -> Response:
     """Tell what chunks are made of."""
     permissions.require_login(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await read_bytes(call, share, MAX_DESCRIBED * HASH_SIZE)
+        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.take)
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
@@ -328,7 +327,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
     """Make chunks of those that are here."""
     permissions.require_writer(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await read_bytes(call, share, limits.MAX_RECIPES)
+        body = await call.bytes(limits.MAX_RECIPES, share.take)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
         allowed = await call.node.files.chunk_access.readable(call.caller.access, bases)
@@ -397,8 +396,8 @@ class StretchReply(msgspec.Struct, frozen=True):
 async def put_stretch(call: Call) -> Json[StretchReply]:
     """Cut up to 64 MiB of a file into chunks, and store those."""
     permissions.require_writer(call)
-    is_last = Query(call.request.scope["query_string"]).flag("last")
-    headers = dict(call.request.scope["headers"])
+    is_last = Query.of(call).flag("last")
+    headers = call.headers()
     check_body(headers)
     body, share, chunker = Body(call, headers), call.share, Chunker()
     _require_short(body.size)

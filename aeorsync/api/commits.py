@@ -22,7 +22,7 @@ from starlette.responses import Response
 
 from aeorsync.api.blobs import FRAMES
 from aeorsync.api.bodies import media_types
-from aeorsync.api.bodies.frames import ChunkReceiver, read_bytes, read_frames
+from aeorsync.api.bodies.frames import ChunkReceiver, read_frames
 from aeorsync.api.files.symlinks import check_target
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.positions import FeedPositions
@@ -115,7 +115,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
             request = await _framed(call, share, chunks)
         else:
-            body = await read_bytes(call, share, limits.MAX_BLOBS_JSON)
+            body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
             share.take_parsed(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _name(call, request, body)

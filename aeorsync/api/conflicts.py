@@ -7,7 +7,6 @@ A `Decision` is an operation of the writer thread. Resolving writes a version th
 others, so it holds on every node. Of many paths, each is decided for itself.
 """
 
-import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
@@ -21,6 +20,8 @@ from aeorsync.api.given_up import kept_now, noting
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
+from aeorsync.api.request.revision import VERSION_ID
+from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     ID,
@@ -76,9 +77,6 @@ from aeorsync.wire.conflicts import (
 )
 
 _FILE_AND_FOLDER = "FileDirectory"
-
-
-_VERSION_ID = re.compile(r"[0-9a-f]{1,16}-[0-9a-f]{1,16}\Z")
 _WORDS = frozenset({"winner", "loser"})
 
 _IF_MATCH = Parameter(
@@ -98,7 +96,7 @@ routes = Routes()
 async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)
-    paging = Paging.read(Query(call.request.scope["query_string"]), limits.MAX_PAGE)
+    paging = Paging.read(Query.of(call), limits.MAX_PAGE)
     return await walked(call, partial(_list, call.node, call.caller.access, paging))
 
 
@@ -195,7 +193,7 @@ def _side(path: TreePath, version: Version) -> Side:
     if version.deleted:
         return Side(virtual_time=version.updated, node_id=version.node)
     return Side(
-        hash=etag_headers.identity(path, version),
+        hash=identity_of(path, version),
         virtual_time=version.updated,
         node_id=version.node,
         size=version.content.size,
@@ -290,7 +288,7 @@ async def dismiss(call: Call) -> Json[DismissedReply]:
 
 
 async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
-    if pick is not None and pick not in _WORDS and not _VERSION_ID.match(pick):
+    if pick is not None and pick not in _WORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
     said = pick or ("winner" if name is None else None)
     return await _decide(call, picking(call, call.path, pick, name), pick=said)
@@ -326,7 +324,7 @@ async def _decide(call: Call, decision: Decision, **said: str | None) -> Json[Re
 async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], T]) -> Json[T]:
     path = call.path
     permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
-    headers = dict(call.request.scope["headers"])
+    headers = call.headers()
     tags = etag_headers.conditions(call.node, path, headers).if_match
 
     def operation(draft: Draft) -> Decided:

@@ -86,7 +86,7 @@ class _Filter:
     @classmethod
     def read(cls, call: Call) -> "_Filter":
         """Read the filter of a request; refuse one that no event can ever pass."""
-        query = Query(call.request.scope["query_string"])
+        query = Query.of(call)
         kinds = query.text("events")
         prefix = query.text("path_prefix")
         return cls(
@@ -170,7 +170,7 @@ async def listen(call: Call) -> Response:
     """Stream what happens to files, as server-sent events."""
     require_room(call)
     permissions.require_login(call)
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     wanted = _Filter.read(call)
     if wanted.folder is not None and "*" in wanted.folder:
         await bridge.run(_require_folder, call, wanted.folder)

@@ -16,13 +16,23 @@ from uuid import UUID
 import msgspec
 from starlette.requests import Request
 
-from aeorsync.api.accounts.keys import NO_STORE, mint, own_keys
+from aeorsync.api.accounts.keys import mint, own_keys
 from aeorsync.api.accounts.public_links import PublicLinkRequest, address, link_made
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.files import changes
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import (
+    ID,
+    NO_STORE,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Revisions,
+    Routes,
+    answer,
+)
 from aeorsync.api.web.replies import DeletedReply
 from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRecord
@@ -124,7 +134,7 @@ async def make(call: Call) -> Json[ShareLink]:
 )
 async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, as programs for AeorDB ask for them."""
-    path = paths.parse(Query(call.request.scope["query_string"]).text("path") or "")
+    path = paths.parse(Query.of(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
     links = [_shown(call.node, address(call), record) for record in found]
     return answer(ShareLinks(path, links), headers=NO_STORE)

@@ -37,12 +37,11 @@ from aeorsync.api.accounts.replies import (
     KeyUpdated,
     UserName,
     UserNames,
-    key_item,
 )
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ID, NO_STORE, Access, Call, Json, Parameter, Routes, answer
 from aeorsync.core.auth import delegation
 from aeorsync.core.auth.api_keys import KeyRecord, read_rules
 from aeorsync.core.auth.public_links import USUAL_DAYS
@@ -60,7 +59,6 @@ from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
 
-NO_STORE = {"Cache-Control": "no-store"}
 
 WITH_MADE = Parameter(
     "with_made",
@@ -127,7 +125,7 @@ async def list_names(call: Call) -> Json[UserNames]:
 )
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke a key, for ever and on all nodes."""
-    is_wide = Query(call.request.scope["query_string"]).flag("with_made")
+    is_wide = Query.of(call).flag("with_made")
     key_id = id_of(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
     return await revoke(call, key_id, with_made=is_wide)
@@ -323,11 +321,18 @@ def shown(
     """
     names = usernames(node.accounts)
     return [
-        key_item(
-            record,
-            names,
-            current,
-            shows_bounds=shows_bounds,
+        KeyItem(
+            key_id=record.key_id,
+            user_id=record.user_id,
+            username=names.get(record.user_id),
+            created_at=record.created_at,
+            is_revoked=record.is_revoked,
+            expires_at=record.expires_at,
+            label=record.label,
+            rules=record.rules,
+            bounds=record.bounds if shows_bounds else (),
+            made_by=record.made_by,
+            is_current=record.key_id == current,
             public_link=UNSET
             if record.public_link is None
             else link_item(node, base, record, record.public_link),
@@ -401,7 +406,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
 )
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     """Revoke any key, for ever and on all nodes."""
-    is_wide = Query(call.request.scope["query_string"]).flag("with_made")
+    is_wide = Query.of(call).flag("with_made")
     return await revoke(call, id_of(call, "key_id"), with_made=is_wide)
 
 

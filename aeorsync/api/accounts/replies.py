@@ -3,7 +3,6 @@
 Times are milliseconds since the Unix epoch unless said otherwise.
 """
 
-from collections.abc import Mapping
 from uuid import UUID
 
 import msgspec
@@ -11,7 +10,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.accounts.public_links import PublicLinkItem, PublicLinkRequest
 from aeorsync.api.web.replies import ListReply
-from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
+from aeorsync.core.auth.api_keys import KeyRule
 
 
 class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -244,28 +243,3 @@ class UserDeleted(msgspec.Struct, frozen=True):
 
     deleted: bool
     user_id: UUID
-
-
-def key_item(
-    record: KeyRecord,
-    names: Mapping[UUID, str],
-    current: UUID | None,
-    *,
-    shows_bounds: bool,
-    public_link: PublicLinkItem | UnsetType = UNSET,
-) -> KeyItem:
-    """Return a key as listings show it; ``current`` is the caller's own key."""
-    return KeyItem(
-        key_id=record.key_id,
-        user_id=record.user_id,
-        username=names.get(record.user_id),
-        created_at=record.created_at,
-        is_revoked=record.is_revoked,
-        expires_at=record.expires_at,
-        label=record.label,
-        rules=record.rules,
-        bounds=record.bounds if shows_bounds else (),
-        made_by=record.made_by,
-        is_current=record.key_id == current,
-        public_link=public_link,
-    )

@@ -228,8 +228,3 @@ async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator
         raise BadRequestError("the body was cut off") from error
     decoder.finish()
     share.give(unfinished)
-
-
-async def read_bytes(call: Call, share: Share, limit: int) -> bytes:
-    """Return the whole body of a request."""
-    return await call.bytes(limit, share.take)

@@ -24,7 +24,6 @@ from starlette.responses import Response, StreamingResponse
 from aeorsync.api.bodies.frames import (
     ENCODING_PARAMETER,
     framed,
-    read_bytes,
     wanted_encoding,
     wants_frames,
 )
@@ -184,7 +183,7 @@ async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
         return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
     with call.node.limits.budget.share(call.caller.payer) as share:
-        return await bridge.run(read, await read_bytes(call, share, limits.MAX_CHUNKS_BODY))
+        return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.take))
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], Bases]:

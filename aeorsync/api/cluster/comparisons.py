@@ -79,8 +79,7 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
             "this node gives you only a part of its tree, so trees cannot be compared; list it"
         )
     body = await call.bytes(limits.MAX_JSON)
-    is_raw = call.request.headers.get("content-type", "").startswith(IDS_TYPE)
-    names, sees_system = _raw_ids(body) if is_raw else _hex_ids(call.parse(body, NodesRequest))
+    names, sees_system = _read_ids(call, body)
     if not (call.caller.is_peer or sees_system):
         raise DeniedError(
             "tree nodes hold the system namespace, too; ask with include_system: true"
@@ -104,18 +103,16 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
     )
 
 
-def _raw_ids(body: bytes) -> tuple[list[bytes], bool]:
-    return _checked(parse_ids(body)), False
-
-
-def _hex_ids(request: NodesRequest) -> tuple[list[bytes], bool]:
-    return _checked([parse_hash(text) for text in request.ids]), request.include_system
-
-
-def _checked(names: list[bytes]) -> list[bytes]:
+def _read_ids(call: Call, body: bytes) -> tuple[list[bytes], bool]:
+    """Return the ids in a body, each once, and whether it asks for the system namespace."""
+    if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
+        names, sees_system = parse_ids(body), False
+    else:
+        request = call.parse(body, NodesRequest)
+        names, sees_system = [parse_hash(text) for text in request.ids], request.include_system
     if len(names) > MAX_NODES:
         raise BadRequestError(f"ask for at most {MAX_NODES} tree nodes at a time")
-    return list(dict.fromkeys(names))
+    return list(dict.fromkeys(names)), sees_system
 
 
 def _read(node: Node, names: list[bytes]) -> tuple[Head, NodeBodies]:
@@ -179,7 +176,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
 )
 async def repair(call: Call) -> Json[RepairReply]:
     """Compare the trees with the peers now, take over what differs, and tell how it went."""
-    peer = Query(call.request.scope["query_string"]).whole("peer", 1)
+    peer = Query.of(call).whole("peer", 1)
     repaired = await call.node.member.repair(peer)
     root = call.node.repository.head.root.hex()
     return answer(RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root))

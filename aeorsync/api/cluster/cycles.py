@@ -46,7 +46,7 @@ class StopReply(msgspec.Struct, frozen=True):
 )
 async def trigger(call: Call) -> Json[TriggerReport]:
     """Run a cycle with every peer, or one, now, and tell how it went."""
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     direction = query.text("direction") or "pull"
     if direction not in _DIRECTIONS:
         raise BadRequestError(f"direction must be {' or '.join(_DIRECTIONS)}; nothing was done")
@@ -66,7 +66,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
 )
 async def stop(call: Call) -> Json[StopReply]:
     """Stop the cycles that run with every peer, or one; what they have taken stays."""
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     return answer(StopReply(call.node.member.stop_cycles(query.whole("peer", 1))))
 
 

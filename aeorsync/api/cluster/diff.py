@@ -24,9 +24,10 @@ from aeorsync import __version__
 from aeorsync.api.bodies.frames import ENCODING_PARAMETER, framed, wanted_encoding, wants_frames
 from aeorsync.api.bodies.sending import recovered, with_recovery
 from aeorsync.api.cluster.members import admit_caller, note_pull, require_not_away, scope_of_caller
-from aeorsync.api.request import etag_headers, permissions
+from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
+from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
 from aeorsync.cluster.feed import (
@@ -221,7 +222,7 @@ _NONE = DiffOptions()
 
 
 def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     is_peer = call.caller.is_peer
     is_whole = reader_filter.wanted.is_everything and reader_filter.given.is_everything
     knows = request.knowledge and is_peer and is_whole
@@ -533,7 +534,7 @@ class DiffPage:
         self._weight += _CHUNK_WEIGHT * len(names)
         return FileAdded(
             path=path,
-            hash=etag_headers.identity(path, version),
+            hash=identity_of(path, version),
             size=version.content.size,
             content_type=version.media_type or None,
             chunk_hashes=[] if self._packed else [self._chunks[name] for name in names],
@@ -554,7 +555,7 @@ class DiffPage:
         version = sight.winner
         return LinkAdded(
             path=path,
-            hash=etag_headers.identity(path, version),
+            hash=identity_of(path, version),
             target=self._target(path, version.target),
             etag=self._etag(path, entry),
             mtime=version.mtime // NS_PER_MS,

@@ -60,7 +60,7 @@ class DivergedReply(msgspec.Struct, frozen=True):
 async def list_diverged(call: Call) -> Json[DivergedReply]:
     """List what was changed on this node where it may not write, and stays here."""
     node = call.node
-    paging = Paging.read(Query(call.request.scope["query_string"]), _ROWS, _ROWS)
+    paging = Paging.read(Query.of(call), _ROWS, _ROWS)
     rights = node.member.rights.of(node.member.node_id)
     if rights == EVERYTHING:
         return answer(DivergedReply([]))

@@ -42,7 +42,7 @@ routes = Routes()
 async def listen(call: Call) -> Response:
     """Stream to a peer when there is something to pull."""
     require_room(call)
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     asker = query.whole("node_id", 1) or 0
     return EventStream(_stream(call, asker, is_brief=query.flag("brief")), pulse_of(call))
 

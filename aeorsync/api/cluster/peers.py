@@ -15,7 +15,7 @@ from aeorsync.api.request.credentials import base_url
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, answer
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.records import PeerState, Removal
 from aeorsync.core.addresses import parse_address, seen_as
@@ -169,7 +169,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     request = await call.body(JoinRequest)
     if not request.node_url:
         raise BadRequestError("node_url is missing")
-    if name := Query(call.request.scope["query_string"]).text("name"):
+    if name := Query.of(call).text("name"):
         await _refuse_taken(node, name, request.node_id)
     terms = PeerTerms(label=request.label or UNSET)
     peer = await node.member.admit(request.node_url, terms, request.node_id)
@@ -185,7 +185,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     # The record is written first, so that no node gets the key without one.
     await _write(call, record)
     reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id)
-    return answer(reply, headers={"Cache-Control": "no-store"})
+    return answer(reply, headers=NO_STORE)
 
 
 async def _refuse_taken(node: Node, name: str, joining: int | None) -> None:
@@ -235,7 +235,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
         database=node.repository.database_id,
         version=__version__,
     )
-    if not Query(call.request.scope["query_string"]).flag("brief"):
+    if not Query.of(call).flag("brief"):
         return answer(reply)
     brief = BriefClock(reply.t1, reply.t2, reply.node_id, reply.database, reply.version)
     return Response(msgspec.msgpack.encode(brief), media_type="application/msgpack")

@@ -153,7 +153,7 @@ class WorkReply(msgspec.Struct, frozen=True):
 )
 async def show_placement(call: Call) -> Json[PlacementReply]:
     """Show which nodes keep the content of which files."""
-    text = Query(call.request.scope["query_string"]).text("path")
+    text = Query.of(call).text("path")
     path = None if text is None else parse(text)
     present = await call.node.member.roster.present()
     reply = await bridge.run(_placement, call.node, present, path)
@@ -222,7 +222,7 @@ async def show_work(call: Call) -> Json[WorkReply]:
 
     Other nodes are asked.
     """
-    if Query(call.request.scope["query_string"]).flag("own"):
+    if Query.of(call).flag("own"):
         return answer(WorkReply([_own_work(call.node)]))
     return answer(WorkReply(await work_of_all(call.node)))
 

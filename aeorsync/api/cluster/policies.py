@@ -172,7 +172,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
 async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     """Say nothing of a folder any more, so that those above it decide."""
     permissions.require_person(call, "cannot change policies")
-    text = Query(call.request.scope["query_string"]).text("path")
+    text = Query.of(call).text("path")
     if not text:
         raise BadRequestError("say which folder: ?path=/photos")
     folder = parse_folder(text)

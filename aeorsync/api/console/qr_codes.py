@@ -5,7 +5,7 @@ from io import BytesIO
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.web.endpoint import Access, Call, Routes
+from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Routes
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.wire import limits
@@ -30,7 +30,7 @@ async def draw(call: Call) -> Response:
     """Draw a text as a QR code. In the body, since what it says may be a secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)
     picture = await bridge.run(_drawn, request.text)
-    return Response(picture, media_type=MEDIA, headers={"Cache-Control": "no-store"})
+    return Response(picture, media_type=MEDIA, headers=NO_STORE)
 
 
 def _drawn(text: str) -> bytes:

@@ -50,7 +50,7 @@ def fields_of(call: Call) -> dict[bytes, bytes]:
 
     Joplin sends ``If-None-Match: JoplinIgnore-1`` with everything, and wants that to be ignored.
     """
-    fields = dict(call.request.scope["headers"])
+    fields = call.headers()
     try:
         parse_etags(fields.get(b"if-none-match", b"*").decode("latin-1"))
     except BadRequestError:

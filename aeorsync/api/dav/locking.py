@@ -77,7 +77,7 @@ async def lock(call: Call) -> Response:
                 call.node.tree.commit(partial(_make_file, call, granted.path), call.intent)
             )
         except BaseException:
-            await run(_locks(call).remove, [granted])
+            await run(Locks(call.node.repository, call.node.wall.now_ms()).remove, [granted])
             raise
         call.node.files.last_read.note(client_of(call), granted.path, version.context)
     return _tell(call, granted, is_new=is_new)
@@ -92,10 +92,6 @@ def _tell(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
     )
     fields = [] if is_new is None else [("Lock-Token", f"<{granted.token}>")]
     return answer(201 if is_new else 200, fields, body)
-
-
-def _locks(call: Call) -> Locks:
-    return Locks(call.node.repository, call.node.wall.now_ms())
 
 
 def _read_timeout(call: Call) -> int:

@@ -9,7 +9,6 @@ from contextlib import aclosing
 from dataclasses import replace
 from itertools import islice
 from typing import Final
-from xml.etree.ElementTree import Element
 
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
@@ -137,7 +136,7 @@ async def find_properties(call: Call) -> Response:
     depth = read_depth(call)
     body = await call.bytes(MAX_QUESTION)
     asked = parse_place(call.raw_path)
-    question = Question.read(_read(body))
+    question = Question.read(documents.parse_document(body) if body.strip() else None)
     describer = Describer(call.node, call.caller.access, question)
     top = await run(_find, call.node, asked, call.caller.access)
     rows = _rows(call.node, call.caller.access, describer, asked, top, depth)
@@ -145,10 +144,6 @@ async def find_properties(call: Call) -> Response:
     if len(first) < BATCH:
         return Response(first, 207, media_type=documents.MEDIA_TYPE)
     return _Listing(first, rows, call.share)
-
-
-def _read(body: bytes) -> Element | None:
-    return documents.parse_document(body) if body.strip() else None
 
 
 def _find(node: Node, asked: TreePath, access: rules.Access) -> Resource:

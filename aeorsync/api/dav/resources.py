@@ -14,7 +14,7 @@ so that neither a new date nor a permission bit seems to be a change of the text
 
 import unicodedata
 from base64 import urlsafe_b64encode
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote
@@ -198,11 +198,7 @@ def require(access: Access, path: TreePath, *ops: Op) -> None:
 
     It gets 403 if it may know of the place, else 404, as if nothing were there.
     """
-    if not access.is_everything and not _may_any(access, path, ops):
+    if not access.is_everything and not any(access.may(path, op) for op in ops):
         if access.may_know(path) or access.may_enter(parent(path)):
             raise DeniedError(f"this key may not change {path}")
         raise missing(path)
-
-
-def _may_any(access: Access, path: TreePath, ops: Iterable[Op]) -> bool:
-    return any(access.may(path, op) for op in ops)

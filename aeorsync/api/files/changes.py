@@ -97,8 +97,8 @@ async def delete(call: Call) -> Json[DeletedReply]:
     """Delete a file, a symlink or a folder."""
     path, is_folder = call.path, call.raw_path.endswith("/")
     permissions.require(call, path, Op.DELETE)
-    recursive = Query(call.request.scope["query_string"]).flag("recursive")
-    conditions = etag_headers.conditions(call.node, path, dict(call.request.scope["headers"]))
+    recursive = Query.of(call).flag("recursive")
+    conditions = etag_headers.conditions(call.node, path, call.headers())
 
     def operation(draft: Draft) -> Kind:
         _check_kind(draft, path, is_folder=is_folder)
@@ -142,7 +142,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
 )
 async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     """Move what is there, or merge a patch into a JSON document."""
-    headers = dict(call.request.scope["headers"])
+    headers = call.headers()
     if json_patch.content_type(headers) == json_patch.TYPE:
         return await json_patch.merge(call)
     path, is_folder = call.path, call.raw_path.endswith("/")

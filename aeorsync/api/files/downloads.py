@@ -28,6 +28,7 @@ from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD, Valid
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
 from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     FORK,
@@ -238,7 +239,8 @@ def respond_with(
         return answer(link_reply(found.path, version, marks.tag), headers={"ETag": marks.tag})
     fields = [*marks.fields(node.wall.now_ms()), *_entry_fields(node, found, version)]
     if version.kind == Kind.SYMLINK:
-        return FileResponse(200, [*fields, *_link_fields(version)])
+        fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
+        return FileResponse(200, [*fields, (b"content-type", b"application/json")])
     part = None if question.is_head else marks.part(question.headers, version.content.size)
     return _file(node, version, question, [*fields, *_file_fields(found, version)], part)
 
@@ -302,16 +304,9 @@ def link_reply(path: TreePath, version: Version, tag: str) -> LinkReply:
         entry_type=Kind.SYMLINK,
         created_at=version.created,
         updated_at=version.updated,
-        hash=etag_headers.identity(path, version),
+        hash=identity_of(path, version),
         etag=tag,
     )
-
-
-def _link_fields(version: Version) -> Fields:
-    return [
-        (b"x-aeordb-link-target", print_path(version.target).encode()),
-        (b"content-type", b"application/json"),
-    ]
 
 
 def _file(

@@ -18,7 +18,6 @@ from typing import Annotated, Any, Literal
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.frames import read_bytes
 from aeorsync.api.bodies.sending import GeneratedBody, recovered, streamed
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
@@ -250,7 +249,7 @@ class _Effort:
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Send many files, or parts of them, in one answer."""
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await read_bytes(call, share, limits.MAX_FETCH_BODY)
+        body = await call.bytes(limits.MAX_FETCH_BODY, share.take)
         request, items = await bridge.run(_read, call, share, body)
         call.share.take(_SENDING + _ITEM_COST * len(items))
     node = call.node

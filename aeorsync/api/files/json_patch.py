@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from functools import partial
 from weakref import WeakValueDictionary
 
-from aeorsync.api.bodies.frames import read_bytes
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import uploads
 from aeorsync.api.files.uploads import Statement
@@ -75,10 +74,10 @@ class _Old:
 
 async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
-    statement = Statement.read(call, dict(call.request.scope["headers"]))
-    depth = Query(call.request.scope["query_string"]).whole("depth", _DEEPEST, ALL)
+    statement = Statement.read(call, call.headers())
+    depth = Query.of(call).whole("depth", _DEEPEST, ALL)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        patch = await read_bytes(call, share, limits.MAX_PATCH)
+        patch = await call.bytes(limits.MAX_PATCH, share.take)
         patch = await bridge.run(_plain, patch, "the patch")
         lock = _locks.setdefault(statement.path, asyncio.Lock())
         async with lock:

@@ -30,6 +30,7 @@ from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging, brief, key_of, paged
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Parameter, answer
@@ -45,13 +46,13 @@ from aeorsync.runtime.bridge import wait_for_end
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.views import Child, View
+from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MAX_DEPTH, MIB
 
 HIDDEN = "/.aeordb-"
 """Names at the root that begin like this are not listed."""
 SHORT = 1000
 """Rows that are sorted in memory at once; a longer folder becomes a `LongListing`."""
-_NS_PER_MS = 1_000_000
 _SORTS = ("name", "size", "mtime", "created_at", "updated_at")
 _ORDERS = ("asc", "desc")
 _SORTING = ("sort", "order", "offset")
@@ -316,14 +317,14 @@ def item_of(node: Node, row: Child, access: Access) -> Item:
         path=row.path,
         name=paths.name(row.path),
         entry_type=version.kind,
-        hash=etag_headers.identity(row.path, version),
+        hash=identity_of(row.path, version),
         size=version.content.size,
         created_at=version.created,
         updated_at=version.updated,
         content_type=version.media_type if is_file else None,
         content_hash=version.content.hash.hex() if is_file else None,
         etag=etag_headers.etag(node, row.path, row.entry),
-        mtime=version.mtime // _NS_PER_MS,
+        mtime=version.mtime // NS_PER_MS,
         executable=version.executable,
         conflict=row.is_conflict and node.repository.policies.at(row.path).asks,
         target=version.target if version.kind == Kind.SYMLINK else UNSET,

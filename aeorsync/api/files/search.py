@@ -99,7 +99,7 @@ async def search(call: Call) -> Json[SearchReply]:
     """
     permissions.require_login(call)
     index = _index(call.node)
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     folder = paths.parse(query.text("in") or "/")
     permissions.require_enter(call, folder)
     asked = Asked(

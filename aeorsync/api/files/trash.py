@@ -79,7 +79,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     Without ``path``, an entry ``/deleted`` in the tree is read instead, if there is one: this URL
     is also that of the entry.
     """
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     paging = None if query.text("after") is None else Paging.read(query)
     limit = query.whole("limit", 0, MAX_PAGE)
     text = query.text("path")

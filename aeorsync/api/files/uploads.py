@@ -21,6 +21,7 @@ from aeorsync.api.bodies import media_types
 from aeorsync.api.given_up import noting
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
@@ -223,7 +224,7 @@ async def put(call: Call) -> Json[FileReply]:
 
     The answer is 201, also if the path had a file before.
     """
-    headers = dict(call.request.scope["headers"])
+    headers = call.headers()
     statement = Statement.read(call, headers)
 
     def make_reply(written: Written, kept: list[Kept]) -> Json[FileReply]:
@@ -359,7 +360,7 @@ def reply(
         size=version.content.size,
         created_at=version.created,
         updated_at=version.updated,
-        hash=etag_headers.identity(path, version),
+        hash=identity_of(path, version),
         content_hash=version.content.hash.hex(),
         etag=tag,
         conflict=bool(call.node.repository.shown(path, visible_versions(entry)).losers),

@@ -200,7 +200,7 @@ async def download(call: Call) -> Response:
 )
 async def download_by_url(call: Call) -> Response:
     """Send files and folders as one ZIP archive. Without `path` it is a file of that name."""
-    return await archive(call, Query(call.request.scope["query_string"]).texts("path"))
+    return await archive(call, Query.of(call).texts("path"))
 
 
 async def archive(call: Call, texts: Sequence[str]) -> Response:

@@ -60,7 +60,7 @@ async def gc(call: Call) -> Json[GcReply]:
 
     Answers when it is done.
     """
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     days = query.whole("backup_days", 0)
     how = GcArgs(
         dry_run=query.flag("dry_run"),

@@ -165,10 +165,6 @@ async def _snapshot(node: Node, _args: NoArgs, _control: Control) -> dict[str, A
     return {"snapshot": None if made is None else made.name}
 
 
-async def _verify(node: Node, _args: NoArgs, control: Control) -> dict[str, Any]:
-    return await look_for_damage(node, control)
-
-
 async def _reindex(_node: Node, _args: ReindexArgs, _control: Control) -> dict[str, Any]:
     return {"indexes": 0, "note": "this node keeps no indexes, so there was nothing to do"}
 
@@ -178,7 +174,7 @@ JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
     "gc": (GcArgs, _gc),
     "cleanup": (NoArgs, _cleanup),
     "snapshot": (NoArgs, _snapshot),
-    "verify": (NoArgs, _verify),
+    "verify": (NoArgs, lambda node, _args, control: look_for_damage(node, control)),
     "reindex": (ReindexArgs, _reindex),
 }
 

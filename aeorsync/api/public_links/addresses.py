@@ -110,7 +110,7 @@ async def look(call: Call) -> Response:
         here = await visit(call)
         response = _page(here.link.title) if way is None else await way(here)
     except AeorError as error:
-        if way is not None or b"text/html" not in _wanted(call):
+        if way is not None or b"text/html" not in call.headers().get(b"accept", b""):
             raise
         return _guarded(_refusal_page(error), None)
     return _guarded(response, here)
@@ -132,20 +132,15 @@ async def begin_download(call: Call) -> Json[DownloadAddress]:
 
 def _way(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
     """Return what makes the answer that a request wants; None for the page."""
-    query = Query(call.request.scope["query_string"])
-    fields = dict(call.request.scope["headers"])
+    query = Query.of(call)
+    fields = call.headers()
     if query.texts("download") or query.texts("preview"):
         return contents.sent
-    if b"application/json" in _wanted(call) and b"text/html" not in _wanted(call):
+    wanted = fields.get(b"accept", b"")
+    if b"application/json" in wanted and b"text/html" not in wanted:
         return contents.listed
     is_program = fields.get(b"user-agent", b"").lower().startswith(_PROGRAMS)
     return contents.sent if is_program else None
-
-
-def _wanted(call: Call) -> bytes:
-    """Return the media types that the client names."""
-    fields: dict[bytes, bytes] = dict(call.request.scope["headers"])
-    return fields.get(b"accept", b"")
 
 
 def _guarded(response: Response, here: Visit | None) -> Response:

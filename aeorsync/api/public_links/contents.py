@@ -33,7 +33,7 @@ from aeorsync.errors import AeorError, DeniedError, NotFoundError, TooLargeError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.bridge import wait_for_end
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.headers import print_attachment
+from aeorsync.wire.headers import NS_PER_MS, print_attachment
 from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
 
 _ROW_COST: Final = 600
@@ -49,7 +49,6 @@ _TOLD: Final = frozenset(
         b"last-modified",
     }
 )
-_NS_PER_MS: Final = 1_000_000
 GUARDS: Final = {
     "Content-Security-Policy": "sandbox",
     "Cross-Origin-Resource-Policy": "same-origin",
@@ -118,7 +117,7 @@ def _list(here: Visit) -> SharedReply:
     )
     if link.hand_in:
         return reply
-    query = Query(here.call.request.scope["query_string"])
+    query = Query.of(here.call)
     is_paged = query.text("after") is not None or query.text("limit") is not None
     paging = Paging.read(query) if is_paged else Paging("", MAX_DOWNLOAD_ENTRIES)
     with here.call.node.repository.view() as view:
@@ -189,7 +188,7 @@ def _item(name: str, version: Version) -> SharedItem:
         name=name,
         entry_type=Kind.FILE,
         size=version.content.size,
-        mtime=version.mtime // _NS_PER_MS,
+        mtime=version.mtime // NS_PER_MS,
         content_type=version.media_type,
     )
 
@@ -225,7 +224,7 @@ async def sent(here: Visit) -> Response:
         raise DeniedError("files are handed in here, and none can be had: curl -T FILE LINK/")
     call, node = here.call, here.call.node
     is_head = call.request.method == "HEAD"
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     is_preview = bool(query.texts("preview"))
     if is_preview and here.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")
@@ -236,7 +235,7 @@ async def sent(here: Visit) -> Response:
         if not is_head:
             await count_download(here)
         return whole
-    headers = dict(call.request.scope["headers"])
+    headers = call.headers()
     if here.link.downloads is not None and not here.is_paid:
         headers.pop(b"range", None)  # each request is a download, so it gets the whole file
     question = ReadRequest(

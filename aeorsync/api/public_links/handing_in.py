@@ -72,7 +72,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
         raise BadRequestError("say what to call the file: curl -T FILE LINK/")
     if here.path.startswith(HIDDEN):
         raise BadRequestError("this name is for the node itself")
-    headers = dict(call.request.scope["headers"])
+    headers = call.headers()
     check_body(headers)
     before = await bridge.run(call.node.accounts.public_links.use, here.key.key_id)
     if call.asked is not None and await call.asked.may_be_done():

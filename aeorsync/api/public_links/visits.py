@@ -146,7 +146,7 @@ def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
 
 def _is_paid(here: Visit) -> bool:
     node = here.call.node
-    text = Query(here.call.request.scope["query_string"]).texts("pass")
+    text = Query.of(here.call).texts("pass")
     return bool(text) and is_good(
         text[0], node.seal_secret, here.key.key_id, here.paid_for(), node.wall.now_ms()
     )

@@ -121,7 +121,7 @@ async def reading(call: Call) -> AsyncIterator[None]:
 def _level(call: Call) -> Level | None:
     text = call.request.headers.get(CONSISTENCY)
     if text is None and b"consistency=" in call.request.scope["query_string"]:
-        text = Query(call.request.scope["query_string"]).text("consistency")
+        text = Query.of(call).text("consistency")
     return None if text is None else parse_level(text)
 
 

@@ -27,7 +27,6 @@ from dataclasses import dataclass
 from starlette.responses import Response
 
 from aeorsync.api.bodies.sending import FileResponse
-from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ETAG, Parameter
 from aeorsync.core import etags
@@ -40,8 +39,6 @@ from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
 BASE = "X-AeorSync-Base"
 _NAMES = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
-
-identity = identity_of
 
 Headers = Mapping[bytes, bytes]
 """Header fields of a request by their names in lower case."""

@@ -74,7 +74,7 @@ def listed(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
     ``reply`` is the list, in any order, or has it as ``items``. The ``name`` of an item never
     changes.
     """
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     if query.text("after") is None and query.text("limit") is None:
         return answer(reply)
     paging = Paging.read(query)

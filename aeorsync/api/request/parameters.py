@@ -54,6 +54,11 @@ class Query:
         for name, value in pairs:
             self._values.setdefault(name, []).append(value)
 
+    @classmethod
+    def of(cls, call: Call) -> "Query":
+        """Return the query of a call."""
+        return cls(call.request.scope["query_string"])
+
     def check(self, known: Collection[str]) -> None:
         """Refuse unknown parameters, except those in `ADDED`: one of them may be misspelled."""
         for name, values in self._values.items():

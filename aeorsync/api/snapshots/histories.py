@@ -4,11 +4,12 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.given_up import kept
-from aeorsync.api.request import etag_headers, permissions
+from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.replies import HistoryReply, HistoryRow
+from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, answer
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
@@ -43,7 +44,7 @@ routes = Routes()
 )
 async def show(call: Call) -> Json[HistoryReply]:
     """Tell what a path was, newest first."""
-    paging = Paging.read(Query(call.request.scope["query_string"]), _DEFAULT, _MOST)
+    paging = Paging.read(Query.of(call), _DEFAULT, _MOST)
     path = call.path
     permissions.require(call, path, Op.READ, _unknown(path).message)
     reply = await bridge.run(_show, call, paging, permissions.positions_of(call))
@@ -111,7 +112,7 @@ def _row(call: Call, head: str, step: Step) -> HistoryRow:
         size=version.content.size if is_file else UNSET,
         content_hash=version.content.hash.hex() if is_file else UNSET,
         content_type=version.media_type if is_file else UNSET,
-        hash=etag_headers.identity(path, version) if is_file else UNSET,
+        hash=identity_of(path, version) if is_file else UNSET,
         version=version.id,
         updated_at=version.updated,
         stamp=version.stamp,

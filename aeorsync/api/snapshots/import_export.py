@@ -104,7 +104,7 @@ class HeadReply(msgspec.Struct, frozen=True):
 )
 async def export(call: Call) -> Response:
     """Send the tree, or that of a snapshot, as a file."""
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     name = query.text("snapshot") or query.text("hash") or None
     return await _send(call, "export", snapshot=name, base=None)
 
@@ -124,7 +124,7 @@ async def export(call: Call) -> Response:
 )
 async def diff(call: Call) -> Response:
     """Send what differs between two trees as a file."""
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     base = query.text("from")
     if not base:
         raise BadRequestError("from must name the snapshot whose reader has all of it")
@@ -191,7 +191,7 @@ def _from(first: bytes, rest: Generator[bytes, None, None]) -> Generator[bytes, 
 )
 async def import_(call: Call) -> Json[ImportReply]:
     """Join what a file holds into the tree."""
-    query = Query(call.request.scope["query_string"])
+    query = Query.of(call)
     system = query.flag("system")
     query.flag("force")
     query.flag("promote")
@@ -208,7 +208,16 @@ async def import_(call: Call) -> Json[ImportReply]:
         found = await bridge.run(_import, call.node, path, system=system)
     finally:
         await bridge.run(path.unlink, missing_ok=True)
-    reply = _imported(found)
+    reply = ImportReply(
+        status="success",
+        backup_type="patch" if found.header.base else "export",
+        entries_imported=found.entries - found.skipped,
+        entries_skipped=found.skipped,
+        changed=found.changed,
+        conflicts=found.conflicts,
+        version_hash=found.header.root.hex(),
+        head_promoted=found.changed > 0,
+    )
     announce(call.node, "imports_completed", reply)
     return answer(reply)
 
@@ -256,19 +265,6 @@ def _import(node: Node, path: Path, *, system: bool) -> Imported:
         raise ConflictError(error.message) from error
 
 
-def _imported(found: Imported) -> ImportReply:
-    return ImportReply(
-        status="success",
-        backup_type="patch" if found.header.base else "export",
-        entries_imported=found.entries - found.skipped,
-        entries_skipped=found.skipped,
-        changed=found.changed,
-        conflicts=found.conflicts,
-        version_hash=found.header.root.hex(),
-        head_promoted=found.changed > 0,
-    )
-
-
 @routes.add(
     "POST",
     "/versions/promote",
@@ -277,7 +273,7 @@ def _imported(found: Imported) -> ImportReply:
 )
 async def promote(call: Call) -> Json[HeadReply]:
     """Make all files what they were in a snapshot, named by its root."""
-    root = (Query(call.request.scope["query_string"]).text("hash") or "").lower()
+    root = (Query.of(call).text("hash") or "").lower()
     if not root or not revision.is_root(root):
         raise BadRequestError("hash must be the root of a snapshot")
     repository = call.node.repository

@@ -45,7 +45,7 @@ _MOST: Final = 1000
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
     """Return what refuses a change if the path is not what the headers of the request say."""
-    path, headers = call.path, dict(call.request.scope["headers"])
+    path, headers = call.path, call.headers()
     conditions = etag_headers.conditions(call.node, path, headers)
     if conditions == NO_CONDITIONS:
         return lambda _: None

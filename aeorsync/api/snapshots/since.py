@@ -46,7 +46,7 @@ class ChangesSinceReply(msgspec.Struct, frozen=True):
 )
 async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """Tell what is different now from a snapshot."""
-    paging = Paging.read(Query(call.request.scope["query_string"]))
+    paging = Paging.read(Query.of(call))
     name = str(call.request.scope["path_params"]["id_or_name"])
     return answer(await bridge.run(_show, call.node, name, paging))
 
@@ -59,7 +59,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
 )
 async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """Tell what was changed in a fork."""
-    paging = Paging.read(Query(call.request.scope["query_string"]))
+    paging = Paging.read(Query.of(call))
     name = str(call.request.scope["path_params"]["name"])
     return answer(await bridge.run(_show_fork, call.node, name, paging))
 

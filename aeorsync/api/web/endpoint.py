@@ -117,6 +117,10 @@ class Call:
         is_peer = self.caller.is_peer and not self.node.is_open
         return is_peer or FROM_HEADER in self.request.headers
 
+    def headers(self) -> dict[bytes, bytes]:
+        """Return the header fields by their names in lower case, in a dict that may be changed."""
+        return dict(self.request.scope["headers"])
+
     def say(self, data: bytes | bytearray) -> None:
         """Add a part of the body, or its hash, to what identifies a repeated request."""
         if self.asked is not None:
@@ -362,6 +366,9 @@ ETAG = Parameter(
     "ETag", {"type": "string"}, "What the caller has seen with this answer.", "header"
 )
 SNAPSHOT = Parameter("snapshot", {"type": "string"}, "Name or id of a snapshot to read.")
+
+NO_STORE: Final = {"Cache-Control": "no-store"}
+"""Headers of an answer that holds a secret."""
 
 _encode = msgspec.json.Encoder().encode
 

@@ -101,7 +101,7 @@ class Live:
             is_open=False,
             jwt_expiry=3600,
             started_ms=wall.now_ms(),
-            tally=tally,
+            sync_stats=tally,
             offers=node.offers,
         )
         gate = StartupGate(wall)
