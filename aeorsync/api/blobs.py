@@ -269,6 +269,9 @@ def _should_be_here(node: Node, name: bytes) -> bool:
     return is_elsewhere or repository.damage.is_lost(name) or not repository.missing([name])
 
 
+# Parts and recipes
+
+
 @routes.add(
     "POST",
     "/blobs/parts",
@@ -371,6 +374,9 @@ def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, Frame]
             frame = framing.encode_chunk(chunk.id, codec, chunk.size, bytes(chunk.data))
             found[recipe.id] = Frame(Kind.CHUNK, frame[framing.HEAD_SIZE :])
     return found
+
+
+# Stretches
 
 
 class StretchReply(msgspec.Struct, frozen=True):

@@ -134,96 +134,6 @@ async def commit(call: Call) -> Json[CommitReply]:
         return await bridge.run(step.placed, reply)
 
 
-class _End(NamedTuple):
-    """The client's position in the changes after its commit."""
-
-    root_hash: str = ""  # the position; empty if the client has to ask for changes
-    # Folders that the commit made because the client's files lie in them.
-    above: tuple[str, ...] = ()
-
-
-_NOWHERE: Final = _End()
-
-
-@dataclass(slots=True)
-class _Step:
-    """One commit, and the client's position in the changes after it.
-
-    A client that follows the changes sends its position with the commit. If the commit was made on
-    exactly that revision, the answer has the position after the commit, which saves the client a
-    request for changes that it made itself. This holds only if the commit left no conflict, and
-    changed nothing but the listed paths and the folders above them.
-    """
-
-    node: Node
-    positions: FeedPositions
-    request: CommitRequest
-    changes: Batch
-    # The draft that the commit was made on, if the client's position was that revision and the new
-    # ETags cover everything at their paths; else None.
-    draft: Draft | None = None
-    reply: CommitReply | None = None  # the answer, without the position
-    response: Json[CommitReply] = field(default_factory=Json)  # the same as it is sent
-
-    def run(self, draft: Draft) -> Outcome:
-        """Make the changes; see `storage.changes.batch.run`. Runs in the writer thread."""
-        outcome = batch.run(draft, self.changes)
-        covers_all = all(done.is_alone for done in outcome.puts)
-        self.draft = draft if covers_all and self._begins_on(draft) else None
-        self.reply = _reply(self.node, outcome, len(self.request.files))
-        self.response = answer(self.reply)
-        return outcome
-
-    def answered(self, _: Outcome) -> Json[CommitReply]:
-        """Return the answer without the position; it is stored for a repeat of the request."""
-        return self.response
-
-    def placed(self, response: Json[CommitReply]) -> Json[CommitReply]:
-        """Return the answer with the position, once the commit is durable. Blocking."""
-        end = self._end()
-        if self.reply is None or not end.root_hash:
-            return response
-        reply = msgspec.structs.replace(self.reply, root_hash=end.root_hash, above=end.above)
-        return answer(reply)
-
-    @property
-    def since(self) -> str | None:
-        """The position that the client sent."""
-        return self.request.since_root_hash
-
-    @property
-    def _epoch(self) -> int:
-        return self.node.repository.epoch
-
-    def _begins_on(self, draft: Draft) -> bool:
-        return self.since is not None and self.since == self.positions.at(
-            draft.view.head, self._epoch
-        )
-
-    def _end(self) -> _End:
-        """Return the client's position after the commit; `_NOWHERE` if it has to ask."""
-        if self.reply is None:
-            return _NOWHERE
-        puts = (*self.reply.files, *self.reply.links)
-        dones = (*self.reply.deletes, *self.reply.folders, *puts)
-        if self.since is None or self.draft is None or any(done.conflict for done in dones):
-            return _NOWHERE
-        if self.draft.operations != 1:
-            return _NOWHERE  # the writer thread put changes of other clients in the same commit
-        made = self.draft.made
-        if made is None:
-            return _End(self.since)
-        wanted = {to_key(TreePath(done.path)): False for done in self.reply.deletes}
-        wanted |= {to_key(TreePath(done.path)): True for done in (*self.reply.folders, *puts)}
-        # What the node keeps of replaced versions is told to no client.
-        told = [row for row in made.changes if not is_system_key(row.key)]
-        others = [row for row in told if wanted.get(row.key) is not bool(row.now)]
-        if any(row.was or row.now != Kind.DIRECTORY for row in others):
-            return _NOWHERE
-        above = tuple(from_key(row.key) for row in others)
-        return _End(self.positions.at(made.after, self._epoch), above)
-
-
 @routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
 async def committed(call: Call) -> Json[CommitReply] | Response:
     """Tell again what became of a commit.
@@ -264,6 +174,9 @@ async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
     place = AnswerKey.of(owner, name)
     await node.underway.over(place.name)
     return await bridge.run(find, node, place)
+
+
+# Reading the request
 
 
 @dataclass(slots=True)
@@ -386,37 +299,7 @@ def _plain(payload: bytes) -> object:
         raise BadRequestError(f"the header is broken: {error}") from error
 
 
-def _reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
-    """Return the answer; the first ``files`` of the puts are files, the others symlinks."""
-    lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
-    made = [_committed(node, done) for done in lists]
-    return CommitReply(
-        committed=sum(map(len, lists)),
-        deletes=made[0],
-        folders=made[1],
-        files=made[2],
-        links=made[3],
-    )
-
-
-def _committed(node: Node, changes: Iterable[Done]) -> list[Committed]:
-    found = []
-    for done in changes:
-        version = done.version
-        is_conflict = done.is_conflict and node.repository.policies.at(done.path).asks
-        if version is None:
-            found.append(Committed(path=done.path, conflict=is_conflict))
-            continue
-        found.append(
-            Committed(
-                path=done.path,
-                size=0 if version.deleted else version.content.size,
-                etag=etag_headers.version_etag(node, done.path, version),
-                version=version.id,
-                conflict=is_conflict,
-            )
-        )
-    return found
+# Checking it
 
 
 def to_batch(
@@ -476,9 +359,6 @@ def require_few(count: int) -> None:
     """Refuse a commit of too many changes."""
     if count > limits.MAX_COMMIT:
         raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
-
-
-# Places
 
 
 def _place(
@@ -561,7 +441,7 @@ def _twice(path: TreePath) -> BadRequestError:
     return error
 
 
-# Bytes
+# Contents and media types of its files
 
 
 def _listed(file: CommitFile) -> list[bytes]:
@@ -601,9 +481,6 @@ def _old_contents(
     return found
 
 
-# Kinds
-
-
 def _kinds(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
     """Return the media type to store with each file."""
     looks = chunks.kinds
@@ -631,4 +508,130 @@ def _look(repository: Repository, names: Sequence[bytes]) -> dict[bytes, str]:
                 found[chunk.id] = media_types.type_of_bytes(unpack(chunk))
             except CorruptError:
                 continue  # a client that reads the file gets the error
+    return found
+
+
+# Making the changes, and the answer
+
+
+class _End(NamedTuple):
+    """The client's position in the changes after its commit."""
+
+    root_hash: str = ""  # the position; empty if the client has to ask for changes
+    # Folders that the commit made because the client's files lie in them.
+    above: tuple[str, ...] = ()
+
+
+_NOWHERE: Final = _End()
+
+
+@dataclass(slots=True)
+class _Step:
+    """One commit, and the client's position in the changes after it.
+
+    A client that follows the changes sends its position with the commit. If the commit was made on
+    exactly that revision, the answer has the position after the commit, which saves the client a
+    request for changes that it made itself. This holds only if the commit left no conflict, and
+    changed nothing but the listed paths and the folders above them.
+    """
+
+    node: Node
+    positions: FeedPositions
+    request: CommitRequest
+    changes: Batch
+    # The draft that the commit was made on, if the client's position was that revision and the new
+    # ETags cover everything at their paths; else None.
+    draft: Draft | None = None
+    reply: CommitReply | None = None  # the answer, without the position
+    response: Json[CommitReply] = field(default_factory=Json)  # the same as it is sent
+
+    def run(self, draft: Draft) -> Outcome:
+        """Make the changes; see `storage.changes.batch.run`. Runs in the writer thread."""
+        outcome = batch.run(draft, self.changes)
+        covers_all = all(done.is_alone for done in outcome.puts)
+        self.draft = draft if covers_all and self._begins_on(draft) else None
+        self.reply = _reply(self.node, outcome, len(self.request.files))
+        self.response = answer(self.reply)
+        return outcome
+
+    def answered(self, _: Outcome) -> Json[CommitReply]:
+        """Return the answer without the position; it is stored for a repeat of the request."""
+        return self.response
+
+    def placed(self, response: Json[CommitReply]) -> Json[CommitReply]:
+        """Return the answer with the position, once the commit is durable. Blocking."""
+        end = self._end()
+        if self.reply is None or not end.root_hash:
+            return response
+        reply = msgspec.structs.replace(self.reply, root_hash=end.root_hash, above=end.above)
+        return answer(reply)
+
+    @property
+    def since(self) -> str | None:
+        """The position that the client sent."""
+        return self.request.since_root_hash
+
+    @property
+    def _epoch(self) -> int:
+        return self.node.repository.epoch
+
+    def _begins_on(self, draft: Draft) -> bool:
+        return self.since is not None and self.since == self.positions.at(
+            draft.view.head, self._epoch
+        )
+
+    def _end(self) -> _End:
+        """Return the client's position after the commit; `_NOWHERE` if it has to ask."""
+        if self.reply is None:
+            return _NOWHERE
+        puts = (*self.reply.files, *self.reply.links)
+        dones = (*self.reply.deletes, *self.reply.folders, *puts)
+        if self.since is None or self.draft is None or any(done.conflict for done in dones):
+            return _NOWHERE
+        if self.draft.operations != 1:
+            return _NOWHERE  # the writer thread put changes of other clients in the same commit
+        made = self.draft.made
+        if made is None:
+            return _End(self.since)
+        wanted = {to_key(TreePath(done.path)): False for done in self.reply.deletes}
+        wanted |= {to_key(TreePath(done.path)): True for done in (*self.reply.folders, *puts)}
+        # What the node keeps of replaced versions is told to no client.
+        told = [row for row in made.changes if not is_system_key(row.key)]
+        others = [row for row in told if wanted.get(row.key) is not bool(row.now)]
+        if any(row.was or row.now != Kind.DIRECTORY for row in others):
+            return _NOWHERE
+        above = tuple(from_key(row.key) for row in others)
+        return _End(self.positions.at(made.after, self._epoch), above)
+
+
+def _reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
+    """Return the answer; the first ``files`` of the puts are files, the others symlinks."""
+    lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
+    made = [_committed(node, done) for done in lists]
+    return CommitReply(
+        committed=sum(map(len, lists)),
+        deletes=made[0],
+        folders=made[1],
+        files=made[2],
+        links=made[3],
+    )
+
+
+def _committed(node: Node, changes: Iterable[Done]) -> list[Committed]:
+    found = []
+    for done in changes:
+        version = done.version
+        is_conflict = done.is_conflict and node.repository.policies.at(done.path).asks
+        if version is None:
+            found.append(Committed(path=done.path, conflict=is_conflict))
+            continue
+        found.append(
+            Committed(
+                path=done.path,
+                size=0 if version.deleted else version.content.size,
+                etag=etag_headers.version_etag(node, done.path, version),
+                version=version.id,
+                conflict=is_conflict,
+            )
+        )
     return found

@@ -92,6 +92,9 @@ _CHOICE = "paths"
 routes = Routes()
 
 
+# Listing
+
+
 @routes.add("GET", "/sync/conflicts", access=Access.USER, parameters=BY_NAME)
 async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
@@ -227,6 +230,109 @@ def _version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
     )
 
 
+# What may be decided
+
+
+class Decided(msgspec.Struct, frozen=True):
+    """What a decision did."""
+
+    version: Version  # what readers see from now on
+    kept: list[Kept]  # what was given up, and how each comes back
+    copies: list[BesideCopy] = []  # the versions that are beside the path now
+    resolved: bool = True  # whether the path is not in conflict any more
+
+
+Decision: TypeAlias = Callable[[Draft], Decided]
+
+
+def picking(
+    call: Call, path: TreePath, pick: str | None = None, name: str | None = None
+) -> Decision:
+    """Return the decision for a version, by default the winner.
+
+    The others are given up; with a ``name``, which may be empty, they are saved beside the path.
+    """
+    access = call.caller.access
+
+    def pick_one(draft: Draft) -> tuple[Version, list[Copy]]:
+        if not access.may(path, Op.UPDATE):
+            raise no_conflict(path)
+        _require_asked(call, draft, path)
+        if name is not None:
+            return keep_both(draft, path, name, pick, access)
+        return resolve(draft, path, pick or "winner", access), []
+
+    def decide(draft: Draft) -> Decided:
+        (version, copies), kept = noting(draft, path, pick_one, access)
+        return Decided(version, kept, _beside(copies))
+
+    return decide
+
+
+def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
+    """Return the decision against one version that readers do not see."""
+
+    def decide(draft: Draft) -> Decided:
+        _require_asked(call, draft, path)
+        version, kept = noting(
+            draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
+        )
+        sight = draft.live(path)
+        return Decided(version, kept, resolved=sight is None or not sight.losers)
+
+    return decide
+
+
+async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
+    """Return the decision to bring back the conflict that a version resolved.
+
+    This node may never have had the bytes of its versions; then it asks its peers.
+    """
+    node, access = call.node, call.caller.access
+    unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} settled")
+    permissions.require(call, path, Op.UPDATE, unknown.message)
+
+    def find() -> Settlement | None:
+        with node.repository.view() as view:
+            return find_settlement(view, path, version_id)
+
+    known = await bridge.run(find)
+    if known is None:
+        raise unknown
+    files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
+    contents = [file.content for file in files]
+    await node.member.past.bring(contents)
+    await bridge.run(check_here, node.repository, contents)
+
+    def decide(draft: Draft) -> Decided:
+        if not access.may(path, Op.UPDATE):
+            raise unknown
+        entry = draft.entry(to_key(path))
+        version, copies = undo(draft, path, version_id, known, access)
+        # What resolved the conflict is given up, unless it is one of the versions that are back.
+        resolving = None if entry is None else entry.version(version_id)
+        gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
+        return Decided(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
+
+    return decide
+
+
+def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
+    """Refuse to decide where a policy says that nobody has to.
+
+    A file and a folder of one name are a conflict all the same.
+    """
+    if not call.node.repository.policies.at(path).asks and not draft.has_inside(to_key(path)):
+        raise no_conflict(path)
+
+
+def _beside(copies: list[Copy]) -> list[BesideCopy]:
+    return [BesideCopy(copy.path, copy.version.id) for copy in copies]
+
+
+# Deciding about one path
+
+
 @routes.add(
     "POST",
     "/sync/conflicts/{path:path}",
@@ -294,18 +400,6 @@ async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[R
     return await _decide(call, picking(call, call.path, pick, name), pick=said)
 
 
-class Decided(msgspec.Struct, frozen=True):
-    """What a decision did."""
-
-    version: Version  # what readers see from now on
-    kept: list[Kept]  # what was given up, and how each comes back
-    copies: list[BesideCopy] = []  # the versions that are beside the path now
-    resolved: bool = True  # whether the path is not in conflict any more
-
-
-Decision: TypeAlias = Callable[[Draft], Decided]
-
-
 async def _decide(call: Call, decision: Decision, **said: str | None) -> Json[ResolvedReply]:
     def reply(done: Decided) -> ResolvedReply:
         return ResolvedReply(
@@ -336,6 +430,9 @@ async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], 
     return await call.commit(
         lambda by: call.node.repository.commit(operation, by), lambda done: answer(reply(done))
     )
+
+
+# Deciding about many
 
 
 @routes.add(
@@ -438,88 +535,3 @@ def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
         if paths.is_inside(conflict.path, folder) and visible(node, conflict, access) is not None
     )
     return list(islice(found, limits.MAX_PAGE)), next(found, None) is not None
-
-
-def picking(
-    call: Call, path: TreePath, pick: str | None = None, name: str | None = None
-) -> Decision:
-    """Return the decision for a version, by default the winner.
-
-    The others are given up; with a ``name``, which may be empty, they are saved beside the path.
-    """
-    access = call.caller.access
-
-    def pick_one(draft: Draft) -> tuple[Version, list[Copy]]:
-        if not access.may(path, Op.UPDATE):
-            raise no_conflict(path)
-        _require_asked(call, draft, path)
-        if name is not None:
-            return keep_both(draft, path, name, pick, access)
-        return resolve(draft, path, pick or "winner", access), []
-
-    def decide(draft: Draft) -> Decided:
-        (version, copies), kept = noting(draft, path, pick_one, access)
-        return Decided(version, kept, _beside(copies))
-
-    return decide
-
-
-def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
-    """Return the decision against one version that readers do not see."""
-
-    def decide(draft: Draft) -> Decided:
-        _require_asked(call, draft, path)
-        version, kept = noting(
-            draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
-        )
-        sight = draft.live(path)
-        return Decided(version, kept, resolved=sight is None or not sight.losers)
-
-    return decide
-
-
-async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
-    """Return the decision to bring back the conflict that a version resolved.
-
-    This node may never have had the bytes of its versions; then it asks its peers.
-    """
-    node, access = call.node, call.caller.access
-    unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} settled")
-    permissions.require(call, path, Op.UPDATE, unknown.message)
-
-    def find() -> Settlement | None:
-        with node.repository.view() as view:
-            return find_settlement(view, path, version_id)
-
-    known = await bridge.run(find)
-    if known is None:
-        raise unknown
-    files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
-    contents = [file.content for file in files]
-    await node.member.past.bring(contents)
-    await bridge.run(check_here, node.repository, contents)
-
-    def decide(draft: Draft) -> Decided:
-        if not access.may(path, Op.UPDATE):
-            raise unknown
-        entry = draft.entry(to_key(path))
-        version, copies = undo(draft, path, version_id, known, access)
-        # What resolved the conflict is given up, unless it is one of the versions that are back.
-        resolving = None if entry is None else entry.version(version_id)
-        gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
-        return Decided(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
-
-    return decide
-
-
-def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
-    """Refuse to decide where a policy says that nobody has to.
-
-    A file and a folder of one name are a conflict all the same.
-    """
-    if not call.node.repository.policies.at(path).asks and not draft.has_inside(to_key(path)):
-        raise no_conflict(path)
-
-
-def _beside(copies: list[Copy]) -> list[BesideCopy]:
-    return [BesideCopy(copy.path, copy.version.id) for copy in copies]

@@ -102,6 +102,30 @@ class Entries(msgspec.Struct, frozen=True, omit_defaults=True):
     root_hash: str = ""
 
 
+class VersionTold(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One snapshot or fork in an event.
+
+    Attributes:
+        name: Its name.
+        version_type: ``snapshot`` or ``fork``.
+        root_hash: Root of its tree; of a fork the one it began with.
+        id: Its id; absent in ``versions_restored``.
+        created_at: Milliseconds since the Unix epoch; absent in ``versions_restored``.
+    """
+
+    name: str
+    version_type: str
+    root_hash: str
+    id: str | msgspec.UnsetType = msgspec.UNSET
+    created_at: int | msgspec.UnsetType = msgspec.UNSET
+
+
+class Versions(msgspec.Struct, frozen=True):
+    """The payload of an event about snapshots or forks."""
+
+    versions: tuple[VersionTold, ...]
+
+
 class Envelope(msgspec.Struct, frozen=True):
     """The data of an event.
 
@@ -128,24 +152,6 @@ def print_place(seq: int, epoch: int) -> str:
 def wrap(kind: str, place: str, now_ms: int, payload: object) -> bytes:
     """Return the data of an event, on one line."""
     return _encode(Envelope(place, kind, now_ms, "system", payload))
-
-
-class VersionTold(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One snapshot or fork in an event.
-
-    Attributes:
-        name: Its name.
-        version_type: ``snapshot`` or ``fork``.
-        root_hash: Root of its tree; of a fork the one it began with.
-        id: Its id; absent in ``versions_restored``.
-        created_at: Milliseconds since the Unix epoch; absent in ``versions_restored``.
-    """
-
-    name: str
-    version_type: str
-    root_hash: str
-    id: str | msgspec.UnsetType = msgspec.UNSET
-    created_at: int | msgspec.UnsetType = msgspec.UNSET
 
 
 @dataclass(frozen=True)
@@ -199,6 +205,9 @@ class FileEvent:
         )
         payload = Entries(chosen, root_hash)
         return wrap(self.kind, place, self.now_ms, payload) if chosen else None
+
+
+# Reading the feed
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,10 +375,7 @@ def _word(kind: int) -> str:
     return Kind(kind).name.lower()
 
 
-class Versions(msgspec.Struct, frozen=True):
-    """The payload of an event about snapshots or forks."""
-
-    versions: tuple[VersionTold, ...]
+# Snapshots and forks
 
 
 def tell(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionTold]]:

@@ -1,4 +1,4 @@
-"""Begins what a node does by itself: its first links, regular tasks, and the look for lost keys.
+"""Begins what a node does by itself: first links, regular tasks, and the look for exposed keys.
 
 Regular tasks are only submitted here; `api.state.task_queue` runs them, one after the other:
 
@@ -188,6 +188,9 @@ def srv_peers(settings: Settings, member: Member) -> SrvPeers:
     scheme = "https" if settings.has_tls else "http"
     interval = settings.peers_srv_interval
     return SrvPeers(member, settings.peers_srv, SystemClock(), interval, scheme)
+
+
+# Regular tasks
 
 
 def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[None]]:

@@ -77,24 +77,6 @@ class Data:
     shares_keys: bool  # whether the API keys of that node are valid here
 
 
-async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> Data:
-    """Open the data that the settings name, and find the keys that belong to it.
-
-    Raises:
-        StartupError: The data cannot be opened, its keys are missing or others, or the cluster
-            refused; nothing unfinished is left behind.
-    """
-    if settings.shared is None:
-        repository, keys = await _open_folder(settings, folder, gate, port)
-    else:
-        repository, keys = await bridge.run(_open_shared, settings, folder, settings.shared)
-    try:
-        return await bridge.run(_load_keys, settings, folder, repository, keys)
-    except BaseException:
-        await bridge.run(repository.close)
-        raise
-
-
 @dataclass(frozen=True, slots=True)
 class IdentityKeys:
     """What an identity file has."""
@@ -115,6 +97,24 @@ class IdentityKeys:
                 raise missing_identity(self.file) from None
             raise
         return key
+
+
+async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> Data:
+    """Open the data that the settings name, and find the keys that belong to it.
+
+    Raises:
+        StartupError: The data cannot be opened, its keys are missing or others, or the cluster
+            refused; nothing unfinished is left behind.
+    """
+    if settings.shared is None:
+        repository, keys = await _open_folder(settings, folder, gate, port)
+    else:
+        repository, keys = await bridge.run(_open_shared, settings, folder, settings.shared)
+    try:
+        return await bridge.run(_load_keys, settings, folder, repository, keys)
+    except BaseException:
+        await bridge.run(repository.close)
+        raise
 
 
 def _open_shared(
@@ -170,6 +170,9 @@ async def _open_folder(
     return repository, keys
 
 
+# Joining a cluster first
+
+
 async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
     """Find out whom to trust at the node to join, and trade a short code for a token there."""
     name, secret = settings.name or gethostname(), settings.join_token or ""
@@ -211,6 +214,33 @@ async def join_existing(
     return granted
 
 
+async def ask_to_join(
+    settings: Settings, gate: StartupGate, node_id: int, port: int, dial: Dial
+) -> GrantedJoin | None:
+    """Ask the node in the settings for admission to its cluster; None if they name none."""
+    if settings.join is None or settings.join_token is None:
+        return None
+    gate.report("joining", f"Asking {settings.join} for admission.", 0.1)
+    joining = Joining(node_id, own_url(settings, port), name=settings.name or None)
+    result = await join(settings.join, settings.join_token, joining, dial)
+    return GrantedJoin(
+        settings.join,
+        result.responding_node_id,
+        result.signing_key.to_text(),
+        result.is_foreign,
+    )
+
+
+def _has_joined(folder: DataFolder, repository: Repository, address: str) -> bool:
+    """Whether this node already belongs to the cluster that it joined at this address."""
+    granted = folder.granted()
+    if granted is not None:
+        return address in {granted.address, granted.settled}
+    if not folder.has_key:
+        return False
+    return JOINED.at(address).read(repository) == fingerprint(folder.kept_key())
+
+
 def _present_key(folder: DataFolder, identity: Identity | None) -> SigningKey | None:
     """Return the signing key that this node has used so far; None if it never finished a start."""
     if identity is not None:
@@ -233,6 +263,28 @@ def _snapshot_before_merge(repository: Repository) -> None:
     """Take a snapshot of this node's data before it is merged with that of the cluster."""
     with contextlib.suppress(DeniedError):  # automatic snapshots are switched off
         commit(repository, partial(auto_snapshot, repository, reason="join")).result()
+
+
+# Keys
+
+
+def identity_keys(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
+    """Return the keys in the identity file that the settings name; None if they name none.
+
+    ``repository`` is None if the node has no data yet.
+    """
+    file = settings.identity_file
+    if file is None:
+        return None
+    identity = read_identity(file)
+    if identity is not None:
+        return IdentityKeys(file, identity, None)
+    if repository is not None and has_run(repository):
+        raise missing_identity(file)
+    text, record = new_root_key(SystemClock().now_ms())
+    own = Identity(DataFolder.fresh_key().to_text(), record)
+    identity = write_identity(file, own)
+    return IdentityKeys(file, identity, text if identity == own else None)
 
 
 def _load_keys(
@@ -284,55 +336,9 @@ def _comes_with_files(folder: DataFolder, repository: Repository, cluster: Signi
         return any(True for _ in chain(view.walk(), view.tombstones()))
 
 
-async def ask_to_join(
-    settings: Settings, gate: StartupGate, node_id: int, port: int, dial: Dial
-) -> GrantedJoin | None:
-    """Ask the node in the settings for admission to its cluster; None if they name none."""
-    if settings.join is None or settings.join_token is None:
-        return None
-    gate.report("joining", f"Asking {settings.join} for admission.", 0.1)
-    joining = Joining(node_id, own_url(settings, port), name=settings.name or None)
-    result = await join(settings.join, settings.join_token, joining, dial)
-    return GrantedJoin(
-        settings.join,
-        result.responding_node_id,
-        result.signing_key.to_text(),
-        result.is_foreign,
-    )
-
-
-def _has_joined(folder: DataFolder, repository: Repository, address: str) -> bool:
-    """Whether this node already belongs to the cluster that it joined at this address."""
-    granted = folder.granted()
-    if granted is not None:
-        return address in {granted.address, granted.settled}
-    if not folder.has_key:
-        return False
-    return JOINED.at(address).read(repository) == fingerprint(folder.kept_key())
-
-
 def peer_token(key: SigningKey, wall: WallClock) -> str:
     """Return a token with which this node identifies itself to other nodes of its cluster."""
     now = wall.now_ms() // 1000
     return tokens.mint(
         key, subject=ROOT, issued=now, expires=now + PEER_TOKEN_SECONDS, scope="sync"
     )
-
-
-def identity_keys(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
-    """Return the keys in the identity file that the settings name; None if they name none.
-
-    ``repository`` is None if the node has no data yet.
-    """
-    file = settings.identity_file
-    if file is None:
-        return None
-    identity = read_identity(file)
-    if identity is not None:
-        return IdentityKeys(file, identity, None)
-    if repository is not None and has_run(repository):
-        raise missing_identity(file)
-    text, record = new_root_key(SystemClock().now_ms())
-    own = Identity(DataFolder.fresh_key().to_text(), record)
-    identity = write_identity(file, own)
-    return IdentityKeys(file, identity, text if identity == own else None)

@@ -94,6 +94,36 @@ class AeordbContext:
         return repr((self.link.sync_paths, self.link.excludes))
 
 
+@dataclass(frozen=True, slots=True)
+class AeordbChange:
+    """One changed path, as the peer reports it."""
+
+    path: str  # the path as it was sent
+    kind: Kind | None  # its kind; None if it was deleted
+    item: AeordbFile | AeordbLink | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _File:
+    ids: list[bytes]
+    size: int
+
+
+@dataclass(slots=True)
+class AeordbBatch:
+    """The changes of one batch, sorted, and what became of them."""
+
+    # States that the peer has, by key; None if it has nothing there.
+    seen: dict[bytes, KnownState | None] = field(default_factory=dict)
+    news: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
+    # The chunks of the files among these, by key.
+    ids: dict[bytes, "_File"] = field(default_factory=dict)
+    problems: list[Problem] = field(default_factory=list)  # changes that cannot be taken
+    changed: int = 0  # number of versions made here
+    conflicts: int = 0  # number of paths that are in conflict since
+    chunks: int = 0  # number of chunks fetched
+
+
 async def run_aeordb_cycle(context: AeordbContext) -> Report:
     """Take over every change since the last cycle."""
     if context.link.start_time is not None:
@@ -125,61 +155,6 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
         )
         await bridge.run(_follow, context, followed)
     return report
-
-
-async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDiff, bool]:
-    """Request the changes; return the answer, and whether it is a listing of all the peer has."""
-    current = context.repository.head.root.hex()
-    answer = _check(context, await context.remote.diff(followed.cursor, current))
-    if followed.cursor is not None:
-        if not await _is_listing(context, followed, answer, current):
-            return answer, False
-        answer = _check(context, await context.remote.diff(None, current))
-    if followed.listing and not await bridge.run(_has_any_of_it, context, answer):
-        _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
-        await bridge.run(context.book.forget, context.link.id)
-    return answer, True
-
-
-def _check(context: AeordbContext, answer: AeordbDiff) -> AeordbDiff:
-    root = answer.root_hash
-    if len(root) > _MAX_ROOT or not root.isascii() or not root.isalnum():
-        raise BadRequestError(f"{context.link.address} sent a root that is none")
-    return answer
-
-
-@dataclass(frozen=True, slots=True)
-class AeordbChange:
-    """One changed path, as the peer reports it."""
-
-    path: str  # the path as it was sent
-    kind: Kind | None  # its kind; None if it was deleted
-    item: AeordbFile | AeordbLink | None = None
-
-
-def merge_changes(answer: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]]:
-    """Merge the lists of an answer into one change for each path.
-
-    A path that is listed as deleted and as present is present.
-    """
-    changes = answer.changes
-    found: dict[str, AeordbChange] = {}
-    problems: list[Problem] = []
-    files = [
-        AeordbChange(x.path, Kind.FILE, x) for x in (*changes.files_added, *changes.files_modified)
-    ]
-    links = (*changes.symlinks_added, *changes.symlinks_modified)
-    for told in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in links)):
-        if is_private(told.path):
-            continue
-        if told.path in found:
-            problems.append(Problem(redact(told.path[:_MAX_SHOWN]), "it was told of twice"))
-        else:
-            found[told.path] = told
-    for gone in (*changes.files_deleted, *changes.symlinks_deleted):
-        if not is_private(gone.path):
-            found.setdefault(gone.path, AeordbChange(gone.path, None))
-    return list(found.values()), problems
 
 
 async def _take(
@@ -243,37 +218,50 @@ async def _take_untold(
 # Observe
 
 
-def _followed(context: AeordbContext) -> Followed:
-    """Return how far the peer was followed; from the beginning if that is no longer valid."""
-    book, link, repository = context.book, context.link, context.repository
-    followed = book.followed(link.id)
-    if followed is not None and (
-        followed.node != context.node or not repository.has_given_out(followed.epoch, followed.seq)
-    ):
-        # Another database answers there, or this node's was restored from an older copy and lacks
-        # changes that were taken.
-        book.forget(link.id)
-        followed = None
-    if followed is None:
-        return Followed(node=context.node, filters=context.filters)
-    if followed.filters != context.filters:
-        followed = msgspec.structs.replace(followed, cursor=None, filters=context.filters)
-    return followed
+async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDiff, bool]:
+    """Request the changes; return the answer, and whether it is a listing of all the peer has."""
+    current = context.repository.head.root.hex()
+    answer = _check(context, await context.remote.diff(followed.cursor, current))
+    if followed.cursor is not None:
+        if not await _is_listing(context, followed, answer, current):
+            return answer, False
+        answer = _check(context, await context.remote.diff(None, current))
+    if followed.listing and not await bridge.run(_has_any_of_it, context, answer):
+        _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
+        await bridge.run(context.book.forget, context.link.id)
+    return answer, True
 
 
-def _follow(context: AeordbContext, followed: Followed) -> None:
-    repository = context.repository
-    place = msgspec.structs.replace(followed, epoch=repository.epoch, seq=repository.head.seq)
-    context.book.follow(context.link.id, place)
+def _check(context: AeordbContext, answer: AeordbDiff) -> AeordbDiff:
+    root = answer.root_hash
+    if len(root) > _MAX_ROOT or not root.isascii() or not root.isalnum():
+        raise BadRequestError(f"{context.link.address} sent a root that is none")
+    return answer
 
 
-def _see(
-    context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: Followed
-) -> None:
-    # The position of this node's own feed is stored first. If this database is restored from an
-    # older copy, `_followed` then finds that what was seen is no longer valid.
-    _follow(context, followed)
-    context.book.see(context.link.id, seen, followed.listing)
+def merge_changes(answer: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]]:
+    """Merge the lists of an answer into one change for each path.
+
+    A path that is listed as deleted and as present is present.
+    """
+    changes = answer.changes
+    found: dict[str, AeordbChange] = {}
+    problems: list[Problem] = []
+    files = [
+        AeordbChange(x.path, Kind.FILE, x) for x in (*changes.files_added, *changes.files_modified)
+    ]
+    links = (*changes.symlinks_added, *changes.symlinks_modified)
+    for told in (*files, *(AeordbChange(x.path, Kind.SYMLINK, x) for x in links)):
+        if is_private(told.path):
+            continue
+        if told.path in found:
+            problems.append(Problem(redact(told.path[:_MAX_SHOWN]), "it was told of twice"))
+        else:
+            found[told.path] = told
+    for gone in (*changes.files_deleted, *changes.symlinks_deleted):
+        if not is_private(gone.path):
+            found.setdefault(gone.path, AeordbChange(gone.path, None))
+    return list(found.values()), problems
 
 
 async def _is_listing(
@@ -327,46 +315,7 @@ def _raw_key(path: str) -> bytes:
     return to_key(TreePath(path)) if path.isprintable() else b""
 
 
-def _list(context: AeordbContext, group: Sequence[AeordbChange], listing: int) -> None:
-    keys = [_raw_key(told.path) for told in group]
-    context.book.list_again(context.link.id, keys, listing)
-
-
-# Reports and sizes
-
-
-def _size(told: AeordbChange) -> int:
-    return told.item.size if isinstance(told.item, AeordbFile) else 0
-
-
-def _with_problems(report: Report, problems: Sequence[Problem]) -> Report:
-    room = MAX_PROBLEMS - len(report.problems)
-    return msgspec.structs.replace(
-        report,
-        problems=(*report.problems, *problems[:room]),
-        problem_count=report.problem_count + len(problems),
-    )
-
-
-@dataclass(slots=True)
-class AeordbBatch:
-    """The changes of one batch, sorted, and what became of them."""
-
-    # States that the peer has, by key; None if it has nothing there.
-    seen: dict[bytes, KnownState | None] = field(default_factory=dict)
-    news: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
-    # The chunks of the files among these, by key.
-    ids: dict[bytes, "_File"] = field(default_factory=dict)
-    problems: list[Problem] = field(default_factory=list)  # changes that cannot be taken
-    changed: int = 0  # number of versions made here
-    conflicts: int = 0  # number of paths that are in conflict since
-    chunks: int = 0  # number of chunks fetched
-
-
-@dataclass(frozen=True, slots=True)
-class _File:
-    ids: list[bytes]
-    size: int
+# Plan
 
 
 def make_batch(
@@ -600,6 +549,60 @@ def _drop(part: AeordbBatch, why: Callable[[Finding, _File], str | None]) -> Non
 
 def _expected(file: _File) -> int:
     return min(MAX_CHUNK, file.size // max(1, len(file.ids)) + 1)
+
+
+# See and follow
+
+
+def _followed(context: AeordbContext) -> Followed:
+    """Return how far the peer was followed; from the beginning if that is no longer valid."""
+    book, link, repository = context.book, context.link, context.repository
+    followed = book.followed(link.id)
+    if followed is not None and (
+        followed.node != context.node or not repository.has_given_out(followed.epoch, followed.seq)
+    ):
+        # Another database answers there, or this node's was restored from an older copy and lacks
+        # changes that were taken.
+        book.forget(link.id)
+        followed = None
+    if followed is None:
+        return Followed(node=context.node, filters=context.filters)
+    if followed.filters != context.filters:
+        followed = msgspec.structs.replace(followed, cursor=None, filters=context.filters)
+    return followed
+
+
+def _follow(context: AeordbContext, followed: Followed) -> None:
+    repository = context.repository
+    place = msgspec.structs.replace(followed, epoch=repository.epoch, seq=repository.head.seq)
+    context.book.follow(context.link.id, place)
+
+
+def _see(
+    context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: Followed
+) -> None:
+    # The position of this node's own feed is stored first. If this database is restored from an
+    # older copy, `_followed` then finds that what was seen is no longer valid.
+    _follow(context, followed)
+    context.book.see(context.link.id, seen, followed.listing)
+
+
+def _list(context: AeordbContext, group: Sequence[AeordbChange], listing: int) -> None:
+    keys = [_raw_key(told.path) for told in group]
+    context.book.list_again(context.link.id, keys, listing)
+
+
+def _size(told: AeordbChange) -> int:
+    return told.item.size if isinstance(told.item, AeordbFile) else 0
+
+
+def _with_problems(report: Report, problems: Sequence[Problem]) -> Report:
+    room = MAX_PROBLEMS - len(report.problems)
+    return msgspec.structs.replace(
+        report,
+        problems=(*report.problems, *problems[:room]),
+        problem_count=report.problem_count + len(problems),
+    )
 
 
 def _problem(path: str, error: AeorError) -> Problem:

@@ -81,6 +81,9 @@ LOOK_AGAIN_S: Final = 2.0
 _log = get_logger(__name__)
 
 
+# Pulling
+
+
 class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
@@ -129,6 +132,28 @@ class AeordbSession:
         report = await context.stats.watch(link.record, "pull", cycle)
         peer.root, peer.is_first = report.root, False
         return report
+
+
+async def open_aeordb_session(link: Link, remote: Remote, book: AeordbPeerBook) -> AeordbSession:
+    """Find out which AeorDB node answers at the address of a link, and begin a session with it.
+
+    Raises:
+        AwayError: This node may not exchange anything yet; see `cluster.members.absence`.
+        ConflictError: Another link leads to that node.
+        DeniedError: This node has a shared store.
+        UnavailableError: No AeorDB node answers.
+    """
+    if link.context.absence is not None:
+        await link.context.absence.require_over()
+    link.versionless = peer = await greet(remote)
+    refuse_shared(link.context.repository.store)
+    if peer.node_id is not None:
+        await link.meet(peer.node_id)
+    link.step(LinkEvent.CONNECTED, "looking how it is")
+    return AeordbSession(link, peer, book)
+
+
+# Being pulled
 
 
 class AeordbPeers:
@@ -266,23 +291,7 @@ class _PageFiller:
         return KnownState(version.kind, mark_of(self._repository, from_key(key), version), context)
 
 
-async def open_aeordb_session(link: Link, remote: Remote, book: AeordbPeerBook) -> AeordbSession:
-    """Find out which AeorDB node answers at the address of a link, and begin a session with it.
-
-    Raises:
-        AwayError: This node may not exchange anything yet; see `cluster.members.absence`.
-        ConflictError: Another link leads to that node.
-        DeniedError: This node has a shared store.
-        UnavailableError: No AeorDB node answers.
-    """
-    if link.context.absence is not None:
-        await link.context.absence.require_over()
-    link.versionless = peer = await greet(remote)
-    refuse_shared(link.context.repository.store)
-    if peer.node_id is not None:
-        await link.meet(peer.node_id)
-    link.step(LinkEvent.CONNECTED, "looking how it is")
-    return AeordbSession(link, peer, book)
+# Who pulls
 
 
 @dataclass(frozen=True, slots=True)

@@ -139,11 +139,6 @@ async def _close(writer: StreamWriter) -> None:
     writer.transport.abort()
 
 
-def is_right(token: str, secret: str) -> bool:
-    """Whether a client knows a secret; an empty one is known to nobody."""
-    return bool(secret) and hmac.compare_digest(token.encode(), secret.encode())
-
-
 @dataclass(frozen=True, slots=True)
 class Session:
     """The connection of one client."""
@@ -206,6 +201,14 @@ class Session:
         async with asyncio.timeout(MESSAGE_S):
             self.writer.write(frame)
             await self.writer.drain()
+
+
+def is_right(token: str, secret: str) -> bool:
+    """Whether a client knows a secret; an empty one is known to nobody."""
+    return bool(secret) and hmac.compare_digest(token.encode(), secret.encode())
+
+
+# Settings that an administrator changes
 
 
 class Admin:

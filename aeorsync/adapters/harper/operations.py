@@ -82,6 +82,9 @@ _BELOW: Final = "/**"
 routes = Routes()
 
 
+# Nodes
+
+
 async def add_node(call: Call, order: ClusterNodeTerms) -> Done:
     """Add a node to the cluster, or change the link to one that belongs to it."""
     await _connect(call, order, to_terms(order.subscriptions))
@@ -132,99 +135,6 @@ async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
             await call.node.member.remove_peer(peer.node_id)
     text = "partially successfully" if failed else "successfully"
     return Done(f"Cluster {text} configured.", [*failed])
-
-
-async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
-    """Show the links."""
-    node, peers = call.node, await links_of(call.node)
-    names = await bridge.run(node.member.names)
-    sums = await bridge.run(node.sync_stats.history.sums)
-    written = await bridge.run(_last_written, node.repository)
-    own = node.member.node_id
-    return ClusterConnections(
-        connections=[_connection(peer, sums, written) for peer in peers],
-        node_name=names.get(own) or str(own),
-        is_enabled=bool(peers),
-    )
-
-
-async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
-    """Link to nodes; links that are there stay as they are."""
-    member = call.node.member
-    made: list[AnyRoute] = []
-    skipped: list[AnyRoute] = []
-    wanted = [(one, _address(call, one)) for one in order.routes]
-    for route, address in wanted:
-        if any(peer.address == address for peer in member.peers()):
-            skipped.append(route)
-        else:
-            await member.add_peer(address)
-            made.append(route)
-    return RoutesSet("cluster routes successfully set", made, skipped)
-
-
-async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
-    """List the routes."""
-    return [_route(call, peer.address) for peer in call.node.member.peers()]
-
-
-async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
-    """Remove links."""
-    member = call.node.member
-    gone: list[AnyRoute] = []
-    skipped: list[AnyRoute] = []
-    wanted = [(one, _address(call, one)) for one in order.routes]
-    for route, address in wanted:
-        known = next((peer for peer in member.peers() if peer.address == address), None)
-        if known is None:
-            skipped.append(route)
-        else:
-            await member.remove_peer(known.node_id)
-            gone.append(route)
-    return RoutesDeleted("cluster routes successfully deleted", gone, skipped)
-
-
-_WORK: Final[dict[type[msgspec.Struct], Work]] = {
-    bodies.AddNode: add_node,
-    bodies.SetNode: add_node,
-    bodies.UpdateNode: update_node,
-    bodies.RemoveNode: remove_node,
-    bodies.ConfigureCluster: configure_cluster,
-    bodies.ShowCluster: cluster_status,
-    bodies.SetRoutes: set_routes,
-    bodies.GetRoutes: get_routes,
-    bodies.DeleteRoutes: delete_routes,
-}
-_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
-
-
-class _Named(msgspec.Struct, frozen=True):
-    """What all bodies have."""
-
-    operation: object = ""
-
-
-@routes.add(
-    "POST",
-    "/operations",
-    request=bodies.Operation,
-    reply=(
-        bodies.Done,
-        bodies.ClusterConnections,
-        bodies.RoutesSet,
-        bodies.RoutesDeleted,
-        list[str | bodies.Route],
-    ),
-    errors=(NotFoundError, ConflictError, RemovedError),
-)
-async def operate(call: Call) -> Json[object]:
-    """Carry out a clustering operation of Harper."""
-    data = await call.bytes(_MAX_BODY)
-    name = str(call.parse(data, _Named).operation)
-    if name not in _SHAPES:
-        raise BadRequestError(no_such("operation", name, _SHAPES))
-    shape = _SHAPES[name]
-    return answer(await _WORK[shape](call, call.parse(data, shape)))
 
 
 async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int:
@@ -298,6 +208,23 @@ def _key(stated: Credentials | str) -> str:
         raise BadRequestError(f"authorization: {error.message}; nothing was changed") from error
 
 
+# Connections
+
+
+async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
+    """Show the links."""
+    node, peers = call.node, await links_of(call.node)
+    names = await bridge.run(node.member.names)
+    sums = await bridge.run(node.sync_stats.history.sums)
+    written = await bridge.run(_last_written, node.repository)
+    own = node.member.node_id
+    return ClusterConnections(
+        connections=[_connection(peer, sums, written) for peer in peers],
+        node_name=names.get(own) or str(own),
+        is_enabled=bool(peers),
+    )
+
+
 def _connection(
     peer: PeerState,
     sums: Mapping[tuple[int, str], CycleSums],
@@ -346,6 +273,61 @@ def _time(at_ms: int) -> str | None:
     return print_date(at_ms // 1000) if at_ms else None
 
 
+# Routes
+
+
+async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
+    """Link to nodes; links that are there stay as they are."""
+    member = call.node.member
+    made: list[AnyRoute] = []
+    skipped: list[AnyRoute] = []
+    wanted = [(one, _address(call, one)) for one in order.routes]
+    for route, address in wanted:
+        if any(peer.address == address for peer in member.peers()):
+            skipped.append(route)
+        else:
+            await member.add_peer(address)
+            made.append(route)
+    return RoutesSet("cluster routes successfully set", made, skipped)
+
+
+async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
+    """List the routes."""
+    return [_route(call, peer.address) for peer in call.node.member.peers()]
+
+
+async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
+    """Remove links."""
+    member = call.node.member
+    gone: list[AnyRoute] = []
+    skipped: list[AnyRoute] = []
+    wanted = [(one, _address(call, one)) for one in order.routes]
+    for route, address in wanted:
+        known = next((peer for peer in member.peers() if peer.address == address), None)
+        if known is None:
+            skipped.append(route)
+        else:
+            await member.remove_peer(known.node_id)
+            gone.append(route)
+    return RoutesDeleted("cluster routes successfully deleted", gone, skipped)
+
+
+_WORK: Final[dict[type[msgspec.Struct], Work]] = {
+    bodies.AddNode: add_node,
+    bodies.SetNode: add_node,
+    bodies.UpdateNode: update_node,
+    bodies.RemoveNode: remove_node,
+    bodies.ConfigureCluster: configure_cluster,
+    bodies.ShowCluster: cluster_status,
+    bodies.SetRoutes: set_routes,
+    bodies.GetRoutes: get_routes,
+    bodies.DeleteRoutes: delete_routes,
+}
+
+
+_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
+
+
 def _address(call: Call, route: AnyRoute) -> str:
     """Return the base URL that a route stands for."""
     if isinstance(route, str):
@@ -361,6 +343,41 @@ def _route(call: Call, address: str) -> AnyRoute:
         return Route(parts.hostname or "", port)
     host = parts.netloc.removesuffix(f":{parts.port}")
     return f"{_SOCKETS[parts.scheme]}://{host}:{port}"
+
+
+# The endpoint
+
+
+class _Named(msgspec.Struct, frozen=True):
+    """What all bodies have."""
+
+    operation: object = ""
+
+
+@routes.add(
+    "POST",
+    "/operations",
+    request=bodies.Operation,
+    reply=(
+        bodies.Done,
+        bodies.ClusterConnections,
+        bodies.RoutesSet,
+        bodies.RoutesDeleted,
+        list[str | bodies.Route],
+    ),
+    errors=(NotFoundError, ConflictError, RemovedError),
+)
+async def operate(call: Call) -> Json[object]:
+    """Carry out a clustering operation of Harper."""
+    data = await call.bytes(_MAX_BODY)
+    name = str(call.parse(data, _Named).operation)
+    if name not in _SHAPES:
+        raise BadRequestError(no_such("operation", name, _SHAPES))
+    shape = _SHAPES[name]
+    return answer(await _WORK[shape](call, call.parse(data, shape)))
+
+
+# Names of nodes
 
 
 def scheme_of(call: Call) -> str:
@@ -408,6 +425,9 @@ def _url(name: str, scheme: str) -> str | None:
 def link_to(node: Node, node_id: int) -> PeerState | None:
     """Return the link to a node; None without one."""
     return next((one for one in node.member.peers() if one.node_id == node_id), None)
+
+
+# Subscriptions
 
 
 def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:

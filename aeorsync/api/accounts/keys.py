@@ -150,6 +150,80 @@ async def change_key(call: Call) -> Json[KeyUpdated]:
     return await change(call, key_id, patch)
 
 
+# The keys of all users
+
+
+@routes.add(
+    "POST",
+    "/auth/keys/admin",
+    request=KeyRequest,
+    status=201,
+    errors=(NotFoundError, ConflictError),
+    parameters=(ID,),
+)
+async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
+    """Make a key for a user, or without one a root key."""
+    data = await call.bytes(MAX_JSON)
+    request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
+    if request.public_link is not None:
+        return await make_link(call, request)
+    return await mint(call, request, lambda *made: answer(_made_by_admin(*made), 201, NO_STORE))
+
+
+def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
+    made = datetime.fromtimestamp(record.created_at / 1000, UTC)
+    return AdminKeyMade(
+        key_id=record.key_id,
+        api_key=text,
+        user_id=record.user_id,
+        created_at=made.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
+        label=record.label,
+        expires_at=record.expires_at,
+        rules=record.rules,
+        warnings=delegation.warnings(record.rules) or UNSET,
+    )
+
+
+@routes.add("GET", "/auth/keys/admin", parameters=BY_NAME)
+async def list_all_keys(call: Call) -> Json[KeysReply]:
+    """List the keys of everybody."""
+    reply = await bridge.run(_list_all, call.node, call.caller, address(call))
+    return listed(call, reply, lambda one: one.key_id)
+
+
+@routes.add(
+    "DELETE",
+    "/auth/keys/admin/{key_id}",
+    errors=(NotFoundError, ConflictError),
+    parameters=(ID, WITH_MADE),
+)
+async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
+    """Revoke any key, for ever and on all nodes."""
+    is_wide = Query.of(call).flag("with_made")
+    return await revoke(call, id_of(call, "key_id"), with_made=is_wide)
+
+
+@routes.add(
+    "PATCH",
+    "/auth/keys/admin/{key_id}",
+    request=KeyPatch,
+    errors=(NotFoundError, ConflictError),
+    parameters=(ID,),
+)
+async def change_any_key(call: Call) -> Json[KeyUpdated]:
+    """Change the label, the rules or the end of any key."""
+    patch = await call.body(KeyPatch)
+    return await change(call, id_of(call, "key_id"), patch)
+
+
+def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
+    known = node.accounts.all()
+    return KeysReply(shown(node, base, known, caller.key_id, shows_bounds=True))
+
+
+# What both do
+
+
 async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
     """Make a public link; see `mint`."""
     base, seal = address(call), call.node.seal_secret
@@ -358,71 +432,3 @@ def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
         return
     if all(record.key_id != key_id for record in own_keys(node, caller).records):
         raise no_key()
-
-
-@routes.add(
-    "POST",
-    "/auth/keys/admin",
-    request=KeyRequest,
-    status=201,
-    errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
-)
-async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
-    """Make a key for a user, or without one a root key."""
-    data = await call.bytes(MAX_JSON)
-    request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
-    if request.public_link is not None:
-        return await make_link(call, request)
-    return await mint(call, request, lambda *made: answer(_made_by_admin(*made), 201, NO_STORE))
-
-
-def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
-    made = datetime.fromtimestamp(record.created_at / 1000, UTC)
-    return AdminKeyMade(
-        key_id=record.key_id,
-        api_key=text,
-        user_id=record.user_id,
-        created_at=made.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
-        label=record.label,
-        expires_at=record.expires_at,
-        rules=record.rules,
-        warnings=delegation.warnings(record.rules) or UNSET,
-    )
-
-
-@routes.add("GET", "/auth/keys/admin", parameters=BY_NAME)
-async def list_all_keys(call: Call) -> Json[KeysReply]:
-    """List the keys of everybody."""
-    reply = await bridge.run(_list_all, call.node, call.caller, address(call))
-    return listed(call, reply, lambda one: one.key_id)
-
-
-@routes.add(
-    "DELETE",
-    "/auth/keys/admin/{key_id}",
-    errors=(NotFoundError, ConflictError),
-    parameters=(ID, WITH_MADE),
-)
-async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
-    """Revoke any key, for ever and on all nodes."""
-    is_wide = Query.of(call).flag("with_made")
-    return await revoke(call, id_of(call, "key_id"), with_made=is_wide)
-
-
-@routes.add(
-    "PATCH",
-    "/auth/keys/admin/{key_id}",
-    request=KeyPatch,
-    errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
-)
-async def change_any_key(call: Call) -> Json[KeyUpdated]:
-    """Change the label, the rules or the end of any key."""
-    patch = await call.body(KeyPatch)
-    return await change(call, id_of(call, "key_id"), patch)
-
-
-def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
-    known = node.accounts.all()
-    return KeysReply(shown(node, base, known, caller.key_id, shows_bounds=True))

@@ -59,6 +59,9 @@ _BORROWS: Final = 5
 """How often the same chunks are borrowed from other nodes, should memory be short."""
 
 
+# Bodies of known length
+
+
 class Source(Protocol):
     """Writes a body bit by bit."""
 
@@ -215,6 +218,9 @@ async def _until_gone(receive: Receive) -> None:
         pass
 
 
+# Bodies that a generator makes
+
+
 class GeneratedBody:
     """Reads files for blocking generators; has to be created in the event loop of the node."""
 
@@ -283,13 +289,7 @@ def gather(made: Iterator[bytes]) -> bytes:
     return b"".join(pieces)
 
 
-def is_vain(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
-    """Return whether it is no use to fetch chunks again.
-
-    If a chunk is lost again that was stored here, the disk damages it.
-    """
-    most = _BORROWS if node.repository.placement.is_limited else 1
-    return min(tried[name] for name in lost.chunks) >= most
+# Lost chunks
 
 
 async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -314,3 +314,12 @@ async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
                 text = f"{error.message}, and no peer that can be reached could give it"
                 raise LostChunkError(text, error.chunks) from error
             tried.update(error.chunks)
+
+
+def is_vain(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
+    """Return whether it is no use to fetch chunks again.
+
+    If a chunk is lost again that was stored here, the disk damages it.
+    """
+    most = _BORROWS if node.repository.placement.is_limited else 1
+    return min(tried[name] for name in lost.chunks) >= most

@@ -377,6 +377,9 @@ def _policies(node: Node, reader_filter: ReaderFilter) -> str:
     return node.repository.policies.table.mark(reader_filter.rules.may_enter)
 
 
+# One page of JSON
+
+
 def projected(size: int) -> int:
     """Return the bytes of JSON that a chunk of ``size`` bytes takes; peers count the same."""
     return size * 4 // 3 + 64 + 64

@@ -65,31 +65,7 @@ MAX_TOTAL: Final = 8 * MIB
 _RECORDS: Final = Notes("webdav properties", as_json(Properties))
 
 
-@dataclass(frozen=True, slots=True)
-class Question:
-    """What a client wants to know."""
-
-    names: tuple[str, ...] = ()  # names of properties; those beside the usual ones if ``is_usual``
-    is_usual: bool = True  # whether it wants the usual ones, and all dead ones
-    has_values: bool = True  # whether it wants values, not only names
-
-    @classmethod
-    def read(cls, root: Element | None) -> "Question":
-        """Read the body of a PROPFIND."""
-        if root is None:
-            return cls()
-        if sum(len(one.tag) for one in root.iter()) > _MAX_NAMES:
-            raise BadRequestError("the body asks for too many properties")
-        if root.tag == f"{DAV}propfind":
-            for part in root:
-                if part.tag == f"{DAV}prop":
-                    return cls(tuple(dict.fromkeys(one.tag for one in part)), is_usual=False)
-                if part.tag == f"{DAV}propname":
-                    return cls(has_values=False)
-                if part.tag == f"{DAV}allprop":
-                    more = root.find(f"{DAV}include")
-                    return cls(tuple(one.tag for one in more) if more is not None else ())
-        raise BadRequestError("the body asks for no properties; see RFC 4918, 9.1")
+# Dead properties
 
 
 class DeadProperties:
@@ -142,6 +118,57 @@ class DeadProperties:
             if is_asked and _created(view, path) != created:
                 _RECORDS.at(name).remove(self._store)
                 del self._all[name]
+
+
+def _name(path: TreePath, created: int) -> str:
+    return f"{created:x}{path}"
+
+
+def _split(name: str) -> tuple[int, TreePath]:
+    created, _, rest = name.partition("/")
+    return int(created, 16), TreePath(f"/{rest}")
+
+
+def _size(properties: Properties) -> int:
+    return sum(len(name) + len(text) for name, text in properties.items())
+
+
+def _created(view: View, path: TreePath) -> int | None:
+    """Return when what is at a path came to be; None if nothing is there."""
+    entry = view.live_entry(path)
+    if entry is None:
+        return 0 if view.is_folder(path) else None
+    return visible_versions(entry).winner.created
+
+
+# What PROPFIND tells
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """What a client wants to know."""
+
+    names: tuple[str, ...] = ()  # names of properties; those beside the usual ones if ``is_usual``
+    is_usual: bool = True  # whether it wants the usual ones, and all dead ones
+    has_values: bool = True  # whether it wants values, not only names
+
+    @classmethod
+    def read(cls, root: Element | None) -> "Question":
+        """Read the body of a PROPFIND."""
+        if root is None:
+            return cls()
+        if sum(len(one.tag) for one in root.iter()) > _MAX_NAMES:
+            raise BadRequestError("the body asks for too many properties")
+        if root.tag == f"{DAV}propfind":
+            for part in root:
+                if part.tag == f"{DAV}prop":
+                    return cls(tuple(dict.fromkeys(one.tag for one in part)), is_usual=False)
+                if part.tag == f"{DAV}propname":
+                    return cls(has_values=False)
+                if part.tag == f"{DAV}allprop":
+                    more = root.find(f"{DAV}include")
+                    return cls(tuple(one.tag for one in more) if more is not None else ())
+        raise BadRequestError("the body asks for no properties; see RFC 4918, 9.1")
 
 
 class Describer:
@@ -304,24 +331,3 @@ def _executable(resource: Resource) -> str | None:
     if resource.version is None or resource.is_folder:
         return None
     return "T" if resource.version.executable else "F"
-
-
-def _name(path: TreePath, created: int) -> str:
-    return f"{created:x}{path}"
-
-
-def _split(name: str) -> tuple[int, TreePath]:
-    created, _, rest = name.partition("/")
-    return int(created, 16), TreePath(f"/{rest}")
-
-
-def _size(properties: Properties) -> int:
-    return sum(len(name) + len(text) for name, text in properties.items())
-
-
-def _created(view: View, path: TreePath) -> int | None:
-    """Return when what is at a path came to be; None if nothing is there."""
-    entry = view.live_entry(path)
-    if entry is None:
-        return 0 if view.is_folder(path) else None
-    return visible_versions(entry).winner.created

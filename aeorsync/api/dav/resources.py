@@ -39,6 +39,90 @@ _TAG_BYTES: Final = 15
 _FORMS: Final = ("NFC", "NFD")
 
 
+# The path that a client means
+
+
+def parse_place(text: str) -> TreePath:
+    """Return the path in a URL, decoded.
+
+    Raises:
+        DeniedError: No file can have this name. Finder shows that as "not permitted".
+    """
+    try:
+        return paths.parse(text)
+    except BadRequestError as error:
+        raise DeniedError(error.message) from error
+
+
+def parse_address(text: str) -> TreePath:
+    """Return the path in a header's URL, whatever its scheme and host: proxies change them."""
+    address = text.strip()
+    if not address.startswith("/"):
+        address = "/" + address.partition("://")[2].partition("/")[2]
+    prefix = DAV.decode()
+    if not f"{address}/".startswith(prefix):
+        raise BadRequestError(f"the header names nothing below {prefix}: {text[:200]}")
+    return parse_place(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
+
+
+def print_address(path: TreePath, *, is_folder: bool) -> str:
+    """Return the absolute path of a URL; that of a folder ends in a slash."""
+    end = "/" if is_folder and path != ROOT else ""
+    return DAV.decode() + quote(path[1:]) + end
+
+
+def locate(view: View, asked: TreePath, access: Access) -> TreePath:
+    """Return the path that a client means, whether or not something is there."""
+    if asked.isascii() and view.is_folder(parent(asked)):
+        return asked
+    at = ROOT
+    for name in paths.to_names(asked):
+        at = _spelled(view, join(_entered(view, at, access), name), access)
+    return at
+
+
+def _entered(view: View, path: TreePath, access: Access) -> TreePath:
+    """Return the folder that a path leads to, if it is a symlink to one; else the path."""
+    sight = view.sight(path)
+    if sight is None or sight.winner.kind != Kind.SYMLINK:
+        return path
+    try:
+        return resolve.find(view, path, folder=True, access=access).path
+    except (NotFoundError, BadRequestError):
+        return path
+
+
+def _spelled(view: View, path: TreePath, access: Access) -> TreePath:
+    """Return the path under the spelling of its name that is there; else as it is."""
+    if path.isascii() or _is_there(view, path):
+        return path
+    name = paths.name(path)
+    for form in _FORMS:
+        other = join(parent(path), unicodedata.normalize(form, name))
+        may_know = access.may_know(other) or access.may_enter(other)
+        if other != path and may_know and _is_there(view, other):
+            return other
+    return path
+
+
+def _is_there(view: View, path: TreePath) -> bool:
+    return view.live_data(to_key(path)) is not None or view.has_inside(to_key(path))
+
+
+def require(access: Access, path: TreePath, *ops: Op) -> None:
+    """Refuse a client that may do none of some operations at a path.
+
+    It gets 403 if it may know of the place, else 404, as if nothing were there.
+    """
+    if not access.is_everything and not any(access.may(path, op) for op in ops):
+        if access.may_know(path) or access.may_enter(parent(path)):
+            raise DeniedError(f"this key may not change {path}")
+        raise missing(path)
+
+
+# What is there
+
+
 @dataclass(frozen=True, slots=True)
 class Resource:
     """A file or a folder."""
@@ -124,81 +208,3 @@ def _shown(view: View, row: Child, access: Access, *, may_see: bool = False) -> 
         return None
     target = None if found.sight is None else found.sight.winner
     return Resource(row.path, found.path, target, found.kind == Kind.DIRECTORY)
-
-
-def parse_place(text: str) -> TreePath:
-    """Return the path in a URL, decoded.
-
-    Raises:
-        DeniedError: No file can have this name. Finder shows that as "not permitted".
-    """
-    try:
-        return paths.parse(text)
-    except BadRequestError as error:
-        raise DeniedError(error.message) from error
-
-
-def parse_address(text: str) -> TreePath:
-    """Return the path in a header's URL, whatever its scheme and host: proxies change them."""
-    address = text.strip()
-    if not address.startswith("/"):
-        address = "/" + address.partition("://")[2].partition("/")[2]
-    prefix = DAV.decode()
-    if not f"{address}/".startswith(prefix):
-        raise BadRequestError(f"the header names nothing below {prefix}: {text[:200]}")
-    return parse_place(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
-
-
-def print_address(path: TreePath, *, is_folder: bool) -> str:
-    """Return the absolute path of a URL; that of a folder ends in a slash."""
-    end = "/" if is_folder and path != ROOT else ""
-    return DAV.decode() + quote(path[1:]) + end
-
-
-def locate(view: View, asked: TreePath, access: Access) -> TreePath:
-    """Return the path that a client means, whether or not something is there."""
-    if asked.isascii() and view.is_folder(parent(asked)):
-        return asked
-    at = ROOT
-    for name in paths.to_names(asked):
-        at = _spelled(view, join(_entered(view, at, access), name), access)
-    return at
-
-
-def _entered(view: View, path: TreePath, access: Access) -> TreePath:
-    """Return the folder that a path leads to, if it is a symlink to one; else the path."""
-    sight = view.sight(path)
-    if sight is None or sight.winner.kind != Kind.SYMLINK:
-        return path
-    try:
-        return resolve.find(view, path, folder=True, access=access).path
-    except (NotFoundError, BadRequestError):
-        return path
-
-
-def _spelled(view: View, path: TreePath, access: Access) -> TreePath:
-    """Return the path under the spelling of its name that is there; else as it is."""
-    if path.isascii() or _is_there(view, path):
-        return path
-    name = paths.name(path)
-    for form in _FORMS:
-        other = join(parent(path), unicodedata.normalize(form, name))
-        may_know = access.may_know(other) or access.may_enter(other)
-        if other != path and may_know and _is_there(view, other):
-            return other
-    return path
-
-
-def _is_there(view: View, path: TreePath) -> bool:
-    return view.live_data(to_key(path)) is not None or view.has_inside(to_key(path))
-
-
-def require(access: Access, path: TreePath, *ops: Op) -> None:
-    """Refuse a client that may do none of some operations at a path.
-
-    It gets 403 if it may know of the place, else 404, as if nothing were there.
-    """
-    if not access.is_everything and not any(access.may(path, op) for op in ops):
-        if access.may_know(path) or access.may_enter(parent(path)):
-            raise DeniedError(f"this key may not change {path}")
-        raise missing(path)

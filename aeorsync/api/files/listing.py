@@ -144,6 +144,49 @@ class NameFilter:
             yield Child(from_key(key), entry, visible_versions(entry))
 
 
+class WordFilter(NameFilter):
+    """Chooses the entries whose paths have all words, in any order, and whose names have one.
+
+    A word with ``*`` in it stands for the whole name.
+    """
+
+    def __init__(self, text: str) -> None:
+        words = fold(text).replace("/", " ").split()
+        if not 0 < len(words) <= MAX_WORDS:
+            raise BadRequestError(f"words takes 1 to {MAX_WORDS} words")
+        self.text = "\0".join(["", *words])
+        self._plain = [word for word in words if "*" not in word]
+        self._patterns = [re.split(r"\*+", word) for word in words if "*" in word]
+        self._parts = {*self._plain, *(part for parts in self._patterns for part in parts)}
+
+    def _may_have(self, key: str) -> bool:
+        return all(part in key for part in self._parts)
+
+    def _is_found(self, names: list[str]) -> bool:
+        name, path = names[-1], "/".join(names)
+        if not all(word in path for word in self._plain):
+            return False
+        if self._patterns:
+            return all(_fits(name, parts) for parts in self._patterns)
+        return any(word in name for word in self._plain)
+
+
+def _fits(name: str, parts: list[str]) -> bool:
+    """Whether a name is these parts, with anything between them; it never goes back."""
+    first, *middle, last = parts
+    if not name.startswith(first):
+        return False
+    rest = name[len(first) :]
+    for part in middle:
+        _, found, rest = rest.partition(part)
+        if not found:
+            return False
+    return rest.endswith(last)
+
+
+# Listing a folder
+
+
 @dataclass(frozen=True, slots=True)
 class Options:
     """The parameters of a listing."""
@@ -353,44 +396,22 @@ def _implied(path: TreePath, flags: str | UnsetType) -> Item:
     )
 
 
-class WordFilter(NameFilter):
-    """Chooses the entries whose paths have all words, in any order, and whose names have one.
-
-    A word with ``*`` in it stands for the whole name.
-    """
-
-    def __init__(self, text: str) -> None:
-        words = fold(text).replace("/", " ").split()
-        if not 0 < len(words) <= MAX_WORDS:
-            raise BadRequestError(f"words takes 1 to {MAX_WORDS} words")
-        self.text = "\0".join(["", *words])
-        self._plain = [word for word in words if "*" not in word]
-        self._patterns = [re.split(r"\*+", word) for word in words if "*" in word]
-        self._parts = {*self._plain, *(part for parts in self._patterns for part in parts)}
-
-    def _may_have(self, key: str) -> bool:
-        return all(part in key for part in self._parts)
-
-    def _is_found(self, names: list[str]) -> bool:
-        name, path = names[-1], "/".join(names)
-        if not all(word in path for word in self._plain):
-            return False
-        if self._patterns:
-            return all(_fits(name, parts) for parts in self._patterns)
-        return any(word in name for word in self._plain)
+# Long folders
 
 
-def _fits(name: str, parts: list[str]) -> bool:
-    """Whether a name is these parts, with anything between them; it never goes back."""
-    first, *middle, last = parts
-    if not name.startswith(first):
-        return False
-    rest = name[len(first) :]
-    for part in middle:
-        _, found, rest = rest.partition(part)
-        if not found:
-            return False
-    return rest.endswith(last)
+@dataclass(frozen=True, slots=True)
+class Order:
+    """The order of rows, and the page."""
+
+    sort: str
+    is_descending: bool  # whether the order is descending; folders always come first
+    limit: int | None  # rows of the page; None for all
+    offset: int  # rows before the page
+
+    @property
+    def stop(self) -> int | None:
+        """Rows up to the end of the page; None for all."""
+        return None if self.limit is None else self.offset + self.limit
 
 
 def sort_key(sort: str) -> Callable[[Child], bytes]:
@@ -421,67 +442,6 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
         "created_at": by_created,
         "updated_at": by_updated,
     }[sort]
-
-
-@dataclass(frozen=True, slots=True)
-class Order:
-    """The order of rows, and the page."""
-
-    sort: str
-    is_descending: bool  # whether the order is descending; folders always come first
-    limit: int | None  # rows of the page; None for all
-    offset: int  # rows before the page
-
-    @property
-    def stop(self) -> int | None:
-        """Rows up to the end of the page; None for all."""
-        return None if self.limit is None else self.offset + self.limit
-
-
-@dataclass(slots=True)
-class _Keys:
-    """Sort keys of folders, or of other rows: all, or those that may be on the page."""
-
-    order: Order
-    share: Share
-    kept: list[bytes] = field(default_factory=list)
-    count: int = 0
-    size: int = 0
-    _taken: int = 0
-    _is_part: bool = False
-
-    def add(self, key: bytes) -> None:
-        self.count += 1
-        self.kept.append(key)
-        self.size += len(key) + _KEY_COST
-        if self.size >= self._taken:
-            self._take()
-        stop = self.order.stop
-        if self._is_part and stop is not None and len(self.kept) > 2 * stop + _SPARE:
-            self._cut(stop)
-
-    def sort(self) -> None:
-        self.kept.sort(reverse=self.order.is_descending)
-
-    def _take(self) -> None:
-        if self.order.stop is not None and not self._is_part:
-            self._is_part = self._taken >= MAX_SORTED or not self.share.try_take(MIB)
-            if not self._is_part:
-                self._taken += MIB
-                return
-            self._cut(self.order.stop)
-            if self.size < self._taken:
-                return
-        if self._taken + MIB > MAX_KEYS:
-            text = "there are too many names in it for one listing; ask for a part, with limit"
-            raise TooLargeError(text)
-        self.share.take(MIB)
-        self._taken += MIB
-
-    def _cut(self, stop: int) -> None:
-        self.sort()
-        del self.kept[stop:]
-        self.size = sum(map(len, self.kept)) + _KEY_COST * len(self.kept)
 
 
 class LongListing(Response):
@@ -569,6 +529,52 @@ class LongListing(Response):
                 before = b","
         tail = _encode({"total": total, "limit": order.limit, "offset": order.offset})
         yield b"]," + tail[1:]
+
+
+@dataclass(slots=True)
+class _Keys:
+    """Sort keys of folders, or of other rows: all, or those that may be on the page."""
+
+    order: Order
+    share: Share
+    kept: list[bytes] = field(default_factory=list)
+    count: int = 0
+    size: int = 0
+    _taken: int = 0
+    _is_part: bool = False
+
+    def add(self, key: bytes) -> None:
+        self.count += 1
+        self.kept.append(key)
+        self.size += len(key) + _KEY_COST
+        if self.size >= self._taken:
+            self._take()
+        stop = self.order.stop
+        if self._is_part and stop is not None and len(self.kept) > 2 * stop + _SPARE:
+            self._cut(stop)
+
+    def sort(self) -> None:
+        self.kept.sort(reverse=self.order.is_descending)
+
+    def _take(self) -> None:
+        if self.order.stop is not None and not self._is_part:
+            self._is_part = self._taken >= MAX_SORTED or not self.share.try_take(MIB)
+            if not self._is_part:
+                self._taken += MIB
+                return
+            self._cut(self.order.stop)
+            if self.size < self._taken:
+                return
+        if self._taken + MIB > MAX_KEYS:
+            text = "there are too many names in it for one listing; ask for a part, with limit"
+            raise TooLargeError(text)
+        self.share.take(MIB)
+        self._taken += MIB
+
+    def _cut(self, stop: int) -> None:
+        self.sort()
+        del self.kept[stop:]
+        self.size = sum(map(len, self.kept)) + _KEY_COST * len(self.kept)
 
 
 class _HeldView:

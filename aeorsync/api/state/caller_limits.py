@@ -74,6 +74,9 @@ class Limits:
         self.walks = WalkLimit()
 
 
+# Memory
+
+
 def weigh(text: bytes) -> int:
     """Return an upper bound of the bytes that JSON takes once it is parsed, its text included."""
     count = text.count
@@ -172,6 +175,9 @@ class Share:
         _trace: TracebackType | None,
     ) -> None:
         self.give(self._held)
+
+
+# Long walks of the tree
 
 
 class WalkLimit:
@@ -284,6 +290,9 @@ async def _left(receive: Receive) -> bool:
         if (await receive())["type"] == "http.disconnect":
             return True
     return False
+
+
+# Attempts
 
 
 class RateLimit:
