@@ -1,0 +1,271 @@
+"""Homes of a private folder, in the situations that differ from those of a plain one."""
+
+import random
+import shutil
+
+import pytest
+
+from aeorsync.client.private import notes
+from aeorsync.client.private.server import PrivateServer
+from aeorsync.core.private import layout
+from aeorsync.core.reconcile import Direction
+from aeorsync.errors import OtherFolderError, UnavailableError
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import Noted, Why
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.observe import forgeries
+from aeorsync.folder.plan.deletion_limit import release
+from aeorsync.folder.sync_pass import LookScope
+from tests.support.nodes import NodeProcess
+from tests.support.people import tree
+from tests.support.private import YEAR_MS, Diary, Skewed, forged
+
+LONG = "é" * 127
+
+
+@pytest.fixture
+def diary(node, tmp_path, monkeypatch):
+    monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+    return Diary(node, f"/{tmp_path.name}", tmp_path)
+
+
+def in_step(*homes):
+    for home in (*homes, *homes):
+        assert not home.sync().problems
+    assert all(tree(home.path) == tree(homes[0].path) for home in homes)
+
+
+def remarks(home):
+    return [event.message for event in home.events if isinstance(event, Noted)]
+
+
+def test_links_modes_empty_things_and_the_longest_names_arrive_and_go_again(diary):
+    a, b = diary.home(), diary.home()
+    a.write(f"{LONG}/{LONG}", "deep")
+    a.write("run", "")
+    (a.path / "run").chmod(0o700)
+    (a.path / "empty").mkdir()
+    (a.path / "link").symlink_to("../outside")
+    in_step(a, b)
+    assert (b.path / "run").stat().st_mode & 0o777 == 0o700
+    shutil.rmtree(b.path / LONG)
+    (b.path / "link").unlink()
+    b.write("link/file", "a folder now")
+    in_step(b, a)
+    assert a.names == ["empty", "link", "link/file", "run"]
+
+
+def test_a_move_sends_only_seals_and_an_insertion_only_the_pieces_around_it(diary):
+    a, b = diary.home(), diary.home()
+    data = random.Random(1).randbytes(6_000_000)
+    (a.path / "film").write_bytes(data)
+    in_step(a, b)
+    (a.path / "film").rename(a.path / "moved")
+    assert (a.sync().bytes_sent, b.sync().bytes_received) == (0, 0)
+    (a.path / "moved").write_bytes(data[:3_000_000] + b"12345" + data[3_000_000:])
+    assert 0 < a.sync().bytes_sent < 800_000
+    assert 0 < b.sync().bytes_received < 800_000
+    in_step(a, b)
+
+
+def test_a_path_that_is_too_long_once_encrypted_is_a_problem_of_its_name(diary):
+    a = diary.home()
+    a.write("d/" * 95 + "file", "deep")
+    a.write("other", "goes on")
+    assert {problem.why for problem in a.sync().problems} == {Why.NAME}
+    b = diary.home()
+    assert not b.sync().problems
+    assert b.read("other") == "goes on"
+
+
+@pytest.mark.parametrize("name", ["plan", LONG])
+@pytest.mark.parametrize("choice", ["copy goes", "file goes", "copy replaces it"])
+def test_a_conflict_settled_for_the_side_with_the_earlier_clock_is_no_forgery(diary, name, choice):
+    a, b, away = diary.home(clock=Skewed(YEAR_MS)), diary.home(), diary.home()
+    a.write(name, "first")
+    in_step(a, b, away)
+    a.write(name, "of a")
+    in_step(a, away)
+    b.write(name, "of b")
+    b.sync()
+    b.write(name, "of b again")
+    b.sync()
+    (copy,) = b.copies
+    if choice == "copy replaces it":
+        (b.path / copy).rename(b.path / name)
+    else:
+        (b.path / (copy if choice == "copy goes" else name)).unlink()
+    in_step(b, a, away, diary.home())
+    assert away.names == [name]
+    assert away.read(name) == ("of b again" if choice == "copy goes" else "of a")
+
+
+def test_equal_files_that_two_homes_bring_at_once_are_settled_without_anybody(diary):
+    a, b = diary.home(), diary.home()
+    a.write("other", "so that both have begun")
+    in_step(a, b)
+    a.write("photo", "the same")
+    shutil.copy2(a.path / "photo", b.path / "photo")
+    a.sync()
+    b.look(LookScope("local", frozenset({"photo"}), remote=False))
+    in_step(a, b)
+    assert (a.names, a.status().conflicts) == (["other", "photo"], ())
+
+
+def test_a_node_that_drops_one_side_of_a_conflict_is_noticed_and_the_copy_stays(diary):
+    a, b = diary.home(), diary.home()
+    a.write("plan", "of a")
+    b.write("plan", "of b")
+    in_step(a, b)
+    diary.call(lambda client: client.resolve(diary.hidden("plan"), "winner"))
+    before = tree(a.path)
+    assert forged(a.sync()) == {"plan"}
+    assert tree(a.path) == before
+    with Ledger(a.ledger) as ledger:
+        release(ledger)
+    assert not a.sync().problems
+    new = diary.home()
+    new.sync()
+    assert {new.read(name) for name in new.names} == {"of a", "of b"}
+
+
+def test_who_wants_what_the_node_shows_deletes_the_file_at_home(diary):
+    a = diary.home()
+    a.write("plan", "old")
+    a.sync()
+    old = diary.chunks("plan")
+    a.write("plan", "new")
+    a.sync()
+    diary.put("plan", old)
+    assert forged(a.sync()) == {"plan"}
+    (a.path / "plan").unlink()
+    a.sync()
+    assert not a.sync().problems
+    assert a.read("plan") == "old"
+
+
+def test_a_home_that_only_receives_takes_what_the_node_shows_once_it_is_released(diary):
+    a, reader = diary.home(), diary.home()
+    reader.options = Options(direction=Direction.PULL)
+    a.write("plan", "old")
+    a.sync()
+    old = diary.chunks("plan")
+    a.write("plan", "new")
+    in_step(a, reader)
+    diary.put("plan", old)
+    assert forged(reader.sync()) == {"plan"}
+    with Ledger(reader.ledger) as ledger:
+        release(ledger)
+    assert not reader.sync().problems
+    assert reader.read("plan") == "old"
+
+
+def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, monkeypatch):
+    a, b = diary.home(), diary.home()
+    a.write("old", "text")
+    in_step(a, b)
+    (a.path / "old").unlink()
+    a.sync()
+    deleted, asked = PrivateServer.deleted, []
+
+    async def late(self, paths):
+        asked.append(paths)
+        return await deleted(self, paths) if len(asked) > 1 else {}
+
+    monkeypatch.setattr(PrivateServer, "deleted", late)
+    assert not b.sync().problems
+    assert b.names == []
+
+
+def test_notes_that_were_joined_still_vouch_for_a_home_that_was_away(diary, monkeypatch):
+    monkeypatch.setattr(notes, "_MANY", 3)
+    a, away = diary.home(), diary.home()
+    for number in range(8):
+        a.write(f"f{number}", f"{number}")
+    in_step(a, away)
+    for number in range(7):
+        (a.path / f"f{number}").unlink()
+        a.sync()
+    assert len(diary.notes()) <= 3
+    in_step(away, a)
+    assert away.names == ["f7"]
+
+
+def test_a_commit_whose_answer_was_lost_is_neither_a_conflict_nor_a_forgery(diary, monkeypatch):
+    a, b = diary.home(), diary.home()
+    a.write("edited", "one")
+    a.write("deleted", "two")
+    in_step(a, b)
+    a.write("edited", "three")
+    (a.path / "deleted").unlink()
+    commit = PrivateServer.commit
+
+    async def lost(*given):
+        await commit(*given)
+        raise UnavailableError("the line broke")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(PrivateServer, "commit", lost)
+        with pytest.raises(UnavailableError):
+            a.sync()
+    a.write("edited", "four")
+    in_step(a, b)
+    assert (b.names, b.read("edited")) == (["edited"], "four")
+
+
+def test_a_node_restored_from_a_backup_gets_back_what_it_lost_without_an_alarm(tmp_path):
+    with NodeProcess(tmp_path / "node") as node:
+        diary = Diary(node, "/diary", tmp_path)
+        a, b = diary.home(), diary.home()
+        a.write("edited", "one")
+        a.write("deleted", "two")
+        in_step(a, b)
+        node.stop()
+        shutil.copytree(node.data, tmp_path / "backup")
+        node.start()
+        a.write("edited", "three")
+        a.write("new", "four")
+        (a.path / "deleted").unlink()
+        in_step(a, b)
+        before = tree(a.path)
+        node.stop()
+        shutil.rmtree(node.data)
+        shutil.copytree(tmp_path / "backup", node.data)
+        node.start()
+        in_step(b, a, diary.home())
+        assert tree(b.path) == before
+
+
+def test_a_plain_file_over_the_sign_is_replaced_by_it_and_purge_is_named(diary):
+    a = diary.home()
+    a.sync()
+    diary.call(lambda client: client.put(diary.root, b"my plain secret"))
+    diary.call(lambda client: client.put(f"{diary.store}/plain.txt", b"another"))
+    assert not a.sync().problems
+    foreign, sign = remarks(a)
+    assert foreign.startswith(f"{diary.store}/plain.txt: put or moved there without the key")
+    assert sign.endswith(f"aeorsync purge {diary.root}")
+    assert diary.call(lambda client: client.read(diary.root)) == layout.SIGN
+    assert a.names == []
+
+
+@pytest.mark.parametrize("instead", ["nothing", "another key", "a plain folder"])
+def test_a_home_stops_and_sends_nothing_where_the_node_has_not_its_folder(diary, instead):
+    a = diary.home()
+    a.write("old", "text")
+    a.sync()
+    if instead == "nothing":
+        diary.call(lambda client: client.delete(diary.store, recursive=True))
+    elif instead == "another key":
+        other = Diary(diary.node, f"{diary.root}-other", diary.base)
+        kdf = diary.call(lambda client: client.read(f"{other.store}/{layout.KDF}"))
+        diary.call(lambda client: client.put(f"{diary.store}/{layout.KDF}", kdf))
+    else:
+        diary.call(lambda client: client.delete(diary.root))
+        diary.call(lambda client: client.put(f"{diary.root}/plain", b"text"))
+    a.write("new", "text")
+    for look in (LookScope(), LookScope("local", frozenset({"new"}), remote=False)):
+        with pytest.raises(OtherFolderError):
+            a.look(look)
+    assert a.names == ["new", "old"]
+    assert not diary.call(lambda client: client.exists(diary.hidden("new")))
