@@ -118,10 +118,11 @@ class Member:
         self.absence = Absence(repository, wall, grave_retention_s)
         self.shut_out = ShutOut(repository)
         self._own_url = own_url
+        stats = stats or SyncStats(wall=wall)
         self._tombstones: Tombstones | None = None
         knowledge_s = MAX_INTERVAL_S
         if grave_retention_s is not None:
-            self._tombstones = Tombstones(repository, wall, grave_retention_s)
+            self._tombstones = Tombstones(repository, wall, grave_retention_s, stats.is_quiet)
             knowledge_s = self._tombstones.interval_s
         self._context = LinkContext(
             repository,
@@ -130,7 +131,7 @@ class Member:
             lambda to: self.roster.introduce(dial(to, mint), answers_at),
             sync_interval_s,
             jitter,
-            stats or SyncStats(wall=wall),
+            stats,
             commits,
             self.roster,
             self.absence,

@@ -138,6 +138,29 @@ def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> 
         assert absence(b) is None
 
 
+def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
+    with pair(tmp_path, *SHORT) as (a, b):
+        with b.client() as client:
+            terms = {"sync_paths": ["/docs"]}
+            client.patch(f"/sync/peers/{a.node_id}", json=terms).raise_for_status()
+        put(a, "/gone", "/docs/gone", "/docs/kept")
+        wait_until(lambda: names(b) == {"/docs/gone", "/docs/kept"})
+        b.stop()
+        shutil.copytree(b.data, tmp_path / "backup")
+        b.start()
+        with a.client() as client:
+            for path in ("/gone", "/docs/gone"):
+                client.delete(f"/files{path}").raise_for_status()
+        wait_until(lambda: not has_graves(a), 120)
+        assert names(b) == {"/docs/kept"}
+        b.stop()
+        shutil.rmtree(b.data)
+        shutil.copytree(tmp_path / "backup", b.data)
+        b.start()
+        wait_until(lambda: (absence(b) or {}).get("examples") == ["/docs/gone"])
+        assert names(a) == {"/docs/kept"}
+
+
 def test_who_was_switched_off_for_long_goes_on_by_itself(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         put(a, "/gone", "/kept")

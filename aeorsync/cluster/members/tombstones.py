@@ -3,6 +3,7 @@
     survey    read what each node has acknowledged, and look at every old tombstone
     tell      publish what this node knows, if another waits for it
     forget    take the tombstones that all nodes acknowledged out of the tree
+    poll      ask members that take only a part, and cannot acknowledge (`cluster.members.polls`)
 
 `core.replication.knowledge` says when a tombstone may go. Publishing comes first, and a node
 forgets only what its own published knowledge covers: otherwise others would wait forever for an
@@ -11,11 +12,12 @@ is written, so an idle cluster stays idle.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
+from aeorsync.cluster.members.polls import MAX_ASKED, Polls, Unheard, can_answer
 from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
@@ -59,6 +61,8 @@ class ForgetPlan:
             was restored from an older copy.
         ripe: The first `BATCH` tombstones that can be dropped.
         waiting: Number of old tombstones that some node has not acknowledged.
+        unheard: The first `MAX_ASKED` of these about which a poll can decide.
+        members: The members that were not removed.
     """
 
     known: Knowledge
@@ -66,6 +70,8 @@ class ForgetPlan:
     is_retracted: bool
     ripe: Sequence[tuple[bytes, Entry]]
     waiting: int
+    unheard: Sequence[Unheard]
+    members: frozenset[int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,19 +85,29 @@ class ForgetReport:
 class Tombstones:
     """Drops the tombstones of one node when all members have acknowledged them."""
 
-    def __init__(self, repository: Repository, wall: WallClock, retention_s: float) -> None:
+    def __init__(
+        self,
+        repository: Repository,
+        wall: WallClock,
+        retention_s: float,
+        is_quiet: Callable[[], bool] = lambda: True,
+    ) -> None:
         """Prepare; `run` is the background task.
 
         Args:
             repository: This node's files.
             wall: The clock.
             retention_s: Least age in seconds of a tombstone that is dropped.
+            is_quiet: Tells any thread whether no cycle with a peer is running.
         """
         self._repository = repository
         self._members = Members(repository)
         self._node = repository.head.node
         self._wall = wall
         self._retention_ms = int(retention_s * 1000)
+        self._is_quiet = is_quiet
+        self._polls = Polls(repository, is_quiet)
+        self._kept_since = wall.now_ms()
         self.interval_s = interval_s(retention_s)
 
     async def run(self) -> None:
@@ -130,7 +146,9 @@ class Tombstones:
         survey = self._plan()
         if survey.is_retracted:
             _log.warning("this database is an older copy of itself, put back", node=self._node)
-        if survey.is_silent or survey.is_retracted:
+        # A push that began earlier may still bring a deleted file to a member that is then polled.
+        may_tell = self._is_quiet() or not self._polls.answers()
+        if (survey.is_silent and may_tell) or survey.is_retracted:
             self._tell(survey.known)
             survey = self._plan()
         forgotten = 0
@@ -138,17 +156,33 @@ class Tombstones:
             if survey.ripe:
                 forgotten += self._repository.forget(survey.ripe).result()
             if len(survey.ripe) < BATCH:
-                return ForgetReport(forgotten, survey.waiting)
+                polled = self._poll(survey)
+                return ForgetReport(forgotten + polled, survey.waiting - polled)
             survey = self._plan()
+
+    def _poll(self, survey: ForgetPlan) -> int:
+        """Answer and ask, and return how many tombstones that has removed."""
+        self._polls.answer()
+        free = [(one.key, one.entry) for one in self._polls.ask(survey.unheard, survey.members)]
+        if (
+            abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms
+            and not survey.unheard
+        ):
+            self._polls.kept.clear()
+            self._kept_since = self._wall.now_ms()
+        batches = (free[at : at + BATCH] for at in range(0, len(free), BATCH))
+        return sum(self._repository.forget(batch).result() for batch in batches)
 
     def _plan(self) -> ForgetPlan:
         # The knowledge is read before the trees, so the trees contain all that it covers.
         known = self._repository.known()
         limit = self._repository.proven.now_ms() - self._retention_ms
         ripe: list[tuple[bytes, Entry]] = []
+        unheard: list[Unheard] = []
         waiting = 0
         is_silent = False
         members = [m.node_id for m in self._members.all().values() if not m.is_removed]
+        everybody, answers = frozenset(members), self._polls.answers()
         with self._repository.view() as view:
             acks = self._members.acks(view)
             ours = dict(acks[self._node].vector) if self._node in acks else None
@@ -170,9 +204,16 @@ class Tombstones:
                     continue
                 waiting += 1
                 is_silent = is_silent or not knows(ours or {}, entry)
+                if answers and len(unheard) < MAX_ASKED and key not in self._polls.kept:
+                    pairs = zip(members, vectors, strict=True)
+                    by = frozenset(node for node, vector in pairs if not knows(vector, entry))
+                    if self._node not in by and can_answer(by, everybody, answers):
+                        unheard.append(Unheard(key, entry, by))
         can_tell = to_vector(known) is not None
         is_silent = (is_silent or is_late) and can_tell and self._node in members
-        return ForgetPlan(known, is_silent, is_retracted and can_tell, ripe, waiting)
+        return ForgetPlan(
+            known, is_silent, is_retracted and can_tell, ripe, waiting, unheard, everybody
+        )
 
     def _tell(self, known: Knowledge) -> None:
         vector = to_vector(known)

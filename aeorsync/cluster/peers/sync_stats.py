@@ -249,6 +249,10 @@ class SyncStats:
         told = (run[1].tell(way, run[0]) for way in DIRECTIONS if (run := self._of(peer, way)))
         return next(filter(None, told), None)
 
+    def is_quiet(self) -> bool:
+        """Return whether no cycle is running. Safe from any thread."""
+        return not self._running
+
     def stop(self, peer: int) -> list[Direction]:
         """Stop the running cycles with a peer, and return their directions."""
         return [way for way in DIRECTIONS if (run := self._of(peer, way)) and run[1].stop()]

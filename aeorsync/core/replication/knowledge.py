@@ -13,6 +13,8 @@ A tombstone may be forgotten when no node is left that could bring back the dele
 Rule 3 makes rule 2 safe against members that we do not know yet. A node records another one as a
 member before it exchanges entries with it. So if an acknowledging member ever passed the deleted
 version on, it has a record of the receiver, and by rule 3 we have that record, too.
+
+A member that takes only a part learns no knowledge; it is asked instead (`cluster.members.polls`).
 """
 
 from collections.abc import Collection, Mapping

@@ -7,14 +7,15 @@ nothing: what each node has ever held, and every version that was ever written.
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import cast
+from typing import Any, cast
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.members.tombstones import Tombstones
-from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.pull.plan import make_plan
+from aeorsync.core.globs import Filter
 from aeorsync.core.merge import join, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
@@ -58,9 +59,8 @@ class Wire:
         knowledge: bool | Mark = False,
         held: tuple[bytes, bytes] | None = None,
     ) -> DiffPage:
-        assert paths is None
-        assert excludes is None
-        sieve = ReaderFilter(shows_system=True, asker=asker or 0, shows_graves=True)
+        wanted = Filter.parse(paths, excludes)
+        sieve = ReaderFilter(wanted, shows_system=True, asker=asker or 0, shows_graves=True)
         place = None if cursor is None else parse_cursor(cursor)
         roots = None if held is None else (held[0].hex(), held[1].hex())
         wishes = diff.DiffOptions(knows=bool(knowledge))
@@ -91,12 +91,16 @@ class Sim:
     Attributes:
         id: Its node id.
         held: Each entry it ever held, joined.
+        terms: The filters or the start time of all its links; see `Cluster.narrow`.
+        is_quiet: Whether no entries are on their way to it.
     """
 
     id: int
     clock: FakeClock
     held: dict[bytes, Entry] = field(default_factory=dict)
     fresh: set[int] = field(default_factory=set)
+    terms: dict[str, Any] = field(default_factory=dict)
+    is_quiet: bool = True
 
     def __post_init__(self) -> None:
         self.store = MemoryStore(first_head(self.id))
@@ -105,7 +109,7 @@ class Sim:
     def open(self) -> None:
         self.repository = Repository(self.store, self.clock)
         self.members = Members(self.repository)
-        self.graves = Tombstones(self.repository, self.clock, RETENTION_S)
+        self.graves = Tombstones(self.repository, self.clock, RETENTION_S, lambda: self.is_quiet)
         # After a start each peer is asked for everything once, as a link does.
         self.fresh = set()
 
@@ -157,6 +161,13 @@ class Cluster:
         node.repository.close()
         node.open()
 
+    def narrow(self, node: Sim, **terms: Any) -> None:
+        """From now on the node takes only a part of what others have; without terms, all again."""
+        node.terms = terms
+        for other in self.nodes:
+            if other is not node:
+                LinkBook(node.repository).save(_link(node, other))
+
     def remove(self, node: Sim, other: Sim) -> None:
         if node is not other and other.id in node.members.all():
             node.members.remove(other.id)
@@ -207,7 +218,7 @@ class Cluster:
         return PeerContext(
             asker.repository,
             cast("Remote", Wire(server.repository)),
-            LinkRecord(id=server.id, address="http://peer", node_id=server.id),
+            _link(asker, server),
             asker.id if server.id in asker.fresh else None,
             server.repository.database_id,
             self.clock.now_ms(),
@@ -257,6 +268,10 @@ class Cluster:
                 whole[key] = join(whole.get(key), entry)
         sights = {key: visible_versions(entry) for key, entry in whole.items()}
         return {key: sight.winner for key, sight in sights.items() if sight.is_live}
+
+
+def _link(asker: Sim, server: Sim) -> LinkRecord:
+    return LinkRecord(id=server.id, address="http://peer", node_id=server.id, **asker.terms)
 
 
 def _stored(node: Sim) -> list[tuple[bytes, bytes]]:

@@ -1,0 +1,179 @@
+"""A member that takes only a part keeps no deletion from being forgotten, and brings none back."""
+
+from typing import Any
+
+import hypothesis.strategies as st
+import pytest
+from hypothesis import Phase, given, settings
+
+from aeorsync.cluster.members.polls import ANSWERS, QUESTIONS
+from aeorsync.core.paths import parse, to_key
+from tests.cluster.members.test_tombstones import AGE_MS, graves, perform, play, rounds
+from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
+
+A, B = to_key(parse("/a")), to_key(parse("/b"))
+ONLY_A: dict[str, Any] = {"sync_paths": ("/a",)}
+ENOUGH = 6
+"""Rounds in which all acknowledge, and a question is asked and answered twice."""
+
+
+async def deleted_long_ago(cluster: Cluster, *paths: str) -> None:
+    for path in paths:
+        cluster.delete(cluster.nodes[0], path)
+    cluster.clock.now += AGE_MS
+    await rounds(cluster, ENOUGH)
+
+
+async def written(cluster: Cluster, *paths: str) -> None:
+    for path in paths:
+        cluster.write(cluster.nodes[0], path, 1)
+    await cluster.settle()
+
+
+@pytest.mark.parametrize("terms", [ONLY_A, {"excludes": ("/b",)}, {"start_time": 1}])
+def test_deletions_are_forgotten_and_stay_so_when_it_takes_all(terms: dict[str, Any]) -> None:
+    async def story(cluster: Cluster) -> None:
+        a, b, part = cluster.nodes
+        cluster.narrow(part, **terms)
+        await written(cluster, "/a", "/b")
+        await deleted_long_ago(cluster, "/a", "/b")
+        assert graves(a) == graves(b) == set()
+        await rounds(cluster, 2)
+        heads = [node.repository.head for node in cluster.nodes]
+        cluster.clock.now += AGE_MS
+        await rounds(cluster, 2)
+        assert [node.repository.head for node in cluster.nodes] == heads
+        cluster.narrow(part)
+        await rounds(cluster, 3)
+        assert not any(node.entries() for node in cluster.nodes)
+
+    play(3, story)
+
+
+def test_a_deletion_waits_for_a_member_that_has_the_file_outside_its_filters() -> None:
+    async def story(cluster: Cluster) -> None:
+        a, part = cluster.nodes
+        await written(cluster, "/b")
+        cluster.narrow(part, **ONLY_A)
+        await written(cluster, "/c")
+        for _ in range(2):
+            await rounds_without_giving(cluster, a, part, "/b", "/c")
+            assert graves(a) == {B}
+        assert part.live().keys() == {B}
+        cluster.narrow(part)
+        await rounds(cluster, 3)
+        assert a.entries() == part.entries() == {}
+
+    play(2, story)
+
+
+async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths: str) -> None:
+    """Delete paths and let time pass, while only records come from the member."""
+    for path in paths:
+        cluster.delete(whole, path)
+    cluster.clock.now += AGE_MS
+    for _ in range(ENOUGH):
+        await cluster.cycle(part, whole)
+        cluster.tend(part)
+        await cluster.part(whole, part, ANSWERS)
+        cluster.tend(whole)
+
+
+def test_a_file_that_two_such_members_pass_on_between_their_answers_does_not_come_back() -> None:
+    async def story(cluster: Cluster) -> None:
+        a, one, other = cluster.nodes
+        cluster.narrow(one, **ONLY_A)
+        await written(cluster, "/b")
+        cluster.narrow(other, **ONLY_A)
+        cluster.delete(a, "/b")
+        cluster.clock.now += AGE_MS
+        await rounds(cluster, 2)  # all have said that they take a part, and the question stands
+        await cluster.cycle(one, a)
+        cluster.tend(one)
+        await cluster.part(one, other, "/b")
+        await cluster.part(other, a, "/b")
+        await rounds(cluster, ENOUGH)
+        assert (graves(a), one.live().keys()) == ({B}, {B})
+
+    play(3, story)
+
+
+def test_a_member_does_not_answer_while_files_are_on_their_way() -> None:
+    async def story(cluster: Cluster) -> None:
+        a, part = cluster.nodes
+        cluster.narrow(part, **ONLY_A)
+        await written(cluster, "/b")
+        part.is_quiet = False
+        await deleted_long_ago(cluster, "/b")
+        assert graves(a) == {B}
+        part.is_quiet = True
+        await rounds(cluster, ENOUGH)
+        assert graves(a) == set()
+
+    play(2, story)
+
+
+def test_a_member_that_could_not_find_out_after_a_restore_is_waited_for() -> None:
+    async def story(cluster: Cluster) -> None:
+        a, part = cluster.nodes
+        cluster.narrow(part, **ONLY_A, given_paths=("/a",))
+        await written(cluster, "/a")
+        await deleted_long_ago(cluster, "/a")
+        assert graves(a) == {A}
+
+    play(2, story)
+
+
+def test_one_whom_only_such_a_member_knows_is_waited_for() -> None:
+    async def story(cluster: Cluster) -> None:
+        a, part, stranger = cluster.nodes
+        cluster.narrow(part, **ONLY_A)
+        cluster.write(a, "/a", 1)
+        await cluster.cycle(part, a)
+        await cluster.part(stranger, part, "/a")
+        await rounds_without_giving(cluster, a, part, "/a")
+        assert stranger.id not in a.members.all()
+        assert graves(a) == {A}
+
+    play(3, story)
+
+
+NODES = st.integers(0, 2)
+TERMS = st.sampled_from([ONLY_A, {"excludes": ("/a",)}, {"start_time": 1}, {}])
+STEPS = st.lists(
+    st.one_of(
+        st.tuples(st.just("write"), st.sampled_from([0, 0, 1]), st.sampled_from(PATHS), NODES),
+        st.tuples(st.just("delete"), st.sampled_from([0, 0, 1]), st.sampled_from(PATHS)),
+        st.tuples(st.just("cycle"), NODES, NODES),
+        st.tuples(st.just("part"), NODES, NODES, st.sampled_from([*PARTS, QUESTIONS, ANSWERS])),
+        st.tuples(st.just("narrow"), st.integers(1, 2), TERMS),
+        st.tuples(st.just("grow old")),
+        st.tuples(st.just("tend"), NODES),
+        st.tuples(st.just("restart"), NODES),
+    ),
+    min_size=10,
+    max_size=30,
+)
+
+
+@given(steps=STEPS)
+@settings(deadline=None, max_examples=5, phases=[Phase.generate])
+def test_however_filters_change_nothing_deleted_comes_back(steps: list[tuple[Any, ...]]) -> None:
+    async def story(cluster: Cluster) -> None:
+        cluster.narrow(cluster.nodes[1], **ONLY_A)
+        await written(cluster, *PATHS)
+        cluster.narrow(cluster.nodes[2], **ONLY_A)
+        for step in steps:
+            if step[0] == "narrow":
+                cluster.narrow(cluster.nodes[step[1]], **step[2])
+            else:
+                await perform(cluster, step)
+        cluster.clock.now += AGE_MS
+        await rounds(cluster, ENOUGH)
+        for node in cluster.nodes:
+            cluster.narrow(node)
+        await cluster.settle()
+        assert cluster.overclaims() == []
+        assert all(node.live() == cluster.expected() for node in cluster.nodes)
+
+    play(3, story)
