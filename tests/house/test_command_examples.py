@@ -1,0 +1,37 @@
+"""The commands that the docs show exist, and take the flags that are shown."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.cli.test_errors import COMMANDS
+
+ROOT = Path(__file__).parents[2]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES.remove(ROOT / "docs/formats.md")  # its files begin with the program's name
+SHOWN = re.compile(r"(?:`|^    (?:\S*\$ )?)aeorsync ([a-z][^`#|\n]*)", re.MULTILINE)
+
+
+def unknown(line: str) -> list[str]:
+    """Return the words of a command line that the program would refuse."""
+    words = line.split()
+    name = next((one for one in (" ".join(words[:2]), words[0]) if one in COMMANDS), None)
+    if name is None:
+        is_group = any(one.startswith(f"{line.strip()} ") for one in COMMANDS)
+        return [] if is_group else words[:2]
+    taken = {flag for one in COMMANDS[name].params for flag in (*one.opts, *one.secondary_opts)}
+    flags = [word for word in words if re.fullmatch(r"-\w|--[\w-]+", word)]
+    return [flag for flag in flags if flag not in {*taken, "--help"}]
+
+
+def test_a_wrong_command_or_flag_is_noticed() -> None:
+    assert unknown("keys create guest --days 7 --weeks 1") == ["--weeks"]
+    assert unknown("keys make guest") == ["keys", "make"]
+    assert SHOWN.findall("Run `aeorsync ls`:\n\n    $ aeorsync du / # x") == ["ls", "du / "]
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_a_page_shows_only_commands_and_flags_that_exist(page: Path) -> None:
+    found = {line: unknown(line) for line in SHOWN.findall(page.read_text())}
+    assert {line: words for line, words in found.items() if words} == {}
