@@ -56,6 +56,7 @@ from aeorsync.api.console.pages import Pages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, patches, reading
 from aeorsync.api.files import (
+    batch,
     changes,
     downloads,
     fetch,
@@ -92,7 +93,8 @@ API: tuple[Endpoint, ...] = tuple(
     endpoint
     for module in (
         *(health, logins, keys, invitations, users),
-        *(downloads, uploads, changes, fetch, zip_download, queries, trash, symlinks, search),
+        *(downloads, uploads, changes, batch, fetch, zip_download),
+        *(queries, trash, symlinks, search),
         *(purge, blobs, commits, snapshots, forks, import_export, histories, since),
         *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),

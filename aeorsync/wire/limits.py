@@ -29,6 +29,7 @@ MAX_ERROR_BODY = 64 * KIB  # of an answer that is read only for its error messag
 MAX_FILTERS = 100
 MAX_CHUNK_HASHES = 1_000_000  # AeorDB nodes ask for all of a file at once
 MAX_COPIES = 1_000
+MAX_BATCH = 1_000  # changes of one POST /files/batch
 MAX_FETCH_ITEMS = 10_000
 MAX_FETCH = 256 * MIB  # bytes of the files in one POST /files/fetch
 MAX_DOWNLOAD = 1 << 63  # bytes in one archive: no limit any more; released programs import it

@@ -42,6 +42,7 @@ def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
         ("PATCH", "/files/a", {"json": {"to": "/e"}}),
         ("POST", "/files/mkdir", {"json": {"path": "/new"}}),
         ("POST", "/files/copy", {"json": {"paths": ["/a"], "destination": "/d"}}),
+        ("POST", "/files/batch", {"json": {"changes": [{"op": "delete", "path": "/a"}]}}),
         ("PUT", "/links/l", {"json": {"target": "a"}}),
         ("POST", "/sync/conflicts", {"json": {"pick": "winner", "paths": ["/c"]}}),
         ("POST", "/sync/conflicts/c", {"json": {"pick": "loser"}}),

@@ -169,6 +169,9 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/files/copy"): [
         Row("/files/copy", TOKEN, {"paths": ["/{top}/a.txt"], "destination": "/{top}/d"})
     ],
+    ("POST", "/files/batch"): [
+        Row("/files/batch", TOKEN, {"changes": [{"op": "restore", "path": "/{top}/never"}]})
+    ],
     ("GET", "/files/deleted"): [Row("/files/deleted?path=/{top}", TOKEN)],
     ("POST", "/files/restore"): [Row("/files/restore", "c", {"path": "/{top}/gone"})],
     # WebDAV: who may know of a folder gets 403 for what may not be done there
@@ -495,6 +498,22 @@ def test_copies_into_and_out_of_what_is_denied_are_none(desk: Desk) -> None:
             reply = desk.ask("POST", "/files/copy", caller.bearer, body)
             assert reply.json()["copied"] == []
             assert desk.state() == before
+
+
+def test_a_batch_does_nothing_with_what_is_denied(desk: Desk) -> None:
+    changes = [
+        {"op": "delete", "path": "/secret/a.txt"},
+        {"op": "delete", "path": "/secret", "recursive": True},
+        {"op": "move", "path": "/secret/a.txt", "to": "/open/new"},
+        {"op": "move", "path": "/open/a.txt", "to": "/secret/new"},
+        {"op": "restore", "path": "/secret/gone"},
+    ]
+    desk.reset()
+    before = desk.state()
+    for caller in (one for one in desk.callers if one.flags is not None):
+        reply = desk.ask("POST", "/files/batch", caller.bearer, {"changes": changes})
+        assert {one["status"] for one in reply.json()["results"]} == {404}
+        assert desk.state() == before
 
 
 def test_a_move_out_of_or_into_what_is_denied_is_none(desk: Desk) -> None:

@@ -59,6 +59,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
+from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
@@ -99,15 +100,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
     permissions.require(call, path, Op.DELETE)
     recursive = Query.of(call).flag("recursive")
     conditions = etag_headers.conditions(call.node, path, call.headers())
-
-    def operation(draft: Draft) -> Kind:
-        _check_kind(draft, path, is_folder=is_folder)
-        return operations.delete(
-            draft, path, recursive=recursive, conditions=conditions, access=call.caller.access
-        )
-
-    await keep_before(call, path)
-    deciding = partial(noting, path=path, decide=operation, access=call.caller.access)
+    ready = await prepare_delete(call, path, conditions, recursive=recursive, is_folder=is_folder)
 
     def make_reply(done: tuple[Kind, list[Kept]]) -> Json[DeletedReply]:
         kind, kept = done
@@ -117,8 +110,29 @@ async def delete(call: Call) -> Json[DeletedReply]:
         reply = DeletedReply(deleted=True, path=shown, entry_type=entry_type, kept=kept or UNSET)
         return answer(reply)
 
-    ready = await run_apart(call, path, deciding)
     return await call.commit(lambda by: call.node.tree.commit(ready, by), make_reply)
+
+
+async def prepare_delete(
+    call: Call,
+    path: TreePath,
+    conditions: Conditions = NO_CONDITIONS,
+    *,
+    recursive: bool,
+    is_folder: bool = False,
+) -> Callable[[Draft], tuple[Kind, list[Kept]]]:
+    """Return the operation that deletes a path, and tells what it was and what it gave up."""
+    permissions.require(call, path, Op.DELETE)
+
+    def operation(draft: Draft) -> Kind:
+        _check_kind(draft, path, is_folder=is_folder)
+        return operations.delete(
+            draft, path, recursive=recursive, conditions=conditions, access=call.caller.access
+        )
+
+    await keep_before(call, path)
+    deciding = partial(noting, path=path, decide=operation, access=call.caller.access)
+    return await run_apart(call, path, deciding)
 
 
 @routes.add(
@@ -152,13 +166,35 @@ async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     if not request.to:
         raise BadRequestError("to must name the new path")
     to = paths.parse(request.to)
+    ready = await prepare_move(
+        call, path, to, conditions, replaces=request.replace, is_folder=is_folder
+    )
+
+    def make_reply(done: tuple[Kind, int]) -> Json[RenamedReply]:
+        kind, links = done
+        return answer(RenamedReply(path, to, _WORDS[kind], links or UNSET))
+
+    return await call.commit(lambda by: call.node.tree.commit(ready, by), make_reply)
+
+
+async def prepare_move(
+    call: Call,
+    path: TreePath,
+    to: TreePath,
+    conditions: Conditions = NO_CONDITIONS,
+    *,
+    replaces: bool = False,
+    is_folder: bool = False,
+) -> Callable[[Draft], tuple[Kind, int]]:
+    """Return the operation that moves a path, and tells what it is and how many links follow."""
+    permissions.require(call, path, Op.UPDATE)
     permissions.require(call, to, Op.CREATE)
 
     def operation(draft: Draft) -> tuple[Kind, int]:
         _check_kind(draft, path, is_folder=is_folder)
         before = draft.live(to)
         kind = operations.rename(
-            draft, path, to, conditions, access=call.caller.access, replaces=request.replace
+            draft, path, to, conditions, access=call.caller.access, replaces=replaces
         )
         # A fork is not what public links show.
         if not call.node.is_present:
@@ -167,14 +203,9 @@ async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
         links.stay(draft, to, before)
         return kind, links.move(draft, path, to)
 
-    def make_reply(done: tuple[Kind, int]) -> Json[RenamedReply]:
-        kind, links = done
-        return answer(RenamedReply(path, to, _WORDS[kind], links or UNSET))
-
-    if request.replace:
+    if replaces:
         await keep_before(call, to)
-    ready = await run_apart(call, path, operation)
-    return await call.commit(lambda by: call.node.tree.commit(ready, by), make_reply)
+    return await run_apart(call, path, operation)
 
 
 @routes.add(

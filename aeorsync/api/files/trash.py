@@ -9,7 +9,7 @@ What was made in the folder since stays as it is.
 """
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import chain
@@ -107,9 +107,21 @@ async def restore(call: Call) -> Json[RestoredReply]:
     request = await call.body(RestoreRequest)
     path = paths.parse(request.path)
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
+    if request.recursive:
+        last = await bridge.run(_last, call.node, path)
+        if last is None or last.kind == Kind.DIRECTORY:
+            return await restore_folder(call, path)
+    operation = await prepare_restore(call, path)
+    return await call.commit(
+        lambda by: call.node.repository.commit(operation, by),
+        lambda _: answer(RestoredReply(restored=True, path=path)),
+    )
+
+
+async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Version]:
+    """Fetch the bytes of what was deleted at a path; return the operation that brings it back."""
+    permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
     last = await bridge.run(_last, call.node, path)
-    if request.recursive and (last is None or last.kind == Kind.DIRECTORY):
-        return await restore_folder(call, path)
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
             await call.node.member.past.bring([last.content])
@@ -123,10 +135,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
             raise StaleError(f"{path} was deleted once more meanwhile; nothing was changed")
         return version
 
-    return await call.commit(
-        lambda by: call.node.repository.commit(operation, by),
-        lambda _: answer(RestoredReply(restored=True, path=path)),
-    )
+    return operation
 
 
 def _is_there(node: Node, path: TreePath, access: rules.Access) -> bool:

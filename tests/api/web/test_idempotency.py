@@ -63,6 +63,7 @@ def test_every_change_can_be_asked_for_again(call: Browser) -> None:
         ("DELETE", "/links/l", {}),
         ("DELETE", "/files/b", {}),
         ("POST", "/files/restore", {"json": {"path": "/b"}}),
+        ("POST", "/files/batch", {"json": {"changes": [{"op": "delete", "path": "/b"}]}}),
         ("POST", "/blobs/commit", {"json": {"files": [{"path": "/c", "chunks": []}]}}),
         ("POST", "/versions/snapshots", {"json": {"name": "one"}}),
         ("PATCH", "/versions/snapshots/one", {"json": {"name": "two"}}),

@@ -1,0 +1,141 @@
+"""`POST /files/batch`: deletes, moves and restores many paths, each of which may fail alone.
+
+Each change is checked and made as if it were a request of its own. They are handed to the writer
+thread without waiting, so many share one commit, and others' writes go in between.
+"""
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Literal
+
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from aeorsync.api.files import changes, trash
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, answer
+from aeorsync.api.web.steps import Steps
+from aeorsync.core import paths
+from aeorsync.errors import AeorError, BadRequestError, ReadOnlyError, TooLargeError
+from aeorsync.runtime import bridge
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.wire import limits
+from aeorsync.wire.conflicts import Kept
+
+routes = Routes()
+
+
+class BatchChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One thing to do.
+
+    Attributes:
+        op: ``restore`` brings back what was deleted last at the path; of a folder only itself.
+        path: With what.
+        to: Of a move: the new path.
+        recursive: Of a deletion: a folder goes with all that is in it.
+    """
+
+    op: Literal["delete", "move", "restore"]
+    path: str
+    to: str = ""
+    recursive: bool = False
+
+
+class BatchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Changes that do not depend on each other.
+
+    Attributes:
+        changes: At most 1 000.
+    """
+
+    changes: list[BatchChange]
+
+
+class BatchResult(msgspec.Struct, frozen=True):
+    """What became of one change.
+
+    Attributes:
+        status: 200, or what a request of its own would have been refused with.
+        error: Why it was not made.
+        code: The code of that error.
+        kept: Versions in conflict that a deletion gave up, and how each comes back.
+    """
+
+    status: int
+    error: str | UnsetType = UNSET
+    code: str | UnsetType = UNSET
+    kept: list[Kept] | UnsetType = UNSET
+
+
+class BatchReply(msgspec.Struct, frozen=True):
+    """What became of each change, in the order of the request."""
+
+    results: list[BatchResult]
+
+
+@routes.add(
+    "POST",
+    "/files/batch",
+    access=Access.USER,
+    request=BatchRequest,
+    parameters=(ID,),
+    sees=Revisions.PRESENT,
+)
+async def batch(call: Call) -> Json[BatchReply]:
+    """Delete, move and restore many paths; each succeeds or fails alone."""
+    wanted = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
+    _check(list(wanted.values()))
+    steps = Steps(call, list[Kept])
+    await steps.recall(wanted)
+    begun = [await _begin(call, steps, label, change) for label, change in wanted.items()]
+    return answer(BatchReply([await _result(one) for one in begun]))
+
+
+def _check(wanted: list[BatchChange]) -> None:
+    if len(wanted) > limits.MAX_BATCH:
+        raise TooLargeError(f"a batch has at most {limits.MAX_BATCH} changes; nothing was changed")
+    for one in wanted:
+        if bool(one.to) != (one.op == "move") or (one.recursive and one.op != "delete"):
+            text = "to goes with every move and nothing else, recursive only with delete"
+            raise BadRequestError(f"{text}; nothing was changed")
+
+
+async def _begin(
+    call: Call, steps: Steps[list[Kept]], label: str, change: BatchChange
+) -> "Future[list[Kept]] | AeorError":
+    """Hand one change to the writer thread; return why not if that fails."""
+    if label in steps.done:
+        return steps.again(label)
+    try:
+        return steps.commit(label, await _operation(call, change))
+    except AeorError as error:
+        return error
+
+
+async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[Kept]]:
+    path = paths.parse(change.path)
+    if change.op == "delete":
+        deleting = await changes.prepare_delete(call, path, recursive=change.recursive)
+        return lambda draft: deleting(draft)[1]
+    operation = await (
+        changes.prepare_move(call, path, paths.parse(change.to))
+        if change.op == "move"
+        else trash.prepare_restore(call, path)
+    )
+
+    def keeping_nothing(draft: Draft) -> list[Kept]:
+        operation(draft)
+        return []
+
+    return keeping_nothing
+
+
+async def _result(begun: "Future[list[Kept]] | AeorError") -> BatchResult:
+    try:
+        if isinstance(begun, AeorError):
+            raise begun
+        kept = await bridge.await_result(begun)
+    except ReadOnlyError:
+        raise
+    except AeorError as error:
+        return BatchResult(error.status, error.message, error.code)
+    return BatchResult(200, kept=kept or UNSET)

@@ -1,0 +1,54 @@
+"""`POST /files/batch`: many changes in one request, each as if it were asked for alone."""
+
+from typing import Any
+
+import pytest
+
+from aeorsync.wire import limits
+from tests.api.conftest import Browser
+
+
+def statuses(call: Browser, *changes: dict[str, Any]) -> list[int]:
+    reply = call("POST", "/files/batch", json={"changes": changes})
+    return [one["status"] for one in reply.raise_for_status().json()["results"]]
+
+
+def paths(call: Browser) -> list[str]:
+    return sorted(one["path"] for one in call("GET", "/files?depth=-1").json()["items"])
+
+
+def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
+    for path in ("a", "b", "c", "d/e", "f/g"):
+        call("PUT", f"/files/{path}", content=path.encode())
+    assert statuses(
+        call,
+        {"op": "delete", "path": "/a"},
+        {"op": "delete", "path": "/none"},
+        {"op": "delete", "path": "/d"},
+        {"op": "delete", "path": "/f", "recursive": True},
+        {"op": "move", "path": "/b", "to": "/d/e"},
+        {"op": "move", "path": "/c", "to": "/new/c"},
+    ) == [200, 404, 400, 200, 409, 200]
+    assert paths(call) == ["/b", "/d/e", "/new/c"]
+    restores = ({"op": "restore", "path": path} for path in ("/a", "/never"))
+    assert statuses(call, *restores) == [200, 404]
+    assert call("GET", "/files/a").content == b"a"
+
+
+@pytest.mark.parametrize(
+    ("others", "status"),
+    [
+        ([{"op": "move", "path": "/a"}], 400),
+        ([{"op": "delete", "path": "/a", "to": "/b"}], 400),
+        ([{"op": "restore", "path": "/a", "recursive": True}], 400),
+        ([{"op": "copy", "path": "/a"}], 422),
+        ([{"op": "delete", "path": "/a"}] * limits.MAX_BATCH, 413),
+    ],
+)
+def test_a_batch_that_makes_no_sense_changes_nothing(
+    call: Browser, others: list[dict[str, Any]], status: int
+) -> None:
+    call("PUT", "/files/a", content=b"a")
+    changes = [{"op": "delete", "path": "/a"}, *others]
+    assert call("POST", "/files/batch", json={"changes": changes}).status_code == status
+    assert paths(call) == ["/a"]
