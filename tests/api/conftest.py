@@ -99,13 +99,6 @@ class NoHoldings:
         return HoldingReply([])
 
 
-class NoPlacement:
-    """All content is on all nodes."""
-
-    holdings = NoHoldings()
-    keeper = SimpleNamespace(moves=NO_MOVES)
-
-
 class NoLinks:
     """Stands in for the links of a node without any."""
 
@@ -128,7 +121,8 @@ class NoMember:
 
     node_id = 7
     past = NoPast()
-    placed = NoPlacement()
+    holdings = NoHoldings()
+    keeper = SimpleNamespace(moves=NO_MOVES)
     links = NoLinks()
     rights = WRITES_ALL
     versionless: VersionlessPeers

@@ -360,13 +360,13 @@ def test_doubt_that_cannot_be_settled_runs_once_in_a_while(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.01)
-    mender = RepairLoop(lambda _: None)
+    repairs = RepairLoop(lambda _: None)
 
     async def main() -> None:
-        task = asyncio.create_task(mender.run(lambda: context(ours, peer)))
+        task = asyncio.create_task(repairs.run(lambda: context(ours, peer)))
         for _ in range(300):
-            mender.doubt()
-            mender.ask()
+            repairs.doubt()
+            repairs.ask()
             await asyncio.sleep(0.001)
         task.cancel()
 
@@ -382,18 +382,18 @@ def test_a_repair_that_fails_again_and_again_takes_the_connection_with_it_ever_l
     monkeypatch.setattr(loops, "ASKED_PAUSE_S", 0.01)
     put(theirs, "/a", b"a")
     peer.node = lying_node
-    mender = RepairLoop(lambda _: None)
+    repairs = RepairLoop(lambda _: None)
     failures = 0
 
     async def connections() -> None:
         nonlocal failures
         while True:
             with suppress(BadRequestError):
-                await mender.run(lambda: context(ours, peer))
+                await repairs.run(lambda: context(ours, peer))
             failures += 1
 
     async def main() -> None:
-        mender.ask()
+        repairs.ask()
         task = asyncio.create_task(connections())
         await asyncio.sleep(0.3)
         task.cancel()
@@ -408,14 +408,14 @@ def test_a_filtered_link_repairs_when_it_is_asked_to_and_not_by_itself(
 ) -> None:
     monkeypatch.setattr(loops, "ROUTINE_S", 0.005)
     put(peer.repository, "/in/a", b"one")
-    mender = RepairLoop(lambda _: None)
+    repairs = RepairLoop(lambda _: None)
 
     async def main() -> None:
         filtered = context(ours, peer, sync_paths=("/in/**",))
-        task = asyncio.create_task(mender.run(lambda: filtered))
+        task = asyncio.create_task(repairs.run(lambda: filtered))
         await asyncio.sleep(0.05)
         assert peer.asked("/sync/nodes") == []
-        assert (await mender.repaired()).pulled.changed >= 1
+        assert (await repairs.repaired()).pulled.changed >= 1
         task.cancel()
 
     run(main())

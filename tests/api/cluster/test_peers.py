@@ -95,7 +95,7 @@ class FakeMember:
         self.asked.append(-node_id if repair else node_id)
         self.addresses.append(address)
 
-    def stance(self, node_id: int) -> PushPolicy:
+    def push_policy(self, node_id: int) -> PushPolicy:
         return PushPolicy(is_linked=node_id in self.links)
 
 

@@ -42,7 +42,7 @@ class Member:
     async def note_given(self, header: OfferHeader) -> None:
         self.heard.append(header)
 
-    def stance(self, _: int) -> PushPolicy:
+    def push_policy(self, _: int) -> PushPolicy:
         return self.told
 
     @property

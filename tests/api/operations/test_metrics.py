@@ -56,7 +56,7 @@ class Links:
 
     node_id: int = 7
     states: list[PeerState] = field(default_factory=list)
-    placed = SimpleNamespace(keeper=SimpleNamespace(moves=Moves(lacking=3, lacking_bytes=4000)))
+    keeper = SimpleNamespace(moves=Moves(lacking=3, lacking_bytes=4000))
 
     def peers(self) -> list[PeerState]:
         return self.states
