@@ -18,13 +18,18 @@ let scrolled = 0;
 
 const authorOf = (/** @type {Version} */ version) => personOf(version) ?? nodeOf(version);
 
-/** @param {string} folder whose conflicts are shown; "" for all @param {(path: string, folder?: string) => string} link @param {() => unknown} changed */
-export function conflictList(folder, link, changed) {
+/**
+ * @param {string} folder whose conflicts are shown; "" for all
+ * @param {(path: string, folder?: string) => string} link @param {() => unknown} changed
+ * @param {(path: string) => boolean} isPrivate these cannot be chosen
+ */
+export function conflictList(folder, link, changed, isPrivate) {
   /** @type {Conflict[]} */
   let all = [];
   /** @type {Set<string>} */
   const chosen = new Set();
   const within = () => all.filter((item) => isIn(item.path, folder));
+  const open = () => within().filter(({ path }) => !isPrivate(path));
   const rows = h("ul", { class: "lines" });
   const box = h("input", { type: "checkbox" });
   const label = h("span");
@@ -41,7 +46,7 @@ export function conflictList(folder, link, changed) {
   );
   element.onscroll = () => (scrolled = element.scrollTop);
   const tally = () => {
-    const items = within();
+    const items = open();
     box.checked = chosen.size > 0 && chosen.size === items.length;
     box.indeterminate = chosen.size > 0 && !box.checked;
     resolve.disabled = !chosen.size;
@@ -49,8 +54,8 @@ export function conflictList(folder, link, changed) {
   };
   box.onchange = () => {
     chosen.clear();
-    if (box.checked) for (const { path } of within()) chosen.add(path);
-    for (const other of rows.querySelectorAll("input")) other.checked = box.checked;
+    if (box.checked) for (const { path } of open()) chosen.add(path);
+    for (const other of rows.querySelectorAll("input")) other.checked = box.checked && !other.disabled;
     tally();
   };
   resolve.onclick = () => {
@@ -98,7 +103,7 @@ export function conflictList(folder, link, changed) {
       );
       refill(
         rows,
-        shownItems.map((item) => row(item, item.path === shown, chosen.has(item.path), link, choose)),
+        shownItems.map((item) => row(item, item.path === shown, chosen.has(item.path), link, isPrivate(item.path) ? null : choose)),
         !shownItems.length && items.length > 0 && h("li", { class: "soft" }, t`No conflict is left in this folder.`),
       );
       refill(
@@ -136,14 +141,15 @@ function foldersOf(items, chosen) {
   return [...sizes].filter(isTold).sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
-/** @param {Conflict} item @param {boolean} isShown @param {boolean} isChosen @param {(path: string) => string} link @param {(path: string, isChosen: boolean) => void} choose */
+/** @param {Conflict} item @param {boolean} isShown @param {boolean} isChosen @param {(path: string) => string} link @param {((path: string, isChosen: boolean) => void) | null} choose */
 function row({ path, versions, created_at: at }, isShown, isChosen, link, choose) {
   const box = h("input", {
     type: "checkbox",
     checked: isChosen,
+    disabled: !choose,
     "aria-label": t`Choose ${nameOf(path)}`,
     "data-key": `box ${path}`,
-    onchange: () => choose(path, box.checked),
+    onchange: () => choose?.(path, box.checked),
   });
   const people = [...new Set(versions.map(authorOf))];
   return h(

@@ -12,11 +12,12 @@ import { Chosen } from "./choosing.js";
 import { carry } from "./dropping.js";
 import { Listing } from "./listing.js";
 import { printWhole } from "./printing.js";
+import { isSign, isSignAt, privateFolder, storeOf } from "./private.js";
 import { share } from "./sharing.js";
 import { drawRow, heads } from "./row.js";
 import { rowList } from "./rows.js";
 import { isPicture } from "./thumbnails.js";
-import { choicesOfMany, toolbar } from "./toolbar.js";
+import { choicesOfMany, crumbs, toolbar } from "./toolbar.js";
 import { showDeleted } from "./trash.js";
 import { showPictures } from "./viewer.js";
 
@@ -63,7 +64,7 @@ export function browse(bar, place, here, signal) {
   const choicesOfAll = (/** @type {Entry} */ entry) =>
     chosen.has(entry) && chosen.size > 1 && !chosen.isBusy ? choicesOfMany(chosen, snapshot) : choices(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
-    !snapshot && !chosen.isBusy && along(entry).every((one) => may(one, "u")) && carry(event, along(entry));
+    !snapshot && !chosen.isBusy && along(entry).every((one) => may(one, "u") && !isSign(one)) && carry(event, along(entry));
   /** Whoever has walked through the pictures is at the last one afterwards. @param {Entry} entry */
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
@@ -91,7 +92,7 @@ export function browse(bar, place, here, signal) {
         Enter: () => open(entry),
         " ": () => chosen.pick(entry, event.shiftKey),
         Backspace: () => ((isBack = true), (location.hash = link(folderOf(path)))),
-        F2: () => !snapshot && may(entry, "u") && rename(entry, stay),
+        F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, stay),
         Delete: () => mayDelete() && (remove(some()).catch(problem), clear()),
       });
       const act = acts[event.key];
@@ -115,6 +116,9 @@ export function browse(bar, place, here, signal) {
     if (listing.isWhole) chosen.drop(chosen.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
     refill(nothing, listing.total === 0 && (listing.isGone && !found ? notHere(here) : nothingIn(here, listing)));
     update();
+    // Who knows a private folder from its command takes its sign for a folder.
+    const toSign = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
+    if (listing.isGone && !found) isSignAt(path, snapshot).then((is) => is && toSign(), problem);
   };
   const update = () => {
     const known = listing.known();
@@ -173,6 +177,13 @@ export function browse(bar, place, here, signal) {
   return { choices, enlarge };
 }
 
+/** In place of the rows of a store. @param {HTMLElement} bar @param {HTMLElement} place @param {Here} here @param {string} root @param {AbortSignal} signal */
+export function showStore(bar, place, here, root, signal) {
+  refill(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...here, path: storeOf(root) })));
+  refill(place, privateFolder(root, here.snapshot, signal));
+  return { choices: () => [], enlarge: () => {} };
+}
+
 /** @param {Here} here @param {() => void} arrived @param {AbortSignal} signal */
 function visit({ path, snapshot, found }, arrived, signal) {
   const key = JSON.stringify([path, snapshot, found, order]);
@@ -228,6 +239,7 @@ const nothingIn = ({ found, snapshot }, { isInTexts, indexed }) =>
 /** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {Here["link"]} link @returns {Choice[]} */
 function choicesOf(entry, snapshot, open, link) {
   const isFolder = entry.entry_type === 3;
+  const isPlain = !snapshot && !isSign(entry);
   const details = () => (location.hash = link(folderOf(entry.path), { show: entry.name }));
   /** @type {(Choice | false)[]} */
   const choices = [
@@ -240,15 +252,15 @@ function choicesOf(entry, snapshot, open, link) {
         icon: "undo",
         go: () => restoreFrom([entry], snapshot).catch(problem),
       },
-    !snapshot && {
+    isPlain && {
       label: t`History`,
       icon: "history",
       go: () => (location.hash = isFolder ? momentLink(entry.path) : historyLink(entry.path)),
     },
-    !snapshot && { label: t`Share`, icon: "link", go: () => share(entry).catch(problem) },
+    isPlain && { label: t`Share`, icon: "link", go: () => share(entry).catch(problem) },
     !snapshot && { label: t`Copy link`, icon: "copy", go: () => copyLink(entry).catch(problem) },
-    !snapshot && may(entry, "u") && { label: t`Rename`, icon: "file", go: () => rename(entry) },
-    !snapshot && may(entry, "u") && { label: t`Move`, icon: "files", go: () => moveAway([entry]) },
+    isPlain && may(entry, "u") && { label: t`Rename`, icon: "file", go: () => rename(entry) },
+    isPlain && may(entry, "u") && { label: t`Move`, icon: "files", go: () => moveAway([entry]) },
     !snapshot &&
       may(entry, "d") && {
         label: t`Delete`,

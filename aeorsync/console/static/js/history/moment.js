@@ -1,6 +1,7 @@
 /** A folder, a file or everything as it was at a moment: first what would change, then done, then taken back. */
 import { forbidden } from "../files/actions.js";
 import { visible } from "../files/names.js";
+import { stayed, storeOf } from "../files/private.js";
 import { call, encoded } from "../parts/api.js";
 import { empty, heading, section } from "../parts/bits.js";
 import { field } from "../parts/dialogs.js";
@@ -16,7 +17,7 @@ import { historyLink, momentLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
- * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null}} Then
+ * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[]}} Then
  */
 
 const DAY = 86_400_000;
@@ -64,12 +65,15 @@ export async function showMoment(main, path, given, signal) {
 const local = (at) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
 
 /** @param {string} path @param {number} at @param {Then} then */
-function found(path, at, { changed, changes, unknown, stays }) {
+function found(path, at, { changed, changes, unknown, stays, private: left = [] }) {
+  const root = left.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
+  if (root) return [empty("lock", t`In a private folder`, t`${root} is private: only aeorsync restores what is in it.`)];
   const stay = unknown.slice(0, 5).map((one) => visible(nameOf(one)));
   const more = stays > stay.length ? [t`${count(stays - stay.length)} more`] : [];
   const text = t`Nothing from that time is kept of ${list([...stay, ...more])}. That stays as it is now.`;
-  const told = unknown.length > 0 && h("p", { class: "hint" }, icon("alert"), h("span", null, text));
-  const same = t`All that is known of that time is like that now.`;
+  const warning = `${unknown.length ? text : ""}${stayed(left)}`;
+  const told = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
+  const same = left.length ? "" : t`All that is known of that time is like that now.`;
   if (!changed) return [told, empty("check", t`Nothing would change`, same)];
   // A folder goes without saying where something in it is told.
   const folders = new Set(changes.map((change) => folderOf(change.path)));
@@ -102,13 +106,13 @@ const row = ({ path, change, version, size: bytes, was_at: place }) =>
 
 /** @param {string} path @param {number} at */
 async function bringBackAll(path, at) {
-  const { changed, before } = await restore(path, { at });
+  const { changed, before, private: left } = await restore(path, { at });
   const text =
     path === "/"
       ? t`All files are again what they were ${spoken(at)}: ${some(changed, "change")}.`
       : t`${nameOf(path)} is again what it was ${spoken(at)}: ${some(changed, "change")}.`;
-  if (before && changed) offer(text, import.meta.url, undo, path, before);
-  else note(text);
+  if (before && changed) offer(text + stayed(left), import.meta.url, undo, path, before);
+  else note(text + stayed(left));
 }
 
 /** @param {string} path @param {number} before the moment before it was brought back */

@@ -6,6 +6,7 @@ import { problem, say } from "../../parts/notices.js";
 import { t } from "../../parts/texts.js";
 import { count, list, nameOf, size, some } from "../../parts/words.js";
 import { visible } from "../names.js";
+import { refuseStores } from "../private.js";
 import { Queue } from "./queue.js";
 import { button, parcelRow, remainder } from "./row.js";
 import { offerUndo } from "./replaced.js";
@@ -50,6 +51,7 @@ export async function upload(into, files, folders, closed = []) {
   const names = [...new Set([...files.map(({ path }) => path), ...folders].map((path) => within(path)[0]))];
   look(t`Looking what is there already…`);
   try {
+    await refuseStores([...files.map(({ path }) => path), ...folders]);
     const planned = await plan(files);
     same += planned.same;
     const one = {

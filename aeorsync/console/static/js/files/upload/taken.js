@@ -5,11 +5,12 @@ import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
 import { date, folderOf, join, nameOf, size, some } from "../../parts/words.js";
 import { visible } from "../names.js";
+import { isSign, refusal } from "../private.js";
 
 /**
  * @typedef {{file: File, path: string}} Found
  * @typedef {import("./sending.js").Planned} Planned
- * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string}} There
+ * @typedef {{path: string, source_size: number, mtime?: number, etag: string, content_hash: string, content_type: string}} There
  * @typedef {"replace" | "both" | "skip"} Answer
  */
 
@@ -30,6 +31,7 @@ export async function plan(files) {
   const there = await look(files.map(({ path }) => path));
   for (const one of files) {
     const old = there.get(one.path);
+    if (old && isSign(old)) throw refusal(one.path);
     if (!old) planned.push({ ...one, base: null });
     else if (old.source_size === one.file.size && Math.floor(old.mtime ?? -1) === one.file.lastModified) same += 1;
     else taken.push([one, old]);

@@ -1,0 +1,134 @@
+/**
+ * Private folders: a sign, `/diary`, and a store of ciphertext, `/diary.private`. The console says what they are, and changes
+ * nothing in them. It never asks for a passphrase: its code comes from the node, which is not to learn that.
+ */
+import { Refusal, at, encoded, get, send } from "../parts/api.js";
+import { empty } from "../parts/bits.js";
+import { copyable } from "../parts/dialogs.js";
+import { problem } from "../parts/notices.js";
+import { t } from "../parts/texts.js";
+import { list, nameOf, size, some } from "../parts/words.js";
+
+const PAGE = 10_000;
+
+/** @param {{content_type?: string | null}} entry */
+export const isSign = ({ content_type: type }) => type?.split(";")[0] === "application/vnd.aeorsync.private";
+
+/** @param {string} root the path of the sign */
+export const storeOf = (root) => `${root}.private`;
+
+/** The file by which a store is known. @param {string} root */
+export const keysOf = (root) => `${storeOf(root)}/.aeorsync-private/keys/kdf.json`;
+
+/**
+ * For each path that is a store or lies in one, the path of its sign. The node is asked only where a name suggests it.
+ *
+ * @param {string[]} paths @param {string | null} [snapshot] @returns {Promise<Map<string, string>>}
+ */
+export async function rootsOf(paths, snapshot) {
+  /** @type {Map<string, boolean>} */
+  const isRoot = new Map();
+  const roots = new Map();
+  for (const path of paths)
+    for (const { index } of path.matchAll(/(?<=[^/])\.private(?=\/|$)/g)) {
+      const root = path.slice(0, index);
+      if (!isRoot.has(root)) isRoot.set(root, await hasKeys(root, snapshot));
+      if (isRoot.get(root) && !roots.has(path)) roots.set(path, root);
+    }
+  return roots;
+}
+
+/** @param {string} root @param {string | null} [snapshot] */
+async function hasKeys(root, snapshot) {
+  try {
+    return !!(await send("HEAD", at(keysOf(root), { snapshot })));
+  } catch (error) {
+    if (error instanceof Refusal && error.status === 404) return false;
+    throw error;
+  }
+}
+
+/** Refuses to put something at these paths, or to take it from there, if one is in a store. @param {string[]} paths */
+export async function refuseStores(paths) {
+  const [root] = (await rootsOf(paths)).values();
+  if (root) throw refusal(root);
+}
+
+/** @param {string} root */
+export const refusal = (root) => new Error(t`${root} is private: only aeorsync changes it. Nothing was changed.`);
+
+/**
+ * Entries, with the other half of each private folder among them, signs first. What is inside a store is refused.
+ *
+ * @template {{path: string, name: string, entry_type: number, content_type?: string}} T
+ * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
+ */
+export async function withHalves(entries, snapshot) {
+  const placeOf = (/** @type {T} */ entry) => (isSign(entry) ? storeOf(entry.path) : entry.path);
+  const roots = await rootsOf(entries.map(placeOf), snapshot);
+  /** @type {Map<string, T[]>} */
+  const groups = new Map();
+  for (const entry of entries) {
+    const root = roots.get(placeOf(entry));
+    if (root && placeOf(entry) !== storeOf(root)) throw refusal(root);
+    const half = (/** @type {string} */ path, /** @type {number} */ type) => ({ ...entry, path, name: nameOf(path), entry_type: type });
+    const hasSign = root && (isSign(entry) || (await isSignAt(root, snapshot)));
+    groups.set(root ? storeOf(root) : entry.path, hasSign ? [half(root, 2), half(storeOf(root), 3)] : [entry]);
+  }
+  return [...groups.values()];
+}
+
+/** @param {string} path @param {string | null} [snapshot] */
+export const isSignAt = (path, snapshot) =>
+  send("HEAD", at(path, { snapshot, nofollow: "true" })).then(
+    ({ headers }) => isSign({ content_type: headers.get("Content-Type") }),
+    (error) => (error instanceof Refusal && error.status === 404 ? false : Promise.reject(error)),
+  );
+
+/** What to add to the news of a restore. @param {string[]} [roots] */
+export const stayed = (roots = []) => (roots.length ? ` ${t`Private, and left unchanged: ${list(roots)}.`}` : "");
+
+/** @param {string} root */
+export const unsearched = (root) => t`${root} is private: nodes cannot search it.`;
+
+/** A word for a shell. @param {string} word */
+const quoted = (word) => (/^[\w%/:.~-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+/** What stands in place of its contents. @param {string} root @param {string | null} snapshot @param {AbortSignal} signal */
+export function privateFolder(root, snapshot, signal) {
+  const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encoded(root))} --private`;
+  const text = `${t`Open it with aeorsync. The console never asks for its passphrase.`} ${unsearched(root)}`;
+  const card = empty("lock", t`Private folder`, text, copyable(command, t`The command to run`));
+  const tell = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
+    card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
+  // A key may see the sign, and not the store.
+  measure(storeOf(root), snapshot, signal).then(tell, (error) => error.status === 404 || problem(error));
+  return card;
+}
+
+/** The encrypted files of a store, without its records. @param {string} store @param {string | null} snapshot @param {AbortSignal} signal */
+async function measure(store, snapshot, signal) {
+  const sum = { files: 0, bytes: 0 };
+  /** @type {string | null} */
+  let after = "";
+  while (after !== null) {
+    /** @type {{items: import("../shapes.js").Entry[], next: string | null}} */
+    const page = await get(`${at(store, { snapshot, depth: -1, limit: PAGE })}&after=${encodeURIComponent(after)}`, signal);
+    for (const { path, size: bytes } of page.items) {
+      if (path.startsWith(`${store}/.`)) continue; // no encrypted name has a dot
+      sum.files += 1;
+      sum.bytes += bytes;
+    }
+    after = page.next;
+  }
+  return sum;
+}
+
+/** What stands in place of the versions of a file in a store. @param {string} root */
+export const privateConflict = (root) =>
+  empty(
+    "lock",
+    t`In a private folder`,
+    t`${root} is private: settle it with aeorsync. A choice made without the key counts as forged wherever the folder is synced.`,
+    copyable(`aeorsync conflicts list ${quoted(location.origin + encoded(root))}`, t`The command to run`),
+  );
