@@ -289,6 +289,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
         stays: How many these are in all.
         next: What the others come after: ``after`` of a dry run lists them. None without any.
         before: The moment right before: ``restore(path, at=...)`` with it undoes this.
+        private: Private folders that were different, and stay as they are.
     """
 
     changed: int
@@ -301,6 +302,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     before: int | None = None
     stays: int = 0
     next: str | None = None
+    private: list[str] = []
 
 
 class Version(msgspec.Struct, frozen=True, kw_only=True):

@@ -44,6 +44,7 @@ class Undeleted(msgspec.Struct, frozen=True, kw_only=True):
         paths: Of a folder, the first 10 000 of them, each folder before what is in it.
         missing: Paths whose bytes are on no node that can be reached.
         taken: Paths that did not come back, as something made since is in their place.
+        private: Private folders that are there, so that nothing came back in them.
     """
 
     path: str
@@ -51,6 +52,7 @@ class Undeleted(msgspec.Struct, frozen=True, kw_only=True):
     paths: list[str] = []
     missing: list[str] = []
     taken: list[str] = []
+    private: list[str] = []
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,12 +81,15 @@ class Promoted(msgspec.Struct, frozen=True, kw_only=True):
         changed: Paths it had changed.
         conflicts: Those of them that the tree had changed too; both states are kept.
         auto_snapshot: Name of the snapshot made before; None when the fork had changed nothing.
+        private: Private folders that it had changed. They stay as they are, and the fork stays
+            with these changes until it is abandoned.
     """
 
     name: str
     changed: int
     conflicts: int
     auto_snapshot: str | None = None
+    private: list[str] = []
 
 
 class MomentChange(msgspec.Struct, frozen=True, kw_only=True):

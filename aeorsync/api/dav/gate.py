@@ -2,6 +2,7 @@
 
 the If header does not hold                    412
 the key may not                                403, or 404 where it may know of nothing
+the sign or the store of a private folder      403
 locked, and the request does not show that     423
 
 The ``If`` header holds if all conditions of one of its lists do (RFC 4918, 10.4). Whatever it
@@ -19,8 +20,9 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind
-from aeorsync.errors import BadRequestError, ConflictError, PreconditionError
+from aeorsync.errors import BadRequestError, ConflictError, DeniedError, PreconditionError
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_HEADER
 
@@ -154,8 +156,13 @@ class Gate:
         self.locks.require(path, self.tokens, self._holder, is_new=is_new, is_deep=is_deep)
 
     def require_right(self, path: TreePath, *ops: Op) -> None:
-        """Refuse a client whose key allows none of some operations at a path."""
+        """Refuse if the key allows none of some operations at a path, or that is private."""
         require(self._access, path, *ops)
+        if root := private_root(self._view, path):
+            raise DeniedError(
+                f"{root} is private: only aeorsync changes it, with its passphrase. Nothing was"
+                " changed"
+            )
 
     def _is_true(self, address: str, condition: Condition) -> bool:
         path = self.find(parse_address(address)) if address else self.path

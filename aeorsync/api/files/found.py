@@ -21,6 +21,7 @@ from aeorsync.api.web.replies import Item
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.bridge import wait_for_end
@@ -28,6 +29,7 @@ from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, Questio
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
+from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.answers import Unanswered
 
@@ -114,11 +116,15 @@ def _purpose(node: Node) -> bytes:
 
 
 def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
-    """Whether a caller may find a path by its name or by its content."""
+    """Whether a caller may find a path by its name or by its content; in a store, nobody."""
     wait_for_end()
+    path = from_key(key)
+    if SUFFIX in path:
+        with node.repository.view() as view:
+            if is_in_store(view, path):
+                return False
     if access.is_everything:
         return True
-    path = from_key(key)
     if access.may(path, Op.READ) and access.may(path, Op.LIST):
         return True
     if found_in == "content" or not access.may_enter(path):

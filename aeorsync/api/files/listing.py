@@ -45,6 +45,7 @@ from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime.bridge import wait_for_end
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.snapshots.revisions import Revision
+from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MAX_DEPTH, MIB
@@ -300,7 +301,10 @@ def _rows(
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
-        return options.name.rows(items if most is None else brief(items, most), before)
+        found = options.name.rows(items if most is None else brief(items, most), before)
+        if is_in_store(view, folder):
+            return found
+        return (row for row in found if not is_in_store(view, row.path))  # encrypted names
     rows = _rows_to(view, folder, options.depth, start)
     return rows if most is None else brief(rows, most)
 

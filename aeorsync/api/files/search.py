@@ -35,9 +35,11 @@ from aeorsync.core.auth import access as rules
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import Remote
+from aeorsync.runtime import bridge
 from aeorsync.search.finder import LOOKS, Looks
 from aeorsync.search.search import Search
 from aeorsync.search.words import MAX_QUESTION, parse_question
+from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered
 
 USUAL: Final = 20
@@ -102,6 +104,8 @@ async def search(call: Call) -> Json[SearchReply]:
     query = Query.of(call)
     folder = paths.parse(query.text("in") or "/")
     permissions.require_enter(call, folder)
+    if folder != paths.ROOT:
+        await bridge.run(_refuse_private, call.node, folder)
     asked = Asked(
         words=query.text("q") or "",
         folder=folder,
@@ -145,6 +149,12 @@ def _index(node: Node) -> Search:
     if node.search is None:
         raise NotFoundError("this node does not search: its setting search is off")
     return node.search
+
+
+def _refuse_private(node: Node, folder: TreePath) -> None:
+    with node.repository.view() as view:
+        if root := private_root(view, folder):
+            raise BadRequestError(f"{root} is private: nodes cannot search it")
 
 
 async def _everywhere(call: Call, index: Search, asked: Asked) -> SearchReply:

@@ -9,7 +9,7 @@ What was made in the folder since stays as it is.
 """
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import chain
@@ -40,6 +40,7 @@ from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
+from aeorsync.core.private.layout import is_sign
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import (
     ConflictError,
@@ -53,6 +54,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.operations import Deleted, deleted_with
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.tree.private_folders import private_root, refuse_restore, spared
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
 
@@ -130,6 +132,8 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     def operation(draft: Draft) -> Version:
         require_new(draft, path, call.caller.access)
         version = operations.restore(draft, path, call.caller.access)
+        if not (is_sign(version.media_type) and private_root(draft.view, path) == path):
+            refuse_restore(draft.view, path)  # but for the sign, which may follow its store
         if version.content != held:
             # A peer sent another deletion meanwhile, and the bytes of its file may not be here.
             raise StaleError(f"{path} was deleted once more meanwhile; nothing was changed")
@@ -253,8 +257,8 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
         else:
             back.append((at, version))
 
-    def reply(result: tuple[list[str], list[str]]) -> Json[RestoredReply]:
-        done, taken = result
+    def reply(result: tuple[list[str], list[str], list[str]]) -> Json[RestoredReply]:
+        done, taken, private = result
         return answer(
             RestoredReply(
                 restored=True,
@@ -263,6 +267,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
                 paths=done[:MAX_PAGE],
                 missing=missing,
                 taken=taken,
+                private=private,
             )
         )
 
@@ -276,6 +281,7 @@ def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[lis
         sight = view.sight(path)
         if path == ROOT or (sight is not None and sight.winner.kind != Kind.DIRECTORY):
             raise _in_the_way(path)
+        refuse_restore(view, path)
         return deleted_with(view, path), sight is not None and access.may_enter(path)
 
 
@@ -293,18 +299,24 @@ async def _is_sound(node: Node, content: Content) -> bool:
 
 
 def _bring_all_back(
-    draft: Draft, deleted: Iterable[Deleted], access: rules.Access
-) -> tuple[list[str], list[str]]:
-    """Restore deleted paths; returns those that are back, and those that something prevents."""
+    draft: Draft, deleted: Sequence[Deleted], access: rules.Access
+) -> tuple[list[str], list[str], list[str]]:
+    """Restore deleted paths.
+
+    Returns those that are back, those that something prevents, and the private folders that stay.
+    """
+    left, private = spared(draft.view, {at: one.kind == Kind.DIRECTORY for at, one in deleted})
     done: list[str] = []
     taken: list[str] = []
     for one in deleted:
+        if one[0] in left:
+            continue
         is_back = _bring_back(draft, one, access)
         if is_back or access.may_know(one[0]):
             (done if is_back else taken).append(one[0])
     if taken and not done:
         raise _in_the_way(TreePath(taken[0]))
-    return done, taken
+    return done, taken, [*private]
 
 
 def _bring_back(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:

@@ -3,6 +3,8 @@
 Nobody sees or overwrites anything by it. A taken name gets a number, and the answer does not tell;
 the history shows the link as author. Sent again under its id, a file is not stored twice.
 
+The names of a private folder count as taken, and a link into one takes nothing.
+
 Names lose a dot in front: programs take such files for settings, as `.aeorsyncignore` and
 `.git/config`.
 """
@@ -37,6 +39,8 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.public_links import LinkUse, require_room
+from aeorsync.storage.tree.private_folders import private_root
+from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
 
 routes = Routes()
@@ -74,6 +78,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
         raise BadRequestError("this name is for the node itself")
     headers = call.headers()
     check_body(headers)
+    await bridge.run(_refuse_early, here)
     before = await bridge.run(call.node.accounts.public_links.use, here.key.key_id)
     if call.asked is not None and await call.asked.may_be_done():
         before = LinkUse()  # it has this very file
@@ -134,6 +139,7 @@ class _Adding:
     def __call__(self, draft: Draft) -> int:
         """Return the size of the file."""
         here, path = self._here, TreePath(self._here.link.path)
+        _refuse_private(draft.view, here)
         names = here.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)
         made = 0
@@ -150,12 +156,28 @@ class _Adding:
         return content.size
 
 
+def _refuse_early(here: Visit) -> None:
+    """Refuse before the node has stored any of the plain bytes."""
+    with here.call.node.repository.view() as view:
+        _refuse_private(view, here)
+
+
+def _refuse_private(view: View, here: Visit) -> None:
+    if private_root(view, TreePath(here.link.path)):
+        raise DeniedError(
+            "this link leads into a private folder, which takes no plain files. Nothing was"
+            " stored; ask whoever sent the link"
+        )
+
+
 def _free(draft: Draft, folder: TreePath, name: str, *, is_folder: bool = False) -> TreePath:
     """Return a path in a folder where nothing is, or where a folder is if one is wanted."""
 
     class Taken:
         def __contains__(self, name: object) -> bool:
             path = paths.join(folder, str(name))
+            if private_root(draft.view, path):
+                return True
             sight = draft.live(path)
             if is_folder:
                 return sight is not None and sight.winner.kind != Kind.DIRECTORY

@@ -83,6 +83,7 @@ async def promote(call: Call) -> Json[PromotedReply]:
                 changed=promoted.paths,
                 conflicts=promoted.conflicts,
                 auto_snapshot=None if before is None else before.name,
+                private=[*promoted.private],
             )
         )
 

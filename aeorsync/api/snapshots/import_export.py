@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
@@ -83,12 +84,14 @@ class HeadReply(msgspec.Struct, frozen=True):
         head: Root that was asked for.
         auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
         changed: Paths that are different now.
+        private: Private folders that were different, and stay as they are; absent without any.
     """
 
     status: str
     head: str
     auto_snapshot: str | None
     changed: int
+    private: list[str] | UnsetType = UNSET
 
 
 @routes.add(
@@ -283,7 +286,8 @@ async def promote(call: Call) -> Json[HeadReply]:
 
     def make_reply(restored: Restored) -> Json[HeadReply]:
         name = None if restored.before is None else restored.before.name
-        return answer(HeadReply("promoted", root, name, restored.changed))
+        private: list[str] = [*restored.private]
+        return answer(HeadReply("promoted", root, name, restored.changed, private or UNSET))
 
     return await call.commit(
         lambda by: snapshots.commit(

@@ -126,6 +126,7 @@ class RestoredTreeReply(msgspec.Struct, frozen=True):
         name: Of the snapshot.
         auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
         changed: Paths that are different now.
+        private: Private folders that were different, and stay as they are; absent without any.
     """
 
     restored: bool
@@ -133,6 +134,7 @@ class RestoredTreeReply(msgspec.Struct, frozen=True):
     name: str
     auto_snapshot: str | None
     changed: int
+    private: list[str] | UnsetType = UNSET
 
 
 class RestoredPathReply(msgspec.Struct, frozen=True):
@@ -147,6 +149,7 @@ class RestoredPathReply(msgspec.Struct, frozen=True):
         from_snapshot: Name of the snapshot it came from.
         from_version: What was asked for as ``version``.
         kept: What was replaced, where it is kept without a snapshot, and how each comes back.
+        private: Private folders that were different, and stay as they are; absent without any.
     """
 
     restored: bool
@@ -157,6 +160,7 @@ class RestoredPathReply(msgspec.Struct, frozen=True):
     from_snapshot: str | UnsetType = UNSET
     from_version: str | UnsetType = UNSET
     kept: list[Kept] = []
+    private: list[str] | UnsetType = UNSET
 
 
 class MomentReply(msgspec.Struct, frozen=True):
@@ -174,6 +178,8 @@ class MomentReply(msgspec.Struct, frozen=True):
         next: The path that the other ones of both lists come after, for ``after``; null without
             any.
         before: The moment right before it was restored: ``at`` to undo that. Null after a dry run.
+        private: Private folders that were different, and stay as they are; absent without any.
+            What is different in one is only told by a dry run of a path in it.
     """
 
     restored: bool
@@ -185,6 +191,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     before: int | None = None
     stays: int = 0
     next: str | None = None
+    private: list[str] | UnsetType = UNSET
 
 
 class ForkReply(msgspec.Struct, frozen=True):

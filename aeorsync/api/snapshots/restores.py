@@ -7,6 +7,7 @@ what is replaced is kept like a version that was given up.
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -33,8 +34,10 @@ from aeorsync.storage.snapshots.moment import (
     differences,
     restore_moment,
     snapshots_around,
+    without_private,
 )
 from aeorsync.storage.snapshots.snapshots import bytes_not_here, lacking
+from aeorsync.storage.tree.private_folders import private_root, refuse_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.answers import MomentChange
 from aeorsync.wire.conflicts import Kept
@@ -129,15 +132,20 @@ async def restore_at(
     if not access.may_enter(path):
         permissions.require(call, path, Op.READ)
 
-    def look() -> tuple[list[Snapshot], list[Then]]:
+    def look() -> tuple[list[Snapshot], list[Then], list[TreePath]]:
         around = snapshots_around(node.repository, when_ms)
         with node.repository.view() as view:
-            return around, differences(view, path, when_ms, access, around)
+            found = differences(view, path, when_ms, access, around)
+            if is_dry and (root := private_root(view, path)):
+                return around, found, [root]  # its clients read the past this way
+            refuse_restore(view, path)
+            return around, *without_private(view, found)
 
-    around, found = await bridge.run(look)
+    around, found, private = await bridge.run(look)
+    tell = partial(_reply, path, when_ms, private)
     if is_dry:
         rest = [one for one in found if to_key(one.path) > key_of(after)] if after else found
-        return _reply(path, when_ms, found, rest, before=None)
+        return tell(found, rest, None)
     require = unless_changed(call)
     files = [one.was.content for one in found if one.was and one.was.kind == Kind.FILE]
     absent = frozenset(await bring_here(node, lambda: files))
@@ -153,7 +161,7 @@ async def restore_at(
 
     def reply(done: Sequence[Then], before: int) -> Json[MomentReply]:
         all_of_it = sorted([*done, *unknown], key=lambda one: to_key(one.path))
-        return _reply(path, when_ms, all_of_it, all_of_it, before)
+        return tell(all_of_it, all_of_it, before)
 
     ready = await bridge.run(node.repository.run_apart, operation, call.intent)
     return await call.commit(
@@ -163,7 +171,12 @@ async def restore_at(
 
 
 def _reply(
-    path: TreePath, when_ms: int, found: Sequence[Then], rest: Sequence[Then], before: int | None
+    path: TreePath,
+    when_ms: int,
+    private: Sequence[str],
+    found: Sequence[Then],
+    rest: Sequence[Then],
+    before: int | None,
 ) -> Json[MomentReply]:
     """Tell what was found, and list the first of ``rest``."""
     page = rest[:_MOST]
@@ -178,6 +191,7 @@ def _reply(
         before=before,
         stays=len(found) - changed,
         next=page[-1].path if len(rest) > len(page) else None,
+        private=[*private] or msgspec.UNSET,
     )
     return answer(reply)
 

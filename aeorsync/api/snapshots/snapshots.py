@@ -160,6 +160,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
                 name=snapshot.name,
                 auto_snapshot=_name(restored),
                 changed=restored.changed,
+                private=[*restored.private] or UNSET,
             )
         ),
     )
@@ -277,7 +278,14 @@ async def _restore(
         restored, kept = done
         name, changed = _name(restored), restored.changed
         return answer(
-            make_reply(restored=True, path=path, auto_snapshot=name, changed=changed, kept=kept)
+            make_reply(
+                restored=True,
+                path=path,
+                auto_snapshot=name,
+                changed=changed,
+                kept=kept,
+                private=[*restored.private] or UNSET,
+            )
         )
 
     return await call.commit(

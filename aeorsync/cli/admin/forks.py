@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import on
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import count, table, when
+from aeorsync.cli.output.text import count, left_private, table, when
 from aeorsync.runtime.redact import printable
 
 EPILOG: Final = """\
@@ -73,7 +73,9 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
     text = f"{count(done.changed, 'path')} changed"
     if done.conflicts:
         text += f", {count(done.conflicts, 'conflict')}: aeorsync conflicts list"
-    caller.show(_plain(done), lambda _: [Text(text)])
+    if done.private:
+        text += "; the fork stays, with what it changed in private folders"
+    caller.show(_plain(done), lambda _: [Text(text), *left_private(done.private)])
 
 
 @fork.command("abandon")

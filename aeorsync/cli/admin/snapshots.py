@@ -11,7 +11,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import listed, when
+from aeorsync.cli.output.text import left_private, listed, when
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
@@ -107,12 +107,13 @@ def _draw_created(reply: Reply) -> Iterable[RenderableType]:
 
 
 def _draw_restored(reply: Reply) -> Iterable[RenderableType]:
+    private = left_private(reply.get("private", ()))
     if not reply["changed"]:
-        return [Text("nothing to do: everything is as it was")]
+        return [Text(f"nothing to do: everything {'else ' * bool(private)}is as it was"), *private]
     kept = f"what was there is kept as snapshot {reply['auto_snapshot']}"
     paths = (
         "1 path is as it was"
         if reply["changed"] == 1
         else f"{reply['changed']} paths are as they were"
     )
-    return [Text(f"{paths}; {kept}")]
+    return [Text(f"{paths}; {kept}"), *private]

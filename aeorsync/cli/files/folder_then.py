@@ -18,11 +18,13 @@ class FolderThen:
     Attributes:
         changes: How, by path.
         unknown: Paths of which nobody knows.
+        private: Private folders that were different; nodes tell nothing of them from above.
         places: Where to read what was at a path that is different now, and the id of its version.
     """
 
     changes: dict[str, MomentChange] = field(default_factory=dict)
     unknown: list[str] = field(default_factory=list)
+    private: list[str] = field(default_factory=list)
     places: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     async def apply(
@@ -32,6 +34,8 @@ class FolderThen:
         for path in self.unknown:
             if found.pop(scope.relative(path) or "", None) is not None:
                 report.problems.append((path, "what it was then is not kept; it was not fetched"))
+        for root in self.private:
+            report.problems.append((root, "it is private, and was fetched as it is now"))
         for path, change in self.changes.items():
             inside = scope.relative(path)
             if not inside:
@@ -56,6 +60,8 @@ async def folder_at(client: AsyncClient, path: str, at: int) -> FolderThen | Non
         page = await client.restore(path, at=at, dry_run=True, after=after)
         then.changes.update((one.path, one) for one in page.changes)
         then.unknown += page.unknown
+        # Asked for a path in one, they tell all.
+        then.private = [root for root in page.private if root.startswith(f"{path.rstrip('/')}/")]
         after = page.next
         own = then.changes.get(path)
         if own is not None and own.kind != "directory":

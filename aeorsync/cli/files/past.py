@@ -25,7 +25,17 @@ from aeorsync.cli.file_client import (
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import author_name, count, joined, listed, say, say_json, size, when
+from aeorsync.cli.output.text import (
+    author_name,
+    count,
+    joined,
+    left_private,
+    listed,
+    say,
+    say_json,
+    size,
+    when,
+)
 from aeorsync.cli.undo_commands import undo_command, undo_moment_command
 from aeorsync.config.settings import Exit
 from aeorsync.errors import NotFoundError
@@ -278,14 +288,14 @@ def restore(
     if caller.as_json:
         kept = [one.version for one in done.kept]
         facts = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
-        say_json({"path": where.path, **facts})
+        say_json({"path": where.path, **facts, **_private(done.private)})
         return
     if not done.changed:
-        say(Text(f"{printable(where.path)} is as it was already"))
+        say(Text(f"{printable(where.path)} is as it was already"), *left_private(done.private))
         return
     name = done.auto_snapshot
     kept_as = f"; what was there is kept as snapshot {name}" if name else ""
-    say(Text(f"{printable(where.path)} is back{kept_as}"))
+    say(Text(f"{printable(where.path)} is back{kept_as}"), *left_private(done.private))
     for one in done.kept:
         say(Text("  what it replaced is kept; to bring that back:"))
         say(Text(f"    {undo_command(where.node, where.path, one.version)}", "cyan"))
@@ -374,6 +384,11 @@ def _untouched(then: "Restored") -> Iterable[Text]:
         more = f" and {left:,} more" if left > 0 else ""
         text = f"  stays as it is, as nothing from then is kept: {some}{more}"
         yield Text(text, "yellow")
+    yield from left_private(then.private)
+
+
+def _private(roots: list[str]) -> dict[str, list[str]]:
+    return {"private": roots} if roots else {}
 
 
 def _undelete(where: ServerPath, *, as_json: bool) -> None:
@@ -381,13 +396,16 @@ def _undelete(where: ServerPath, *, as_json: bool) -> None:
     done = on(where.node, lambda client: client.undelete(where.path, recursive=True))
     if as_json:
         facts = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
-        say_json({"path": where.path, **facts, "paths": done.paths, "taken": done.taken})
-    elif done.paths and where.path not in done.paths:
+        lists = {"paths": done.paths, "taken": done.taken, **_private(done.private)}
+        say_json({"path": where.path, **facts, **lists})
+    elif (done.paths or done.private) and where.path not in done.paths:
         say(Text(f"back in {printable(where.path)}: {count(done.changed, 'path')}"))
     else:
         inside = f", with {count(done.changed - 1, 'path')} in it" if done.changed > 1 else ""
         say(Text(f"{printable(where.path)} is back{inside}"))
     if done.taken and not as_json:
         say(Text(f"  not touched, as it was made since: {joined(done.taken)}", "yellow"))
+    if done.private and not as_json:
+        say(*left_private(done.private))
     if done.missing:
         raise CommandError(f"not back, as nobody has their bytes: {joined(done.missing)}")

@@ -108,3 +108,10 @@ def count(number: int, noun: str, many: str | None = None) -> str:
 def joined(texts: Iterable[str]) -> str:
     """Return untrusted texts, escaped and joined on one line."""
     return ", ".join(map(printable, texts))
+
+
+def left_private(roots: Iterable[str]) -> list[Text]:
+    """Return a line for each private folder that a node has left out of a restore."""
+    return [
+        Text(f"  {printable(root)} is private, and stays as it is", "yellow") for root in roots
+    ]

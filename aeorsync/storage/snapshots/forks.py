@@ -40,6 +40,7 @@ from aeorsync.runtime import randomness
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.tree.private_folders import spared
 from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View, below
 
@@ -207,26 +208,33 @@ class Promoted:
 
     paths: int
     conflicts: int  # number of these that are in conflict, since the tree had changed them, too
+    private: list[TreePath]  # private folders that the fork had changed, which stay as they are
 
 
 def promote(draft: Draft, fork: Fork) -> Promoted:
     """Apply the changes of a fork to the present tree.
 
     Where the tree has changed a path since the fork began, both versions stay, in conflict. The
-    fork itself stays as it is.
+    fork itself stays, and so do private folders; if it has changed any, it keeps only that.
     """
     base = draft.view.at(*fork.trees)
     folder = to_key(fork.folder)
-    keys = draft.inside(fork.folder)
-    changed: list[TreePath] = []
-    for key in keys:
+    entries: dict[TreePath, Entry] = {}
+    for key in draft.inside(fork.folder):
         entry = draft.entry(key)
-        seen = None if entry is None else _as_seen(entry)
-        path = from_key(key[len(folder) + 1 :])
-        if seen is not None and _promote_one(draft, base, path, seen):
-            changed.append(path)
+        if entry is not None and (seen := _as_seen(entry)) is not None:
+            entries[from_key(key[len(folder) + 1 :])] = seen
+    kinds = {path: visible_versions(entry).winner.kind for path, entry in entries.items()}
+    left, private = spared(draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds})
+    changed = [
+        path
+        for path, entry in entries.items()
+        if path not in left and _promote_one(draft, base, path, entry)
+    ]
+    for path in entries.keys() - left if private else ():
+        _delete(draft, _path(fork, path))
     sights = [sight for path in changed if (sight := draft.live(path)) is not None]
-    return Promoted(len(changed), sum(1 for sight in sights if sight.losers))
+    return Promoted(len(changed), sum(1 for sight in sights if sight.losers), private)
 
 
 def discard(draft: Draft, fork: Fork) -> None:

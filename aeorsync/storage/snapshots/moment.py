@@ -40,6 +40,7 @@ from aeorsync.storage.commit.given_up import PastVersion, kept_inside, sides_ins
 from aeorsync.storage.commit.past import parse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import bring_back
+from aeorsync.storage.tree.private_folders import spared
 from aeorsync.storage.tree.snapshot_records import REPLACED, Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 
@@ -305,6 +306,14 @@ def _moved(
     return states
 
 
+def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list[TreePath]]:
+    """Return the differences that a restore may take back, and the private folders that stay."""
+    left, private = spared(
+        view, {one.path: one.was is not None and one.was.kind == Kind.DIRECTORY for one in found}
+    )
+    return [one for one in found if one.path not in left], private
+
+
 def restore_moment(
     draft: Draft,
     path: TreePath,
@@ -315,16 +324,13 @@ def restore_moment(
 ) -> list[Then]:
     """Make a path and all below it what they were at a moment; return what changed.
 
-    Paths with contents that nobody has any more (``absent``) stay as they are.
+    Paths with contents that nobody has any more (``absent``) and private folders stay as they are.
 
     Raises `NotFoundError` if the client may not write to one of the paths; nothing was changed.
     """
     draft.inside(path)  # whatever changes there meanwhile matters
-    found = [
-        then
-        for then in differences(draft.view, path, when_ms, access, around)
-        if then.is_known and not (then.was and then.was.content in absent)
-    ]
+    found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
+    found = [one for one in found if one.is_known and not (one.was and one.was.content in absent)]
     for then in reversed(found):
         if then.now is not None and (then.was is None or then.was.kind != then.now.kind):
             _remove(draft, then.path, access)

@@ -6,6 +6,8 @@ same time. Paths that were in conflict in the old state are in conflict again.
 
 The same commit makes a snapshot of the state before the restore. Where snapshots are switched off,
 only a single file can be restored; the version it replaces is kept (`storage.commit.past`).
+
+Private folders that are there stay as they are (`storage.tree.private_folders`).
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,6 +27,7 @@ from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.retention import has_writes
 from aeorsync.storage.snapshots.snapshots import auto_snapshot
+from aeorsync.storage.tree.private_folders import refuse_restore, spared
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -37,6 +40,7 @@ class Restored:
     # Snapshot of the state before; None when nothing changed or snapshots are off.
     before: Snapshot | None = None
     replaced: Sequence[Version] = ()  # replaced versions that are kept without a snapshot
+    private: Sequence[TreePath] = ()  # private folders that were different, and stay as they are
 
 
 def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
@@ -74,6 +78,7 @@ def restore_path(
     Raises `NotFoundError` if the path did not exist in these trees, and `ConflictError` if a file
     is in place of a parent folder.
     """
+    refuse_restore(draft.view, path)
     then = draft.view.at(*trees)
     key = to_key(path)
     was = dict(then.walk(path))
@@ -98,6 +103,7 @@ def restore_version(
     """
     if path == ROOT:
         raise BadRequestError("the root has no versions")
+    refuse_restore(draft.view, path)
     _refuse_folder(draft, path)
     plan: _Plan = [(to_key(path), encode_entry(Entry((version,))))]
     return _carry_out(repository, draft, plan, parent(path))
@@ -113,6 +119,7 @@ def bring_back(
     `ConflictError` if a folder is at the path, or a file is in place of a parent folder.
     """
     require_put(draft, path, access)
+    refuse_restore(draft.view, path)
     key = to_key(path)
     entry = draft.entry(key)
     state = Entry((version,))
@@ -154,8 +161,10 @@ def _carry_out(
     by: Snapshot | None = None,
 ) -> Restored:
     steps = [(key, data) for key, data in plan if _states(draft.entry(key)) != _parse(data)[1]]
+    left, private = spared(draft.view, {from_key(key): _is_folder(data) for key, data in steps})
+    steps = [(key, data) for key, data in steps if from_key(key) not in left]
     if not steps:
-        return Restored(0)
+        return Restored(0, private=private)
     before, replaced = None, []
     if _is_one_file(plan) and not has_writes(repository, draft):
         replaced = _set_aside(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
@@ -175,7 +184,11 @@ def _carry_out(
         elif entry is not None:
             gone = state_of(visible_versions(entry).winner, deleted=True, base=b"")
             draft.write(from_key(key), gone, context)
-    return Restored(len(steps), before, replaced)
+    return Restored(len(steps), before, replaced, private)
+
+
+def _is_folder(data: bytes | None) -> bool:
+    return data is not None and visible_versions(decode_entry(data)).winner.kind == Kind.DIRECTORY
 
 
 def _is_one_file(plan: _Plan) -> bool:

@@ -253,6 +253,8 @@ def promote_fork(
         raise not_here(f"what the fork {fork.name} began with")
     before = auto_snapshot(repository, draft, "promote") if draft.inside(fork.folder) else None
     promoted = forking.promote(draft, fork)
+    if promoted.private:  # what it changed there would be lost with it
+        return fork, before, promoted
     # The tombstone of the record keeps that the fork was promoted, not abandoned.
     _save(repository, draft, msgspec.structs.replace(fork, is_promoted=True))
     forking.discard(draft, fork)

@@ -188,7 +188,7 @@ def test_a_promoted_fork_is_the_tree_and_is_gone(call: Browser) -> None:
     call("PUT", "/files/d/b.txt", content=b"b, meanwhile")
     promoted = call("POST", "/versions/forks/f/promote").json()
     auto = promoted.pop("auto_snapshot")
-    assert promoted == {"promoted": True, "name": "f", "changed": 4, "conflicts": 0}
+    assert promoted == {"promoted": True, "name": "f", "changed": 4, "conflicts": 0, "private": []}
     assert files(call.here.node.repository) == {
         "/c.txt": b"new c",
         "/d/b.txt": b"b, meanwhile",

@@ -1,0 +1,60 @@
+"""Knows the private folders in a tree, so that a node changes nothing in them by itself.
+
+Their clients take whatever is written there without the key for a forgery, also an old state that
+is put back. A private folder is there as long as its store has ``kdf.json``; its *root* is the
+path of its sign (`core.private.layout`).
+"""
+
+from collections.abc import Iterable, Mapping
+from functools import cache, partial
+
+from aeorsync.core.paths import TreePath, ancestors, name, to_key
+from aeorsync.core.private.layout import KDF, SUFFIX
+from aeorsync.errors import ConflictError
+from aeorsync.storage.tree.views import View
+
+
+def private_root(view: View, path: TreePath) -> TreePath | None:
+    """Return the root of the private folder whose sign or store a path is, or lies below."""
+    return _roots(view, [path]).get(path)
+
+
+def is_in_store(view: View, path: TreePath) -> bool:
+    """Whether a path is the store of a private folder, or in one; most need no lookup."""
+    return SUFFIX in path and private_root(view, path) not in {None, path}
+
+
+def refuse_restore(view: View, path: TreePath) -> None:
+    """Raise `ConflictError` if a path belongs to a private folder."""
+    if root := private_root(view, path):
+        raise ConflictError(
+            f"{root} is private: nodes restore nothing in it, and nothing was changed. With its"
+            f" passphrase, aeorsync restore brings back what was below {root}/"
+        )
+
+
+def spared(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[TreePath], list[TreePath]]:
+    """Return the paths that a restore has to leave out, and the private folders that ask for it.
+
+    ``changes`` has the paths that it would change, and whether each would be a folder then: those
+    above a private folder have to stay folders.
+    """
+    inside = _roots(view, changes)
+    roots = sorted(set(inside.values()))
+    above = {path for root in roots for path in ancestors(root) if not changes.get(path, True)}
+    return {*inside, *above}, roots
+
+
+def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
+    root_at = cache(partial(_root_at, view))
+    return {
+        path: root for path in paths for way in (path, *ancestors(path)) if (root := root_at(way))
+    }
+
+
+def _root_at(view: View, path: TreePath) -> TreePath | None:
+    """Return the root of the private folder that has its sign or its store at this very path."""
+    for root in {path, path if name(path) == SUFFIX else TreePath(path.removesuffix(SUFFIX))}:
+        if name(root) and view.live_data(to_key(TreePath(f"{root}{SUFFIX}/{KDF}"))) is not None:
+            return root
+    return None

@@ -1,0 +1,279 @@
+"""A node that meets a private folder says what it is, and writes nothing into it by itself."""
+
+import io
+import zipfile
+from typing import Any
+
+import pytest
+
+from aeorsync.core.private import layout
+from aeorsync.search.kinds import kind_of
+from tests.api.conftest import Browser
+from tests.api.dav.conftest import Dav, dav
+from tests.api.files.test_search import Searcher, _in_this_process, node
+from tests.api.public_links.conftest import Make, ask, later, share
+
+__all__ = ["_in_this_process", "dav", "node", "share"]
+
+ROOT, STORE = "/home/diary", "/home/diary.private"
+LOCK = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>
+<locktype><write/></locktype></lockinfo>"""
+
+
+def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -> Any:
+    reply = call("PUT", f"/files{path}", content=data, headers={"content-type": kind})
+    return reply.raise_for_status()
+
+
+def make(call: Browser) -> None:
+    """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
+    put(call, ROOT, layout.SIGN, layout.SIGN_TYPE)
+    put(call, f"{STORE}/{layout.KDF}", b'{"format": 1, "salt": "pepper"}', "application/json")
+    put(call, f"{STORE}/pepperAAA", b"pepper, sealed")
+    put(call, f"{STORE}/BBB/CCC", b"sealed too")
+    put(call, "/home/plain.txt", b"pepper of monday", "text/plain")
+
+
+def change(call: Browser) -> None:
+    """Change each kind of thing in it, and the plain file beside it."""
+    later(call, 3600)
+    put(call, ROOT, layout.SIGN + b"\n", layout.SIGN_TYPE)
+    put(call, f"{STORE}/pepperAAA", b"sealed later")
+    put(call, f"{STORE}/DDD", b"new")
+    call("DELETE", f"/files{STORE}/BBB?recursive=true").raise_for_status()
+    put(call, "/home/plain.txt", b"of tuesday", "text/plain")
+    later(call, 3600)
+
+
+def state(call: Browser) -> dict[str, str]:
+    """The sign and the files of the store, with their hashes."""
+    items = call("GET", "/files/?depth=-1").json()["items"]
+    return {one["path"]: one["content_hash"] for one in items if one["path"].startswith(ROOT)}
+
+
+def post(call: Browser, url: str, **body: Any) -> Any:
+    return call("POST", url, json=body).raise_for_status().json()
+
+
+def mark(call: Browser) -> dict[str, tuple[str, dict[str, Any]]]:
+    """Keep the present; return the requests that lead back to it."""
+    root = post(call, "/versions/snapshots", name="monday")["root_hash"]
+    at = call.here.node.wall.now_ms() + 1000
+    return {
+        "snapshot": ("/versions/restore", {"name": "monday"}),
+        "root": (f"/versions/promote?hash={root}", {}),
+        "folder": ("/versions/restore/home", {"snapshot": "monday"}),
+        "moment": ("/versions/restore/home", {"at": at}),
+    }
+
+
+WAYS = pytest.mark.parametrize("way", ["snapshot", "root", "folder", "moment"])
+
+# Restoring
+
+
+@WAYS
+def test_a_restore_leaves_it_as_it_is_and_says_so(call: Browser, way: str) -> None:
+    make(call)
+    url, body = mark(call)[way]
+    change(call)
+    before = state(call)
+    done = post(call, url, **body)
+    assert (done["changed"], done["private"]) == (1, [ROOT])
+    assert state(call) == before
+    assert call("GET", "/files/home/plain.txt").content == b"pepper of monday"
+
+
+@WAYS
+@pytest.mark.parametrize("was", ["/home", "/home/diary/plain.txt", "/elsewhere"])
+def test_one_that_came_later_stays_with_the_folder_above(
+    call: Browser, way: str, was: str
+) -> None:
+    if way == "folder" and was == "/elsewhere":
+        was = "/home/elsewhere"
+    put(call, was, b"plain", "text/plain")
+    url, body = mark(call)[way]
+    later(call, 3600)
+    call("DELETE", f"/files/{was.split('/')[1]}?recursive=true").raise_for_status()
+    make(call)
+    later(call, 3600)
+    before = state(call)
+    assert post(call, url, **body)["private"] == [ROOT]
+    assert state(call) == before
+    [home] = call("GET", "/files/?glob=home").json()["items"]
+    assert (home["entry_type"], home["conflict"], bool(home["etag"])) == (3, False, True)
+
+
+@WAYS
+def test_one_that_is_wholly_gone_comes_back_whole(call: Browser, way: str) -> None:
+    make(call)
+    url, body = mark(call)[way]
+    before = state(call)
+    later(call, 3600)
+    call("DELETE", "/files/home?recursive=true").raise_for_status()
+    later(call, 3600)
+    assert not post(call, url, **body).get("private")
+    assert state(call) == before
+
+
+@pytest.mark.parametrize("path", [ROOT, STORE, f"{STORE}/pepperAAA"])
+def test_a_restore_of_nothing_but_a_private_folder_is_refused(call: Browser, path: str) -> None:
+    make(call)
+    at = mark(call)["moment"][1]["at"]
+    version = call("HEAD", f"/files{path}").headers.get("X-AeorSync-Version")
+    change(call)
+    before = state(call)
+    bodies = [{"snapshot": "monday"}, {"at": at}] + [{"version": version}] * (path != STORE)
+    for body in bodies:
+        reply = call("POST", f"/versions/restore{path}", json=body)
+        assert reply.status_code == 409, body
+        assert reply.json()["error"].startswith(f"{ROOT} is private")
+    assert state(call) == before
+
+
+def test_a_dry_run_tells_what_stays_and_inside_the_store_what_was(call: Browser) -> None:
+    make(call)
+    url, body = mark(call)["moment"]
+    change(call)
+    above = post(call, url, **body, dry_run=True)
+    assert [one["path"] for one in above["changes"]] == ["/home/plain.txt"]
+    inside = post(call, f"/versions/restore{STORE}", **body, dry_run=True)
+    assert (above["private"], inside["private"], inside["changed"]) == ([ROOT], [ROOT], 4)
+
+
+@pytest.mark.parametrize("body", [{"path": f"{STORE}/BBB/CCC"}, {"path": f"{STORE}/BBB"}])
+@pytest.mark.parametrize("recursive", [False, True])
+def test_what_was_deleted_in_it_stays_deleted(
+    call: Browser, body: Any, *, recursive: bool
+) -> None:
+    make(call)
+    change(call)
+    reply = call("POST", "/files/restore", json={**body, "recursive": recursive})
+    assert (reply.status_code, reply.json()["error"][:22]) == (409, f"{ROOT} is private")
+    assert f"{STORE}/BBB/CCC" not in state(call)
+
+
+def test_a_deleted_one_comes_back_in_any_order(call: Browser) -> None:
+    make(call)
+    before = state(call)
+    for first, second in (ROOT, STORE), (STORE, ROOT):
+        for path in ROOT, STORE:
+            call("DELETE", f"/files{path}?recursive=true").raise_for_status()
+        for path in first, second:
+            post(call, "/files/restore", path=path, recursive=True)
+        assert state(call) == before
+
+
+def test_the_files_of_a_deleted_one_do_not_come_into_its_successor(call: Browser) -> None:
+    make(call)
+    call("DELETE", "/files/home?recursive=true").raise_for_status()
+    later(call, 3600)
+    put(call, f"{STORE}/{layout.KDF}", b"{}", "application/json")
+    done = post(call, "/files/restore", path="/home", recursive=True)
+    assert (done["paths"], done["private"]) == (["/home/plain.txt"], [ROOT])
+    assert list(state(call)) == [f"{STORE}/{layout.KDF}"]
+
+
+def test_a_fork_brings_nothing_into_it(call: Browser) -> None:
+    make(call)
+    before = state(call)
+    post(call, "/versions/forks", name="trial")
+    call("DELETE", "/files/home?recursive=true&fork=trial").raise_for_status()
+    put(call, "/new.txt?fork=trial", b"new")
+    done = post(call, "/versions/forks/trial/promote")
+    assert (done["changed"], done["private"]) == (2, [ROOT])
+    assert state(call) == before
+    # What it changed there is not lost, and the rest is not applied twice.
+    assert call("GET", f"/files{ROOT}?fork=trial").status_code == 404
+    assert post(call, "/versions/forks/trial/promote")["changed"] == 0
+
+
+# WebDAV, public links, ZIP
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "to"),
+    [
+        ("PUT", ROOT, "plain", None),
+        ("PUT", f"{STORE}/new.txt", "plain", None),
+        ("PUT", f"{STORE}/pepperAAA", "plain", None),
+        ("PUT", "/door/new.txt", "plain", None),
+        ("MKCOL", f"{STORE}/new", "", None),
+        ("LOCK", f"{STORE}/new.txt", LOCK, None),
+        ("DELETE", ROOT, "", None),
+        ("DELETE", f"{STORE}/BBB", "", None),
+        ("MOVE", STORE, "", "/away"),
+        ("MOVE", "/home/plain.txt", "", ROOT),
+        ("COPY", "/home/plain.txt", "", f"{STORE}/plain.txt"),
+    ],
+)
+def test_webdav_changes_nothing_in_it(
+    call: Browser, dav: Dav, method: str, path: str, body: str, to: str | None
+) -> None:
+    make(call)
+    call("PUT", "/links/door", json={"target": STORE}).raise_for_status()
+    before = state(call)
+    reply = dav(method, path, body, **({"destination": to} if to else {}))
+    assert reply.status_code == 403
+    assert f"{ROOT} is private" in reply.text
+    assert state(call) == before
+
+
+def test_webdav_reads_it_and_moves_it_with_the_folder_above(call: Browser, dav: Dav) -> None:
+    make(call)
+    assert dav("GET", ROOT).content == layout.SIGN
+    assert dav("MOVE", "/home", destination="/house").status_code == 201
+    assert dav("GET", "/house/diary.private/BBB/CCC").content == b"sealed too"
+
+
+def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
+    assert dav("MKCOL", "/notes.private").status_code == 201
+    assert dav("PUT", "/notes.private/a.txt", "plain").status_code == 201
+    assert dav("PUT", "/notes", "plain").status_code == 201
+
+
+def test_nothing_is_handed_into_it(call: Browser, share: Make) -> None:
+    make(call)
+    before = state(call)
+    reply = ask(call, f"{share(STORE, hand_in=True)['url']}/a.txt", method="PUT", content=b"x")
+    assert (reply.status_code, "private folder" in reply.text) == (403, True)
+    # Who hands in above it learns no names: these are taken, like any other.
+    above = share("/home", hand_in=True)["url"]
+    for name in "diary", "diary.private/a.txt":
+        assert ask(call, f"{above}/{name}", method="PUT", content=b"x").status_code == 201
+    new = {f"{ROOT} (2)", f"{ROOT} (2).private/a.txt"}
+    assert {path: one for path, one in state(call).items() if path not in new} == before
+
+
+def test_a_zip_has_the_sign_or_the_ciphertext(call: Browser) -> None:
+    make(call)
+    held = {}
+    for path in ROOT, STORE:
+        reply = call("POST", "/files/download", json={"paths": [path]}).raise_for_status()
+        with zipfile.ZipFile(io.BytesIO(reply.content)) as archive:
+            held[path] = {archive.read(name) for name in archive.namelist()}
+    assert held[ROOT] == {layout.SIGN}
+    assert held[STORE] > {b"pepper, sealed", b"sealed too"}
+
+
+# Search
+
+
+def test_a_search_finds_the_sign_and_nothing_of_the_store(node: Searcher) -> None:
+    make(node)
+    assert node.paths("pepper") == ["/home/plain.txt"]
+    assert node.paths("diary") == [ROOT]
+    for query, found in {"words=pepper": [], "name=diary": [ROOT], "words=kdf": []}.items():
+        assert [one["path"] for one in node("GET", f"/files/?{query}").json()["items"]] == found
+
+
+@pytest.mark.parametrize("folder", [ROOT, f"{ROOT}/2026", STORE, f"{STORE}/BBB"])
+def test_a_search_in_it_says_why_it_finds_nothing(node: Searcher, folder: str) -> None:
+    make(node)
+    reply = node("GET", "/search", params={"q": "pepper", "in": folder})
+    assert reply.status_code == 400
+    assert reply.json()["error"] == f"{ROOT} is private: nodes cannot search it"
+
+
+def test_ciphertext_is_not_read_for_the_index() -> None:
+    assert kind_of("pepperAAA", layout.SEALED_TYPE) is None
