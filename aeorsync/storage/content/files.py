@@ -85,7 +85,8 @@ class Upload:
         self._whole.update(data)
         for chunk in self._chunker.feed(data):
             self._add_chunk(chunk)
-        self._store_waiting()
+        if self._waiting:
+            self._store_waiting()
 
     def finish(self) -> Content:
         """Store the last chunk, return the content; the next commit makes all chunks durable."""

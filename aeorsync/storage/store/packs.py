@@ -18,8 +18,9 @@ import errno
 import os
 import struct
 import threading
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -98,6 +99,8 @@ class Packs:
         offset behind its last indexed record. A missing folder is made.
         """
         self._folder = folder
+        # Each append asks for one, and making a path takes longer than the write.
+        self._path: Callable[[int], Path] = lru_cache(lambda number: folder / f"{number:08d}.pack")
         self._append_lock = threading.Lock()
         self._handles: dict[int, _Open] = {}
         self._unsynced: set[int] = set()
@@ -345,9 +348,6 @@ class Packs:
             if number in self._removed:
                 self._handles.pop(number, None)
         return handle
-
-    def _path(self, number: int) -> Path:
-        return self._folder / f"{number:08d}.pack"
 
 
 def _identity(folder: Path) -> tuple[int, int]:

@@ -325,6 +325,8 @@ def note_places(db: sqlite3.Connection, places: dict[bytes, Location]) -> None:
 
 def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None:
     """Record which keys entered (True) or left (False) conflict."""
+    if not conflicts:
+        return
     new, gone = ([(key,) for key, now in conflicts.items() if now is one] for one in (True, False))
     # Mostly there is no conflict at all, and a folder that is deleted has many files.
     if gone and db.execute("SELECT 1 FROM conflicts LIMIT 1").fetchone():

@@ -6,7 +6,7 @@ needs are kept until it is closed.
 
 import threading
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from itertools import chain
 from types import TracebackType
@@ -102,12 +102,11 @@ class NodeCache:
         with self._lock:
             self._new, self._old = _Held(), _Held()
 
-    def forget(self, names: Iterable[bytes]) -> None:
+    def forget(self, names: Collection[bytes]) -> None:
         """Drop nodes that the store has removed."""
         with self._lock:
-            for name in names:
-                self._new.drop(name)
-                self._old.drop(name)
+            self._new.drop(names)
+            self._old.drop(names)
 
     def rest(self) -> None:
         """Drop nodes not read since the last call, if the cache is more than a quarter full."""
@@ -119,8 +118,11 @@ class NodeCache:
         """Keep a node; the caller has the lock."""
         if self._new.size + size > self._most // 2:
             self._new, self._old = _Held(), self._new
-        self._old.drop(name)
-        self._new.add(name, node, size)
+        if name in self._old.nodes:
+            self._old.drop([name])
+        if name not in self._new.nodes:
+            self._new.nodes[name] = node, size
+            self._new.size += size
 
 
 def _size(node: Node, body: bytes) -> int:
@@ -134,15 +136,9 @@ class _Held:
         self.nodes: dict[bytes, tuple[Node, int]] = {}
         self.size = 0
 
-    def add(self, name: bytes, node: Node, size: int) -> None:
-        self.drop(name)
-        self.nodes[name] = node, size
-        self.size += size
-
-    def drop(self, name: bytes) -> None:
-        known = self.nodes.pop(name, None)
-        if known is not None:
-            self.size -= known[1]
+    def drop(self, names: Collection[bytes]) -> None:
+        for name in self.nodes.keys() & names:
+            self.size -= self.nodes.pop(name)[1]
 
 
 class Child(msgspec.Struct, frozen=True):
