@@ -263,13 +263,13 @@ class Repository(PlainRepository):
         """Add a peer's knowledge, once we have applied all its entries; durable on return."""
         self._knowledge.learn(theirs)
 
-    def forget(self, graves: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
+    def forget(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
         """Remove tombstones from the trees; `core.replication.knowledge` says when.
 
         Those that changed meanwhile stay. The future carries the number removed.
         """
         return self._writer.submit(
-            lambda draft: sum(draft.forget(key, entry) for key, entry in graves)
+            lambda draft: sum(draft.forget(key, entry) for key, entry in tombstones)
         )
 
     def is_too_far_ahead(self, entry: Entry) -> bool:

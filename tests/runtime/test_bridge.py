@@ -110,7 +110,7 @@ def test_a_call_cancelled_before_its_turn_is_never_made() -> None:
 
     async def caller() -> None:
         busy = [
-            asyncio.create_task(bridge.run(release.wait, 5)) for _ in range(threads.MAX_THREADS)
+            asyncio.create_task(bridge.run(release.wait, 5)) for _ in range(threads.MAX_WORKING)
         ]
         await asyncio.sleep(0)
         waiting = asyncio.create_task(bridge.run(made.append, 1))

@@ -27,8 +27,6 @@ T = TypeVar("T")
 MAX_WORKING: Final = 16
 """Threads hash and compress without the interpreter lock; more would only compete for it."""
 
-MAX_THREADS = MAX_WORKING
-"""Further calls wait until a thread is free."""
 _MAX_THREADS: Final = 128
 """Beyond it, nobody takes the place of those who wait."""
 _LOOK_S: Final = 0.02

@@ -7,7 +7,6 @@ failed. Each operation sees the edits that earlier ones kept. A draft only reads
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
-from typing import Protocol
 
 import msgspec
 
@@ -81,72 +80,6 @@ class EditsApart(msgspec.Struct, frozen=True):
                 return False
             key = key.rpartition(b"\0")[0]
         return True
-
-
-class Sought(Protocol):
-    """The state after all operations of a commit; a `Draft` is one."""
-
-    def entry(self, key: bytes) -> Entry | None:
-        """Return the whole entry at a key."""
-
-    def has_inside(self, key: bytes) -> bool:
-        """Whether anything is live below a key."""
-
-
-class ConflictMarks:
-    """The conflict marks that one commit changes.
-
-    | at a path | it is in conflict when |
-    | --- | --- |
-    | a file or a symlink | it has other versions, or entries inside: two nodes made both |
-    | a folder | it has other versions |
-    | nothing | never |
-    | a record of the system | it has other versions |
-
-    A peer may add entries inside a file, and any client may delete them. So each added or deleted
-    path makes the files above it be checked, too.
-    """
-
-    def __init__(self, draft: Sought) -> None:
-        # Whether each path is in conflict from now on, by its key.
-        self.found: dict[bytes, bool] = {}
-        self._draft = draft
-        self._above_new: set[bytes] = set()
-        self._above_gone: set[bytes] = set()
-
-    def note(self, key: bytes, was: Visible | None, now: Visible, *, is_merged: bool) -> None:
-        """Check a path that the commit changes, and the files above it where needed.
-
-        ``is_merged`` says that a peer sent the change; it may not have seen our other entries.
-        """
-        had_losers = was is not None and bool(was.losers)
-        is_other = was is not None and was.winner.kind != now.winner.kind
-        if had_losers or now.losers or is_other or not now.is_live:
-            self.found[key] = self._is_contested(key, now)
-        elif is_merged and self._is_contested(key, now):
-            self.found[key] = True
-        if not now.is_live:
-            self._look_above(key, self._above_gone)
-        elif is_merged:
-            self._look_above(key, self._above_new)
-
-    def _look_above(self, key: bytes, seen: set[bytes]) -> None:
-        """Check all files and symlinks above a path."""
-        above = key.rpartition(b"\0")[0]
-        while above and above not in seen:
-            seen.add(above)
-            entry = self._draft.entry(above)
-            sight = None if entry is None else visible_versions(entry)
-            if sight is not None and sight.is_live and sight.winner.kind != Kind.DIRECTORY:
-                self.found[above] = self._is_contested(above, sight)
-            above = above.rpartition(b"\0")[0]
-
-    def _is_contested(self, key: bytes, sight: Visible) -> bool:
-        if not sight.is_live or sight.losers:
-            return sight.is_live
-        # A fork records a deletion as a live entry (`GONE`), which may have others inside.
-        may_hold_entries = sight.winner.kind == Kind.DIRECTORY or is_system_key(key)
-        return not may_hold_entries and self._draft.has_inside(key)
 
 
 class Draft:
@@ -534,7 +467,7 @@ class Draft:
         self.owns_incarnation = True
         self.begin(author)
 
-    def edits_apart(self) -> "EditsApart":
+    def edits_apart(self) -> EditsApart:
         """Return what the operation that `begin_apart` started has done."""
         marks = ConflictMarks(self)
         looked = ((key, self._look_at(key, entry, marks)) for key, entry in self._open.items())
@@ -558,7 +491,7 @@ class Draft:
             ),
         )
 
-    def take_over(self, apart: "EditsApart", changed: Collection[bytes]) -> bool:
+    def take_over(self, apart: EditsApart, changed: Collection[bytes]) -> bool:
         """Make the edits of an operation that ran on another draft, on an earlier head.
 
         ``changed`` are the keys that commits have changed since. Returns False if the operation
@@ -584,7 +517,7 @@ class Draft:
         """Return the commit with the edits of all kept operations; None when nothing changed."""
         before = self._view.head
         visible: dict[bytes, bytes | None] = {}
-        graves: dict[bytes, bytes | None] = {}
+        tombstones: dict[bytes, bytes | None] = {}
         changes: list[Change] = []
         marks = ConflictMarks(self)
         for key, entry in self._kept.items():
@@ -594,17 +527,17 @@ class Draft:
                 edit = self._look_at(key, entry, marks)
                 if edit is None:
                     continue
-            home, other = (visible, graves) if edit.is_live else (graves, visible)
+            home, other = (visible, tombstones) if edit.is_live else (tombstones, visible)
             home[key] = edit.data
             if edit.has_turned:
                 other[key] = None
             seq = before.seq + len(changes) + 1
             changes.append(Change(seq, key, edit.was, edit.now, self._kept_via[key]))
-        graves.update(dict.fromkeys(self._forgotten - self._kept.keys()))
-        if not changes and not graves and self._node == before.node:
+        tombstones.update(dict.fromkeys(self._forgotten - self._kept.keys()))
+        if not changes and not tombstones and self._node == before.node:
             return None
         live = merkle.edit(before.root, cache.read, visible, self._live_leaves)
-        dead = merkle.edit(before.graves, cache.read, graves, self._dead_leaves)
+        dead = merkle.edit(before.graves, cache.read, tombstones, self._dead_leaves)
         cache.add(live)
         cache.add(dead)
         after = msgspec.structs.replace(
@@ -627,7 +560,7 @@ class Draft:
         )
         return self.made
 
-    def _look_at(self, key: bytes, entry: Entry, marks: ConflictMarks) -> Edit | None:
+    def _look_at(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
         """Return what the commit has to know of an edit; None if nothing changes."""
         old = self._before(key)
         if old == entry:
@@ -638,3 +571,59 @@ class Draft:
             marks.note(key, was, now, is_merged=key in self._merged)
         has_turned = was is not None and was.is_live != is_live
         return Edit(entry, encode_entry(entry), kind_of(was), kind_of(now), is_live, has_turned)
+
+
+class ConflictMarks:
+    """The conflict marks that one commit changes.
+
+    | at a path | it is in conflict when |
+    | --- | --- |
+    | a file or a symlink | it has other versions, or entries inside: two nodes made both |
+    | a folder | it has other versions |
+    | nothing | never |
+    | a record of the system | it has other versions |
+
+    A peer may add entries inside a file, and any client may delete them. So each added or deleted
+    path makes the files above it be checked, too.
+    """
+
+    def __init__(self, draft: Draft) -> None:
+        # Whether each path is in conflict from now on, by its key.
+        self.found: dict[bytes, bool] = {}
+        self._draft = draft
+        self._above_new: set[bytes] = set()
+        self._above_gone: set[bytes] = set()
+
+    def note(self, key: bytes, was: Visible | None, now: Visible, *, is_merged: bool) -> None:
+        """Check a path that the commit changes, and the files above it where needed.
+
+        ``is_merged`` says that a peer sent the change; it may not have seen our other entries.
+        """
+        had_losers = was is not None and bool(was.losers)
+        is_other = was is not None and was.winner.kind != now.winner.kind
+        if had_losers or now.losers or is_other or not now.is_live:
+            self.found[key] = self._is_contested(key, now)
+        elif is_merged and self._is_contested(key, now):
+            self.found[key] = True
+        if not now.is_live:
+            self._look_above(key, self._above_gone)
+        elif is_merged:
+            self._look_above(key, self._above_new)
+
+    def _look_above(self, key: bytes, seen: set[bytes]) -> None:
+        """Check all files and symlinks above a path."""
+        above = key.rpartition(b"\0")[0]
+        while above and above not in seen:
+            seen.add(above)
+            entry = self._draft.entry(above)
+            sight = None if entry is None else visible_versions(entry)
+            if sight is not None and sight.is_live and sight.winner.kind != Kind.DIRECTORY:
+                self.found[above] = self._is_contested(above, sight)
+            above = above.rpartition(b"\0")[0]
+
+    def _is_contested(self, key: bytes, sight: Visible) -> bool:
+        if not sight.is_live or sight.losers:
+            return sight.is_live
+        # A fork records a deletion as a live entry (`GONE`), which may have others inside.
+        may_hold_entries = sight.winner.kind == Kind.DIRECTORY or is_system_key(key)
+        return not may_hold_entries and self._draft.has_inside(key)

@@ -19,7 +19,7 @@ from typing import Final
 
 from aeorsync.core.replication.knowledge import Knowledge, is_within, joined
 from aeorsync.core.versions import Dot
-from aeorsync.storage.store.base import Head, Store
+from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.notes import Note, Notes, packed
 
 _MINTED: Final = Notes("minted", packed(int))
@@ -58,7 +58,8 @@ class KnowledgeBook:
         """Return all knowledge; a view opened afterwards holds every version it names."""
         with self._read():
             known = joined(self._learnt, self._minted)
-        return joined(known, _of_head(self._store.head()))
+        head = self._store.head()
+        return joined(known, {head.incarnation: head.n} if head.n else {})
 
     def learn(self, theirs: Knowledge) -> None:
         """Add a peer's knowledge, once we have applied all its entries; durable on return."""
@@ -75,7 +76,3 @@ class KnowledgeBook:
                 if self._minted.get(incarnation, 0) < n:
                     _MINTED.at(f"{incarnation:x}").write(self._store, n)
                     self._minted[incarnation] = n
-
-
-def _of_head(head: Head) -> dict[int, int]:
-    return {head.incarnation: head.n} if head.n else {}

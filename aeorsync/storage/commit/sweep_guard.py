@@ -84,7 +84,7 @@ class SweepGuard:
             for version in entry.versions
             if version.kind == Kind.FILE and not version.deleted
         }
-        brought = {content for content in brought if not self._is_proven(content)}
+        brought = {one for one in brought if self._proven.get(one) != self._sweeps}
         if brought and (fresh := brought - draft.knew()) and not self.touch(fresh):
             raise UnavailableError(
                 "some of these bytes were collected as garbage before they were committed;"
@@ -100,9 +100,6 @@ class SweepGuard:
             return not lacking(self._store.touch, self._reader, contents)[0]
         except CorruptError:
             return False
-
-    def _is_proven(self, content: Content) -> bool:
-        return self._proven.get(content) == self._sweeps
 
 
 class PlacedFiles:

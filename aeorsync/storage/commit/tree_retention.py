@@ -80,11 +80,12 @@ class TreeRetention:
     def update(self, view: View) -> None:
         """Read all records, check whether their trees are complete, and set the limit."""
         try:
-            trees = self._trees(view)
+            snapshots, forks = read_every(view, self._reader.read)
         except CorruptError:
             # The trees of a damaged record are unknown until a peer sends the record again.
             self.keep_everything()
             return
+        trees = [*(one.trees for one in snapshots), *(one.trees for one in forks)]
         noted = _WHOLE.all(self._store).keys()
         self._named = frozenset(root for pair in trees for root in pair)
         for name in noted - {root.hex() for root in self._named}:
@@ -111,10 +112,6 @@ class TreeRetention:
             self._is_noted(root) or self._walk(here, root)
             for here, root in zip((head.root, head.graves), trees, strict=True)
         )
-
-    def _trees(self, view: View) -> list[tuple[bytes, bytes]]:
-        snapshots, forks = read_every(view, self._reader.read)
-        return [*(found.trees for found in snapshots), *(found.trees for found in forks)]
 
     def _check(self, trees: tuple[bytes, bytes], head: Head, noted: AbstractSet[str]) -> bool:
         fresh = [root for root in trees if root.hex() not in noted and root != EMPTY]

@@ -150,14 +150,12 @@ class _Run:
             after = places[-1]
             for start in range(0, len(places), _PEEK):
                 some = places[start : start + _PEEK]
-                self._look_at([name for _, _, name, _ in some])
+                names = [name for _, _, name, _ in some]
+                sound = {chunk.id for chunk in self._store.peek(names) if is_sound(chunk)}
+                self._damaged.update(name for name in names if name not in sound)
                 self.found.chunks += len(some)
                 self.found.chunk_bytes += sum(stored for _, _, _, stored in some)
                 self._progress("chunks", self.found.chunks, total)
-
-    def _look_at(self, names: list[bytes]) -> None:
-        sound = {chunk.id for chunk in self._store.peek(names) if is_sound(chunk)}
-        self._damaged.update(name for name in names if name not in sound)
 
     # Trees
 
@@ -220,7 +218,8 @@ class _Run:
             if node is not None:
                 problem = node_problem(place, node)
             if problem is not None or node is None:
-                self.found.add("node", _where(place), f"{_lost(place)}: {problem}", where)
+                path = None if place.last is None else shown_key(place.last)
+                self.found.add("node", path, f"{_lost(place)}: {problem}", where)
             if node is None:
                 continue
             if node.level:
@@ -401,10 +400,6 @@ class _Run:
         # What the index has lost before is fetched from peers like what was just found damaged.
         self._store.quarantine({n for n in self._blamed() if not self._store.peek([n])})
         self._damaged = set()
-
-
-def _where(place: TreePosition) -> str | None:
-    return None if place.last is None else shown_key(place.last)
 
 
 def _lost(place: TreePosition) -> str:

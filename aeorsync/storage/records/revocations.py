@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.auth.serials import Serial, print_serial, revokes
-from aeorsync.core.paths import SYSTEM, TreePath, join, name
+from aeorsync.core.paths import SYSTEM, join, name
 from aeorsync.errors import RevokedError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
@@ -59,7 +59,7 @@ class Revocations:
         for serial in dict.fromkeys(serials):
             record = msgspec.json.encode(_Record(print_serial(serial)))
             state = FileState(self._repository.store_small(record), "application/json")
-            fresh.append((_path(serial), state))
+            fresh.append((join(REVOCATIONS, f"{print_serial(serial)}.json"), state))
 
         def operation(draft: Draft) -> None:
             for path, state in fresh:
@@ -116,7 +116,3 @@ class Revocations:
         found = ((_FILE.match(name(child.path)), child.version) for child in children)
         # The name is all that counts, so a damaged record revokes as well.
         return {int(file[1], 16): one.created for file, one in found if file and one is not None}
-
-
-def _path(serial: int) -> TreePath:
-    return join(REVOCATIONS, f"{print_serial(serial)}.json")

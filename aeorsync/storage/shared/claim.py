@@ -280,12 +280,12 @@ _HOME: Final = Note(MOVE, "home", packed(Home))
 def is_at_home(store: NoteStore, postgres: Postgres) -> bool:
     """Whether the database runs where it did; also if it has never noted where that is."""
     known = _HOME.read(store)
-    return known is None or known.has(_find(postgres))
+    return known is None or known.has(_find_home(postgres))
 
 
 def remember(store: NoteStore, postgres: Postgres) -> None:
     """Note that the place where the database runs now is its home."""
-    known, now = _HOME.read(store), _find(postgres)
+    known, now = _HOME.read(store), _find_home(postgres)
     if known is not None and known.server == now.server:
         others = (one for one in known.addresses if one not in now.addresses)
         now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MOST])
@@ -293,7 +293,7 @@ def remember(store: NoteStore, postgres: Postgres) -> None:
         _HOME.write(store, now)
 
 
-def _find(postgres: Postgres) -> Home:
+def _find_home(postgres: Postgres) -> Home:
     ((may_ask,),) = postgres.rows(_MAY)  # some who rent out databases forbid it
     ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()

@@ -47,14 +47,10 @@ def unchecked(chunk: StoredChunk) -> bytes | memoryview:
     Raises `CorruptError` if the bytes cannot be decompressed, or the codec is unknown.
     """
     if chunk.codec == ZSTD:
-        return _inflate(chunk)
+        try:
+            return decompress(chunk.data, chunk.size)
+        except CorruptError as error:
+            raise CorruptError(f"chunk {chunk.id.hex()}: {error.message}") from error
     if chunk.codec != PLAIN:
         raise CorruptError(f"chunk {chunk.id.hex()} has an unknown codec")
     return chunk.data
-
-
-def _inflate(chunk: StoredChunk) -> bytes:
-    try:
-        return decompress(chunk.data, chunk.size)
-    except CorruptError as error:
-        raise CorruptError(f"chunk {chunk.id.hex()}: {error.message}") from error

@@ -98,7 +98,7 @@ class EmbeddedStore(Records):
             self._lock.release()
             raise
         try:
-            self._packs = self._open_packs(folder / "packs")
+            self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
             self.room.last = partial(cut_tails, self._packs, self._database.rows)
             self._head = self.room.lend(lambda: self._read_head(first_head))
             now_ms = self._wall.now_ms()
@@ -457,6 +457,3 @@ class EmbeddedStore(Records):
             write_note(db, *HEAD.row(first_head))
             write_root(db, first_head.root, 0)
         return first_head
-
-    def _open_packs(self, folder: Path) -> Packs:
-        return Packs(folder, *(END.read(self) or (0, 0)))

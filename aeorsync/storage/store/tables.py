@@ -405,31 +405,33 @@ def problems(database: Database, *, repair: bool) -> list[tuple[str, str]]:
     Nothing else may use the database. See `Store.problems`, and
     `storage.maintenance.verify.Finding` for the kinds.
     """
-    found = [("database", str(text)) for text in _structure(database) if text != "ok"]
-    found += [("database", text) for text in _notes(database)]
-    mended = [*_feed(database), *_roots(database), *_births(database)]
-    if repair:
-        _mend(database)
-        return found
-    return found + mended
-
-
-def _structure(database: Database) -> Iterator[object]:
-    for (text,) in database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})"):
-        yield text
-
-
-def _notes(database: Database) -> Iterator[str]:
+    structure = database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})")
+    found = [("database", str(text)) for (text,) in structure if text != "ok"]
     for space, name, value, kept in database.rows("SELECT space, name, value, sum FROM notes"):
         try:
             check_note(space, name, value, kept)
         except CorruptError:
-            yield f"the record {space} {name!r} is damaged; {REMEDY}"
-
-
-def _feed(database: Database) -> Iterator[tuple[str, str]]:
-    for seq in _damaged_changes(database):
-        yield "feed", f"row {seq} is damaged"
+            found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
+    changes = list(_damaged_changes(database))
+    roots = list(_damaged_numbers(database, "SELECT root, seq, sum FROM roots"))
+    births = list(_damaged_numbers(database, "SELECT name, born, sum FROM nodes"))
+    if not repair:
+        return [
+            *found,
+            *(("feed", f"row {seq} is damaged") for seq in changes),
+            *(("feed", f"the place of root {_shown(one)} in it is damaged") for one in roots),
+            *(("database", f"when tree node {_shown(one)} was made is damaged") for one in births),
+        ]
+    with database.transaction() as db:
+        if changes:
+            db.execute("DELETE FROM feed WHERE seq <= ?", (max(changes),))
+            db.execute("DELETE FROM roots WHERE seq < ?", (max(changes),))
+        db.executemany("DELETE FROM roots WHERE root = ?", ((root,) for root in roots))
+        db.executemany(
+            "UPDATE nodes SET born = ?, sum = ? WHERE name = ?",
+            ((OLDEST, number_sum(name, OLDEST), name) for name in births),
+        )
+    return found
 
 
 def _damaged_changes(database: Database) -> Iterator[int]:
@@ -444,36 +446,11 @@ def _damaged_changes(database: Database) -> Iterator[int]:
                 yield values[0]
 
 
-def _roots(database: Database) -> Iterator[tuple[str, str]]:
-    for root in _damaged_numbers(database, "SELECT root, seq, sum FROM roots"):
-        yield "feed", f"the place of root {_shown(root)} in it is damaged"
-
-
-def _births(database: Database) -> Iterator[tuple[str, str]]:
-    for name in _damaged_numbers(database, "SELECT name, born, sum FROM nodes"):
-        yield "database", f"when tree node {_shown(name)} was made is damaged"
-
-
 def _damaged_numbers(database: Database, query: str) -> Iterator[Any]:
     for name, number, kept in database.rows(query):
         is_sound = isinstance(name, bytes) and isinstance(number, int)
         if not is_sound or (kept is not None and number_sum(name, number) != kept):
             yield name
-
-
-def _mend(database: Database) -> None:
-    changes = list(_damaged_changes(database))
-    roots = list(_damaged_numbers(database, "SELECT root, seq, sum FROM roots"))
-    births = list(_damaged_numbers(database, "SELECT name, born, sum FROM nodes"))
-    with database.transaction() as db:
-        if changes:
-            db.execute("DELETE FROM feed WHERE seq <= ?", (max(changes),))
-            db.execute("DELETE FROM roots WHERE seq < ?", (max(changes),))
-        db.executemany("DELETE FROM roots WHERE root = ?", ((root,) for root in roots))
-        db.executemany(
-            "UPDATE nodes SET born = ?, sum = ? WHERE name = ?",
-            ((OLDEST, number_sum(name, OLDEST), name) for name in births),
-        )
 
 
 def _shown(name: object) -> str:
