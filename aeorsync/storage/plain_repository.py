@@ -15,8 +15,7 @@ from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.known_versions import KnowledgeBook
-from aeorsync.storage.commit.writer import Committed, Follower, Writer
+from aeorsync.storage.commit.writer import Committed, Follower, KnowledgeBook, Writer
 from aeorsync.storage.content.borrowed import BorrowedChunks, Keeping
 from aeorsync.storage.content.files import FileReader, Upload
 from aeorsync.storage.identities import database_id, new_incarnation

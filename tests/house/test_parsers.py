@@ -64,7 +64,7 @@ TRUSTED = {
     "storage.records.members", "storage.snapshots.retention", "folder.ledger.registry",
     "folder.session", "folder.model.local", "runtime.disk.inotify", "storage.maintenance.marking",
     "cli.sync.status", "folder.model.remote", "folder.ledger.journal", "core.auth.api_keys",
-    "storage.shared.chunks", "storage.shared.commits", "storage.store.tables",
+    "storage.shared.chunks", "storage.shared.records", "storage.store.tables",
     "storage.transfer.moving", "storage.tree.snapshot_records", "storage.snapshots.snapshots",
     "search.process", "search.worker", "search.follower",
 }  # fmt: skip

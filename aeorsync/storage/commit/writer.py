@@ -14,14 +14,15 @@ An operation may ask for a commit of its own: then ``draft.view`` is exactly the
 
 import queue
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 
 from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.replication.knowledge import Knowledge, is_within, joined
 from aeorsync.core.versions import Dot
 from aeorsync.errors import AeorError, StaleError, UnavailableError
 from aeorsync.runtime.clock import WallClock
@@ -29,11 +30,11 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft, EditsApart
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.known_versions import KnowledgeBook
 from aeorsync.storage.commit.past import Bases, keep_replaced
 from aeorsync.storage.commit.sweep_guard import PlacedFiles, SweepGuard
 from aeorsync.storage.content.borrowed import Keeping
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
+from aeorsync.storage.store.notes import Note, Notes, packed
 from aeorsync.storage.tree.snapshot_records import OF_PATHS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 
@@ -45,6 +46,10 @@ _GROUP = 512
 _PAGE = 10_000
 """Changes of other processes that listeners are told of at a time."""
 _log = get_logger(__name__)
+
+
+_MINTED: Final = Notes("minted", packed(int))
+_LEARNT: Final = Note("knowledge", "seen", packed(dict[int, int]))
 
 
 class Committed(msgspec.Struct, frozen=True):
@@ -61,6 +66,70 @@ class _Operation(msgspec.Struct, frozen=True):
     future: "Future[Any]"
     is_alone: bool
     by: Intent
+
+
+class KnowledgeBook:
+    """The versions this node knows. Blocking; safe from any thread.
+
+        where                                  what
+        -----                                  ----
+        head                                   incarnation and n of the last dot made
+        local record "minted", <incarnation>   last n of an incarnation that has ended
+        local record "knowledge", "seen"       {incarnation: n} learnt from peers, msgpack
+
+    A record never claims versions that the trees lack. Knowledge learnt from a peer is written
+    after the peer's entries. When an incarnation ends, its versions are in the trees or in the
+    commit about to be written; if that commit fails, the record claims versions that will never
+    exist, which does no harm.
+    """
+
+    def __init__(self, store: Store) -> None:
+        """Begin; the local records are read when they are needed."""
+        self._store = store
+        self._lock = threading.Lock()
+        self._doubts, self._answered = 1, 0
+        self._learnt: dict[int, int] = {}
+        self._minted: dict[int, int] = {}
+
+    def doubt(self) -> None:
+        """Have the local records read again, since another process may have written them."""
+        self._doubts += 1
+
+    @contextmanager
+    def _read(self) -> Iterator[None]:
+        """Lock what is known, having read it if need be."""
+        with self._lock:
+            doubts = self._doubts
+            if self._answered != doubts:
+                self._learnt = _LEARNT.read(self._store) or {}
+                self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
+                # The records may speak of commits that came since this process heard of any.
+                self._store.learn()
+                self._answered = doubts
+            yield
+
+    def known(self) -> dict[int, int]:
+        """Return all knowledge; a view opened afterwards holds every version it names."""
+        with self._read():
+            known = joined(self._learnt, self._minted)
+        head = self._store.head()
+        return joined(known, {head.incarnation: head.n} if head.n else {})
+
+    def learn(self, theirs: Knowledge) -> None:
+        """Add a peer's knowledge, once we have applied all its entries; durable on return."""
+        with self._read():
+            if not is_within(theirs, self._learnt):
+                learnt = joined(self._learnt, theirs)
+                _LEARNT.write(self._store, learnt)
+                self._learnt = learnt
+
+    def end(self, dots: Iterable[Dot]) -> None:
+        """Record the last dots of incarnations that have ended; durable on return."""
+        with self._read():
+            for incarnation, n in dots:
+                if self._minted.get(incarnation, 0) < n:
+                    _MINTED.at(f"{incarnation:x}").write(self._store, n)
+                    self._minted[incarnation] = n
 
 
 class Writer:

@@ -11,11 +11,10 @@ from aeorsync.errors import AeorError, FullError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import Claim
-from aeorsync.storage.shared.commits import write_chunks, write_packs
 from aeorsync.storage.shared.database import Db, Postgres, among
 from aeorsync.storage.shared.packs import ObjectPacks, Sights
 from aeorsync.storage.shared.pending import PACK, Pending, Synced
-from aeorsync.storage.shared.records import Records, write_note
+from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
     LOST,

@@ -23,18 +23,6 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
-from aeorsync.storage.shared.commits import (
-    NEWEST,
-    Published,
-    announce_pack,
-    is_committed,
-    is_permitted,
-    publish,
-    read_published,
-    remove_garbage,
-    write_chunks,
-    write_commit,
-)
 from aeorsync.storage.shared.database import Db, Postgres, Values, problem
 from aeorsync.storage.shared.packs import ObjectPacks, Sights
 from aeorsync.storage.shared.pending import Pending, Synced
@@ -47,7 +35,19 @@ from aeorsync.storage.shared.processes import (
     Processes,
     announce,
 )
-from aeorsync.storage.shared.records import Moving
+from aeorsync.storage.shared.records import (
+    NEWEST,
+    Moving,
+    Published,
+    announce_pack,
+    is_committed,
+    is_permitted,
+    publish,
+    read_published,
+    remove_garbage,
+    write_chunks,
+    write_commit,
+)
 from aeorsync.storage.store.base import (
     MAX_EPOCHS,
     Commit,
