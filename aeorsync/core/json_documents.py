@@ -46,14 +46,10 @@ _encode = msgspec.json.Encoder().encode
 def merge_patch(document: bytes | None, patch: bytes, depth: int = ALL) -> bytes:
     """Return a document after applying a patch.
 
-    Args:
-        document: JSON text; None where there is none yet.
-        patch: JSON text.
-        depth: Levels of objects that are merged; deeper values are replaced as a whole by those of
-            the patch. 0 replaces the document; a negative number merges all levels.
-
-    Raises:
-        BadRequestError: One of them is not JSON, or the patch is nested too deeply.
+    ``document`` is None where there is none yet. ``depth`` levels of objects are merged; deeper
+    values are replaced as a whole by those of the patch. 0 replaces the document; a negative
+    number merges all levels. Raises `BadRequestError` if one of the two is not JSON, or the patch
+    is nested too deeply.
     """
     check_json(patch, "the patch")
     if document is not None:
@@ -64,8 +60,7 @@ def merge_patch(document: bytes | None, patch: bytes, depth: int = ALL) -> bytes
 def check_json(text: bytes, what: str) -> None:
     """Check that ``text`` is JSON; ``what`` names it in the error.
 
-    Raises:
-        BadRequestError: It is not JSON, or it is nested too deeply.
+    Raises `BadRequestError` if it is not JSON, or it is nested too deeply.
     """
     try:
         # No values are made: that would hold up all other threads for ten times as long.
@@ -150,9 +145,7 @@ MAX_NAMES = 32
 def resolve_pointer(document: bytes, pointer: str) -> bytes:
     """Return the text of the value that a pointer names in a checked JSON document.
 
-    Raises:
-        BadRequestError: It is no pointer.
-        NotFoundError: The document has no such value.
+    Raises `BadRequestError` if it is no pointer, `NotFoundError` if there is no such value.
     """
     if pointer and not pointer.startswith("/"):
         raise BadRequestError("a JSON pointer is empty or begins with a slash")

@@ -34,16 +34,10 @@ _U64 = 1 << 64
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True):
-    """The knowledge that a member has published to all others.
-
-    Attributes:
-        node_id: The member.
-        at: When it published this, in milliseconds since the Unix epoch.
-        vector: Its knowledge.
-    """
+    """The knowledge that a member has published to all others."""
 
     node_id: int
-    at: int
+    at: int  # when it published this, in milliseconds since the Unix epoch
     vector: Vector
 
 

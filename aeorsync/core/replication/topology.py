@@ -32,10 +32,8 @@ def part_of(
 ) -> set[int]:
     """Return the nodes that are in one part with a node, itself included.
 
-    Args:
-        node_id: The node.
-        linked: For each node those to which somebody linked it; one end may not know of it.
-        limited: For each node those to which it has a link with a limit; either end counts.
+    ``linked`` has for each node those to which somebody linked it; one end may not know of it.
+    ``limited`` has those to which it has a link with a limit; either end counts.
     """
     ways: defaultdict[int, set[int]] = defaultdict(set)
     for one, others in linked.items():

@@ -69,7 +69,7 @@ class _Operation(msgspec.Struct, frozen=True):
 
 
 class KnowledgeBook:
-    """The versions this node knows. Blocking; safe from any thread.
+    """The versions this node knows (`core.replication.knowledge`). Blocking; for any thread.
 
         where                                  what
         -----                                  ----
