@@ -29,6 +29,7 @@ from _bench_listing import LISTING_WORKS
 from _bench_load import LOAD_WORKS
 from _bench_node import NODE_WORKS
 from _bench_placement import PLACEMENT_WORKS
+from _bench_private import PRIVATE_WORKS
 from _bench_search import SEARCH_WORKS
 from _bench_shared import SHARED_WORKS
 from _bench_shared_growth import SHARED_GROWTH_WORKS
@@ -52,6 +53,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **SHARED_GROWTH_WORKS,
     **PLACEMENT_WORKS,
     **SEARCH_WORKS,
+    **PRIVATE_WORKS,
 }
 
 

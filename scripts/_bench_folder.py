@@ -61,9 +61,9 @@ def run(folder: FolderProcess, *flags: str) -> Run:
     return Run(took, outcome["seconds"], usage.ru_maxrss / 1024, sent, received, used)
 
 
-def make_small(root: Path, count: int) -> None:
+def make_small(root: Path, count: int, seed: int = 11) -> None:
     """Files of 100 B to 64 KiB, log-uniform, half of them like text, a hundred a folder."""
-    source = random.Random(11)
+    source = random.Random(seed)
     words = [f"word{i}" for i in range(500)]
     for number in range(count):
         folder = root / f"d{number // PER_FOLDER:05d}"
@@ -84,8 +84,8 @@ def make_tiny(root: Path, count: int) -> None:
         (folder / f"f{number:07d}.txt").write_bytes(b"file %d" % number)
 
 
-def make_big(path: Path, size: int) -> None:
-    source = random.Random(7)
+def make_big(path: Path, size: int, seed: int = 7) -> None:
+    source = random.Random(seed)
     with path.open("wb") as file:
         for _ in range(size // MIB):
             file.write(source.randbytes(MIB))
