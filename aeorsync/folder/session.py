@@ -27,7 +27,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import AeorError, StartupError, UntrustedError
+from aeorsync.errors import AeorError, OtherFolderError, StartupError, UntrustedError
 from aeorsync.folder.context import MAX_TRIES, PassStats, Rest, Urgency
 from aeorsync.folder.disk import generation, identity, names
 from aeorsync.folder.disk.disk_clock import DiskClock
@@ -401,6 +401,10 @@ class FolderSync:
         self._lock = lock
 
     def _make_pair(self, ledger: Ledger) -> Pair:
+        if self._private is None and ledger.is_private:
+            raise OtherFolderError("this folder is private, and its key is lost. Nothing was sent")
+        if self._private is not None and not ledger.is_private:
+            ledger.make_private()
         name = f"{self.root.resolve()}\0{self.remote_path}\0{self.ledger.name}"
         tag = ledger.journal.tag
         if tag is None:

@@ -2,6 +2,8 @@
 
 import random
 import shutil
+import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -269,3 +271,14 @@ def test_a_home_stops_and_sends_nothing_where_the_node_has_not_its_folder(diary,
             a.look(look)
     assert a.names == ["new", "old"]
     assert not diary.call(lambda client: client.exists(diary.hidden("new")))
+
+
+def test_the_ledger_of_a_private_folder_is_none_that_a_plain_client_goes_on_with(diary):
+    a = diary.home()
+    a.sync()
+    with closing(sqlite3.connect(a.ledger)) as ledger:
+        # Released clients refuse all numbers but 1.
+        assert ledger.execute("PRAGMA user_version").fetchone() == (2,)
+    a.private = None
+    with pytest.raises(OtherFolderError):
+        a.sync()

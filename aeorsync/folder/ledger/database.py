@@ -18,6 +18,8 @@ from aeorsync.errors import AeorError, CorruptError, UnavailableError
 _BUSY_MS: Final = 10_000
 
 SCHEMA_VERSION: Final = 1
+PRIVATE_VERSION: Final = 2
+"""The same tables, of a private folder. Older clients refuse it: they would go on in plain."""
 SCHEMA: Final = """
 CREATE TABLE folders (
     id   INTEGER PRIMARY KEY,
@@ -143,6 +145,16 @@ class LedgerFile:
             " content, and nothing is deleted for that"
         )
 
+    @property
+    def is_private(self) -> bool:
+        """Whether it is the ledger of a private folder."""
+        return bool(self.select("PRAGMA user_version")[0][0] == PRIVATE_VERSION)
+
+    def make_private(self) -> None:
+        """Mark it as the ledger of a private folder, durably."""
+        with self.transaction():
+            self._db.execute(f"PRAGMA user_version={PRIVATE_VERSION}")
+
     def hear_others(self) -> None:
         """Find out whether another process has written, so that all is read again."""
         with self.lock:
@@ -243,6 +255,6 @@ def _open(path: Path, *, only_reads: bool) -> sqlite3.Connection:
 
 
 def _require_version(path: Path, db: sqlite3.Connection) -> None:
-    if db.execute("PRAGMA user_version").fetchone()[0] != SCHEMA_VERSION:
+    if db.execute("PRAGMA user_version").fetchone()[0] not in {SCHEMA_VERSION, PRIVATE_VERSION}:
         raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
     db.execute("SELECT count(*) FROM notes").fetchone()
