@@ -50,8 +50,8 @@ class Member:
         return self
 
     def known(self, node_id: int) -> SimpleNamespace:
-        standing = SimpleNamespace(note_offer=lambda: self.taken_from.append(node_id))
-        return SimpleNamespace(standing=standing)
+        status = SimpleNamespace(note_offer=lambda: self.taken_from.append(node_id))
+        return SimpleNamespace(status=status)
 
 
 @pytest.fixture
