@@ -304,3 +304,14 @@ def test_a_file_and_a_folder_of_one_name_both_stay(
     page.get_by_role("button", name="Keep both").click()
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
     assert read(files, "/contact/inside.txt") == b"in a folder"
+
+
+def test_the_words_about_a_version_have_room_in_a_window_of_middle_size(
+    page: Page, files: httpx.Client
+) -> None:
+    disagree(files, "/plan.txt", ADAS, BOBS)
+    page.set_viewport_size({"width": 1200, "height": 800})
+    opened(page, "/plan.txt")
+    box = page.get_by_role("heading", name="shown for now").bounding_box()
+    assert box is not None
+    assert box["width"] > 200
