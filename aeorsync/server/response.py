@@ -185,10 +185,9 @@ class Sender:
         if cycle.more_body:
             # Some clients and proxies skip the rest of the body and send the next request.
             cycle.keep_alive = False
-        has_length = any(
+        if cycle.scope["http_version"] == OLD and not any(
             name.lower() == b"content-length" for name, _ in message.get("headers", ())
-        )
-        if cycle.scope["http_version"] == OLD and not has_length:
+        ):
             self._is_unframed, cycle.chunked_encoding = True, False
 
     def _is_long_piece(self, message: Any) -> bool:  # noqa: ANN401
