@@ -9,7 +9,7 @@ from playwright.sync_api import Page, Route, expect
 from tests.console.conftest import Shot
 from tests.console.test_files_changing import act
 from tests.support.browser import Troubles
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 MANY = 2600
 ROW = 44
@@ -112,9 +112,8 @@ def test_a_range_goes_by_names_though_others_came_before_it(page: Page, node: No
 
 
 def test_what_could_not_be_done_is_counted_and_keeps_no_others_back(
-    page: Page, node: NodeProcess, troubles: Troubles
+    page: Page, node: NodeProcess
 ) -> None:
-    troubles.expect("409")
     names = fill(node, "/source", 30)
     fill(node, "/notes", 5)
     visit(page, node, "/source", 30)
@@ -131,15 +130,31 @@ def test_what_could_not_be_done_is_counted_and_keeps_no_others_back(
 
 
 def test_long_work_is_stopped_and_says_what_is_left(page: Page, node: NodeProcess) -> None:
-    fill(node, "/stopped", 30)
-    visit(page, node, "/stopped", 30)
-    page.route("**/files/stopped/scan-*", lambda _: None)
+    fill(node, "/stopped", 526)
+    visit(page, node, "/stopped", 526)
+    page.route("**/files/batch", lambda _: None)
     page.get_by_label("Choose all").click()
     page.get_by_role("button", name="Delete").click()
     page.get_by_role("button", name="Stop").click()
     page.unroute_all()
-    expect(page.get_by_role("alert")).to_contain_text("Not done: 26 of 30.")
+    expect(page.get_by_role("alert")).to_contain_text("Not done: 26 of 526.")
     assert len(listed(node, "/stopped")) == 26
+
+
+def test_many_files_are_deleted_and_brought_back_in_few_requests(
+    page: Page, node: NodeProcess
+) -> None:
+    names = fill(node, "/heap", 600)
+    visit(page, node, "/heap", 600)
+    methods: list[str] = []
+    page.on("request", lambda request: methods.append(request.method))
+    page.get_by_label("Choose all").click()
+    page.get_by_role("button", name="Delete", exact=True).click()
+    expect(page.get_by_text("Deleted 600 items.")).to_be_visible(timeout=60_000)
+    assert listed(node, "/heap") == []
+    page.get_by_role("button", name="Undo").click()
+    wait_until(lambda: page.title() and listed(node, "/heap") == names)
+    assert [one for one in methods if one not in {"GET", "HEAD"}] == ["POST"] * 4
 
 
 def test_menus_and_dialogs_end_with_their_page(page: Page, node: NodeProcess) -> None:

@@ -1,39 +1,67 @@
 /** Does the same with many things. Nothing is left out in silence. */
-import { Refusal } from "../parts/api.js";
+import { Refusal, call, sentence } from "../parts/api.js";
 import { problem, working } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
 
 /** Requests that travel together share a commit; browsers keep six connections, and one brings news. */
 const AT_ONCE = 4;
+/** Changes in one batch: few enough that Stop is felt within a second. */
+export const BATCH = 500;
+/** Characters of paths in one batch, so that its body is never too large. */
+const BATCH_TEXT = 150_000;
+
+/** @typedef {{op: "delete" | "move" | "restore", path: string, to?: string, recursive?: boolean}} Change */
+/** @typedef {{status: number, error?: string, code?: string, kept?: unknown[]}} Result */
+
+/** The batch that has not left yet. @type {{changes: Change[], text: number, reply: Promise<{results: Result[]}>} | null} */
+let open = null;
+
+/** Makes a change, in one request with those that are asked for at the same moment. @param {Change} wanted */
+export async function change(wanted) {
+  if (!open || open.text > BATCH_TEXT) {
+    /** @type {Change[]} */
+    const changes = [];
+    const send = () => {
+      if (open?.changes === changes) open = null;
+      return call("POST", "/files/batch", { json: { changes } });
+    };
+    open = { changes, text: 0, reply: Promise.resolve().then(send) };
+  }
+  open.text += wanted.path.length + (wanted.to?.length ?? 0);
+  const at = open.changes.push(wanted) - 1;
+  const result = (await open.reply).results[at];
+  if (result.error) throw new Refusal(result.status, result.code ?? "", sentence(result.error));
+  return result;
+}
 
 /**
  * What fails keeps nobody from doing the rest, unless the node is away or the key has ended.
  *
  * @template T
  * @param {T[]} things @param {(thing: T) => Promise<unknown>} work
+ * @param {number} [atOnce] `BATCH` for work that is a `change`
  * @returns {Promise<T[]>} what was done
  */
-export async function each(things, work) {
+export async function each(things, work, atOnce = AT_ONCE) {
   if (things.length === 1) return (await work(things[0]), things);
   /** @type {T[]} */
   const done = [];
   let [next, isStopped, why] = [0, false, ""];
   const shown = working(() => (isStopped = true));
-  const lane = async () => {
-    while (next < things.length && !isStopped) {
-      const thing = things[next++];
-      try {
-        await work(thing);
-        done.push(thing);
-      } catch (error) {
-        why ||= /** @type {Error} */ (error).message;
-        isStopped ||= error instanceof Refusal && [0, 401].includes(error.status);
-      }
-      shown.tell(t`${count(done.length)} of ${count(things.length)} done`);
+  const one = async (/** @type {T} */ thing) => {
+    try {
+      await work(thing);
+      done.push(thing);
+    } catch (error) {
+      why ||= /** @type {Error} */ (error).message;
+      isStopped ||= error instanceof Refusal && [0, 401].includes(error.status);
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, lane));
+  while (next < things.length && !isStopped) {
+    await Promise.all(things.slice(next, (next += atOnce)).map(one));
+    shown.tell(t`${count(done.length)} of ${count(things.length)} done`);
+  }
   shown.end();
   const left = things.length - done.length;
   if (left) problem(new Error(t`Not done: ${count(left)} of ${count(things.length)}. ${why}`));
