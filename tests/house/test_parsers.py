@@ -21,6 +21,7 @@ CALLS = re.compile(
 )
 # Its own bytes, which nobody else could have changed, or no bytes at all.
 OWN = {
+    "cluster.members.polls:Polls._read": "typed, and left out if it is not; `test_polls` tries",
     "cluster.members.absence:Absence._keep": "a note of our own database",
     "cluster.members.absence:Absence._last": "a note of our own database",
     "storage.records.exposed_keys:ExposedKeys._known": "a note of our own database",
@@ -45,7 +46,7 @@ OWN = {
     "core.kept_answers:AnswerKey.open": "what it opened was sealed by this node",
     "api.web.steps:Steps._recall": "the same",
     "core.versions:decode_entry": "what this node stored itself",
-    "core.json_documents:_merge": "part of `merge_patch`",
+    "core.json_documents:_members": "part of `merge_patch`",
     "core.json_documents:_step": "part of `resolve_pointer`",
     "folder.disk.identity:RootId.parse": "a note of our own ledger",
     "folder.ledger.lock:KeeperLock._other": "an answer of the kernel",

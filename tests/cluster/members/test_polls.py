@@ -1,5 +1,6 @@
 """A member that takes only a part keeps no deletion from being forgotten, and brings none back."""
 
+from functools import partial
 from typing import Any
 
 import hypothesis.strategies as st
@@ -7,7 +8,8 @@ import pytest
 from hypothesis import Phase, given, settings
 
 from aeorsync.cluster.members.polls import ANSWERS, QUESTIONS
-from aeorsync.core.paths import parse, to_key
+from aeorsync.core.paths import join, parse, to_key
+from aeorsync.storage.changes.operations import FileState, put_file
 from tests.cluster.members.test_tombstones import AGE_MS, graves, perform, play, rounds
 from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
@@ -136,6 +138,26 @@ def test_one_whom_only_such_a_member_knows_is_waited_for() -> None:
         assert graves(a) == {A}
 
     play(3, story)
+
+
+@pytest.mark.parametrize("data", [b"", b"\xc1", b"\x91" * 5000, b"\x93\x02\xc4\x00\x91\x01"])
+def test_records_that_make_no_sense_are_no_questions_and_no_answers(data: bytes) -> None:
+    async def story(cluster: Cluster) -> None:
+        a, other = cluster.nodes
+        cluster.narrow(a, **ONLY_A)
+        cluster.write(a, "/a", 1)
+        await cluster.settle()
+        file = FileState(a.repository.store_small(data), "application/msgpack")
+        for folder in (QUESTIONS, ANSWERS):
+            write = partial(put_file, path=join(folder, str(other.id)), file=file)
+            a.repository.commit(write).result()
+        cluster.delete(a, "/a")
+        cluster.clock.now += AGE_MS
+        for _ in range(ENOUGH):
+            cluster.tend(a)
+        assert graves(a) == {A}
+
+    play(2, story)
 
 
 NODES = st.integers(0, 2)
