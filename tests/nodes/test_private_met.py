@@ -42,7 +42,7 @@ def test_the_second_reader_reads_what_the_client_wrote(node: NodeProcess, tmp_pa
     with node.client() as client:
         reply = client.post("/files/download", json={"paths": [f"/{tmp_path.name}.private"]})
     with zipfile.ZipFile(io.BytesIO(reply.raise_for_status().content)) as archive:
-        archive.extractall(tmp_path / "zip")  # ours
+        archive.extractall(tmp_path / "zip")
     folder = second_reader.read(tmp_path / "zip" / f"{tmp_path.name}.private", PASSPHRASE)
 
     link = folder.files.pop("now")
