@@ -77,5 +77,8 @@ def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
             code, out, err = command(*words)
             assert (code, err) == (0, "")
             assert f"/{tmp_path.name} is private, and stays as it is" in " ".join(out.split())
+        code, _, err = command("get", "/", "-o", str(tmp_path / "then"), "--at", moment)
+        assert (code, "it is private" in err) == (1, True)
+        assert not (tmp_path / "then" / f"{tmp_path.name}.private").exists()
         assert one.once().returncode == 0
         assert (one.root / "a.txt").read_text() == "tuesday"

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from aeorsync.cli.files.transfer_report import Report
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import MomentChange
+from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.folder.model.remote import RemoteState, Scope
@@ -35,7 +36,10 @@ class FolderThen:
             if found.pop(scope.relative(path) or "", None) is not None:
                 report.problems.append((path, "what it was then is not kept; it was not fetched"))
         for root in self.private:
-            report.problems.append((root, "it is private, and was fetched as it is now"))
+            store = f"{scope.relative(root)}{SUFFIX}/"
+            for sealed in [one for one in found if f"{one}/".startswith(store)]:
+                del found[sealed]
+            report.problems.append((root, "it is private, so it was not fetched; name it alone"))
         for path, change in self.changes.items():
             inside = scope.relative(path)
             if not inside:
