@@ -66,7 +66,7 @@ class BatchResult(msgspec.Struct, frozen=True):
     kept: list[Kept] | UnsetType = UNSET
 
 
-class BatchReply(msgspec.Struct, frozen=True):
+class BatchResults(msgspec.Struct, frozen=True):
     """What became of each change, in the order of the request."""
 
     results: list[BatchResult]
@@ -80,14 +80,14 @@ class BatchReply(msgspec.Struct, frozen=True):
     parameters=(ID,),
     sees=Revisions.PRESENT,
 )
-async def batch(call: Call) -> Json[BatchReply]:
+async def batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore many paths; each succeeds or fails alone."""
     wanted = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
     _check(list(wanted.values()))
     steps = Steps(call, list[Kept])
     await steps.recall(wanted)
     begun = [await _begin(call, steps, label, change) for label, change in wanted.items()]
-    return answer(BatchReply([await _result(one) for one in begun]))
+    return answer(BatchResults([await _result(one) for one in begun]))
 
 
 def _check(wanted: list[BatchChange]) -> None:
