@@ -271,7 +271,6 @@ class Placed(Small):
                     state=Presence.FAILED if is_missed else Presence.ACTIVE,
                     silence_s=2 * REPLACE_S if is_missed else 0.0,
                 ),
-                standing=SimpleNamespace(clock=SimpleNamespace(round_trip_ms=other.id)),
             )
             found[other.id] = cast("Link", link)
         return found
