@@ -12,6 +12,7 @@ import typer
 
 from aeorsync import cli
 from aeorsync.cli import main
+from tests.support.nodes import NodeProcess
 
 SLOW = {
     "aeorsync.folder",
@@ -74,6 +75,17 @@ def test_keeping_a_folder_loads_what_it_needs(tmp_path: Path) -> None:
     names = loaded("sync", str(tmp_path / "here"), "http://127.0.0.1:1/a", **state)
     assert "aeorsync.folder.sync_pass" in names
     assert not names & (SLOW - KEEPS | {"rich.console"})
+
+
+def test_the_first_sync_of_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
+    state = {"XDG_STATE_HOME": str(tmp_path / "state"), "XDG_CONFIG_HOME": str(tmp_path)}
+    (tmp_path / "here").mkdir()
+    (tmp_path / "here/a.txt").write_text("a")
+    with NodeProcess(tmp_path / "node") as node:
+        key = {"AEORSYNC_KEY": node.key or ""}
+        names = loaded("sync", str(tmp_path / "here"), f"{node.url}/a", **state, **key)
+    assert list((tmp_path / "state").rglob("ledger.sqlite3"))
+    assert not names & (SLOW - KEEPS)
 
 
 def test_completing_a_path_loads_what_it_needs() -> None:

@@ -37,6 +37,7 @@ from aeorsync.cli.sync.signs import put_sign, refuse_others
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client.call import PATIENCE_S
 from aeorsync.client.folder_client import FolderClient
+from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, Target, target
 from aeorsync.config.target import is_stored
@@ -321,7 +322,10 @@ class FolderKeeper:
         notes = [note for _, note in self._places.of(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._noter.note, *notes))
         is_plain = not (folder.private or was_private or read_key(place.folder))
-        if is_plain and (place.ledger.exists() or folder.remote.path == "/"):
+        find = partial(find_root, client, folder.remote.path)
+        if is_plain and (
+            place.ledger.exists() or await patiently(find, self._wait, waits=waits) is None
+        ):
             return None
         from aeorsync.cli.sync.private import open_private  # noqa: PLC0415  # loads the ciphers
 

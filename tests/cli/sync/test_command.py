@@ -49,8 +49,16 @@ class Session:
     made: list["Session"]
 
     def __init__(
-        self, root: Path, client: object, remote_path: str, options: Options, ledger: Path
+        self,
+        root: Path,
+        client: object,
+        remote_path: str,
+        options: Options,
+        ledger: Path,
+        *,
+        private: None,
     ) -> None:
+        assert private is None
         self.root, self.client, self.remote_path = root, client, remote_path
         self.options, self.ledger = options, ledger
         assert root.is_dir()
@@ -83,6 +91,10 @@ async def meet(
     return places.place(folder.local, folder.remote.url, folder.remote.path), ""
 
 
+async def no_root(*_: object) -> None:
+    """Stands in for asking a server whether a path is private."""
+
+
 def plays(outcome: Outcome, *told: events.Event) -> Play:
     async def play(_session: Session, report: Report) -> Outcome:
         for event in told:
@@ -109,6 +121,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("NO_COLOR", "1")
     monkeypatch.setattr(keeper, "FolderSync", Session)
     monkeypatch.setattr(keeper, "look_up_cluster", meet)
+    monkeypatch.setattr(keeper, "find_root", no_root)
     Session.play = staticmethod(plays(Outcome()))
     Session.standing = Status(last_pass=1)
     Session.made = []
