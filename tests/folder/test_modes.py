@@ -104,10 +104,14 @@ def test_the_copy_of_a_private_version_is_private(person: Callable[..., Synced])
     assert set(modes(a.path).values()) == set(modes(b.path).values()) == {0o600}
 
 
+@pytest.mark.parametrize("is_new", [True, False])
 def test_a_program_that_is_unpacked_again_while_it_is_sent_stays_a_program(
-    person: Callable[..., Synced], monkeypatch: pytest.MonkeyPatch
+    person: Callable[..., Synced], monkeypatch: pytest.MonkeyPatch, *, is_new: bool
 ) -> None:
     a, b = person("a"), person("b")
+    if not is_new:  # of the same size, so that the scan reads it, not the upload
+        a.write("tool", "true\n")
+        a.sync()
 
     def unpack() -> None:
         a.write("tool", "echo\n")

@@ -42,12 +42,14 @@ class Fresh(msgspec.Struct):
 
     Attributes:
         contents: The content of each file.
+        modes: Their permission bits while they had that content.
         data: Their bytes.
         chunks: Their chunks, by id.
         spoiled: Files that have changed or cannot be read, and why.
     """
 
     contents: dict[str, Content] = msgspec.field(default_factory=dict)
+    modes: dict[str, int] = msgspec.field(default_factory=dict)
     data: dict[str, bytes] = msgspec.field(default_factory=dict)
     chunks: dict[bytes, memoryview | bytes] = msgspec.field(default_factory=dict)
     spoiled: dict[str, AeorError] = msgspec.field(default_factory=dict)
@@ -78,7 +80,7 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
                             data, cuts = b"", []
                             content = file_content.read(handle, root.chunking, here.size)
                         # Whatever happened since the scan has changed how the file looks.
-                        require_unchanged(handle, here)
+                        found.modes[path] = require_unchanged(handle, here)
                     finally:
                         os.close(handle)
             except AeorError as error:
@@ -156,19 +158,19 @@ def read_wanted(
     left = set(wanted)
     with Holder(root) as held:
         for source in sources:
-            content, path = source.content, source.path
-            places = [p for p in local.places(content.chunks if content else b"") if p.id in left]
-            if not places:
+            packed = source.content.chunks if source.content else b""
+            if source.path in fresh.data:
+                for name in local.ids(packed):
+                    if name in left:
+                        left.remove(name)
+                        found.chunks.append(pack(name, fresh.chunks[name]))
                 continue
+            places = [place for place in local.places(packed) if place.id in left]
             try:
-                if path in fresh.data:
-                    chunks = [pack(place.id, fresh.chunks[place.id]) for place in places]
-                else:
-                    chunks = _read_places(held, source, places)
+                found.chunks += _read_places(held, source, places) if places else ()
             except AeorError as error:
-                found.spoiled[path] = error
+                found.spoiled[source.path] = error
                 continue
-            found.chunks += chunks
             left.difference_update(place.id for place in places)
     return found
 
@@ -203,7 +205,7 @@ class Holder:
             LostError: It does not exist, or something on the way is not a folder.
             DiskError: The disk refused.
         """
-        parent = local.parent(path)
+        parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
             self._let_go()
             with disk_errors(parent):
@@ -251,15 +253,16 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     return found
 
 
-def require_unchanged(handle: int, here: Fingerprint) -> None:
-    """Raise if an open file does not look as expected.
+def require_unchanged(handle: int, here: Fingerprint) -> int:
+    """Return the permission bits of an open file that looks as expected.
 
     Raises:
         StaleError: It does not.
     """
     found = os.fstat(handle)
     looks = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
-    if looks == here[1:5] and found.st_mode & _MODE == (_RUN if here.executable else _PLAIN):
-        return  # the quick comparison mostly suffices; else compare the fingerprints
-    if here.kind is not Kind.FILE or Fingerprint.of(found) != here:
+    # The quick comparison mostly suffices; else compare the fingerprints.
+    is_same = looks == here[1:5] and found.st_mode & _MODE == (_RUN if here.executable else _PLAIN)
+    if not is_same and (here.kind is not Kind.FILE or Fingerprint.of(found) != here):
         raise StaleError(_CHANGED)
+    return found.st_mode & 0o777

@@ -20,6 +20,7 @@ import os
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from typing import Final, Never
 
 from aeorsync.core.modes import narrow
@@ -439,9 +440,13 @@ class Directory:
         finally:
             os.close(handle)
 
+    @cached_property
+    def _itself(self) -> os.stat_result:
+        return os.fstat(self.handle)
+
     def _require_place(self) -> None:
         """Raise if the folder was moved: what is written into it might be outside of the root."""
-        if not self.owner.leads_to(self.path, self.handle):
+        if not self.owner.leads_to(self.path, self._itself):
             shown = local.printable(self.path)
             raise ChangedError(f"{shown} was moved away meanwhile; it is looked at again")
 

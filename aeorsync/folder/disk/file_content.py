@@ -156,15 +156,16 @@ def of(data: bytes, chunking: Chunking = PLAIN) -> Content:
 
 def cut_up(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
     """Return the content of a file whose bytes are given, and its chunks."""
-    if len(data) <= MIN_CHUNK:
-        cuts = [_cut(data, chunking)] if data else []
-    else:
-        chunker = Chunker(chunking)
-        cuts = [_cut(view, chunking) for view in chunker.feed(data)]
-        if rest := chunker.finish():
-            cuts.append(_cut(rest, chunking))
-    packed = b"".join([REFERENCE.pack(name, size) for name, size, _ in cuts])
-    return Content(content_hash(data), len(data), packed), cuts
+    size = len(data)
+    if 0 < size <= MIN_CHUNK:
+        cut = _cut(data, chunking)
+        return Content(content_hash(data), size, REFERENCE.pack(cut[0], size)), [cut]
+    chunker = Chunker(chunking)
+    cuts = [_cut(view, chunking) for view in chunker.feed(data)]
+    if rest := chunker.finish():
+        cuts.append(_cut(rest, chunking))
+    packed = b"".join([REFERENCE.pack(name, length) for name, length, _ in cuts])
+    return Content(content_hash(data), size, packed), cuts
 
 
 def read_place(

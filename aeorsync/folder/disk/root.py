@@ -31,7 +31,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.disk.staging import Owner
 from aeorsync.folder.model import local
-from aeorsync.runtime.disk import durable, mounts
+from aeorsync.runtime.disk import beneath, durable, mounts
 
 _OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
@@ -215,15 +215,17 @@ class SafeRoot:
         with disk_errors(""):
             durable.sync_system(self._handle)
 
-    def _leads_to(self, path: str, folder: int) -> bool:
+    def _leads_to(self, path: str, folder: os.stat_result) -> bool:
         """Whether a path leads to an open folder, through no other mount than that of the root."""
+        # Asked for each file that is placed, so the kernel walks the path where it can.
+        quick = beneath.open_folder(self._handle, path)
         try:
-            handle = self.walk(path)
+            handle = self.walk(path) if quick is None else quick
         except OSError:
             return False
         try:
-            is_it = os.path.sameopenfile(handle, folder)
-            return is_it and mounts.number(handle) == self._mount
+            is_it = os.path.samestat(os.fstat(handle), folder)
+            return is_it and (quick is not None or mounts.number(handle) == self._mount)
         finally:
             os.close(handle)
 

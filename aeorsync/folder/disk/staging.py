@@ -37,7 +37,7 @@ class Owner(msgspec.Struct, frozen=True):
     tag: str
     device: int
     mode: int
-    leads_to: Callable[[str, int], bool]
+    leads_to: Callable[[str, os.stat_result], bool]
     chunking: Chunking = PLAIN
 
 

@@ -49,6 +49,8 @@ Larder = dict[bytes, ChunkLocation]
 
 def chunk_ids(chunks: bytes) -> list[bytes]:
     """Split a joined list of ids."""
+    if len(chunks) == HASH_SIZE:
+        return [chunks]
     return [chunks[at : at + HASH_SIZE] for at in range(0, len(chunks), HASH_SIZE)]
 
 

@@ -181,7 +181,7 @@ class LargeDownload:
             expected = placer.make_room(folder, take)
             here = folder.place(file, local.name(take.path), expected)
             self._folders.sync()
-        return placer.agreed(here, take.told, local.pack(iter(writing.places)))
+        return placer.agreed(here, take.told, local.pack(writing.places))
 
     async def close(self) -> None:
         """Close the file; if it was not placed, keep it for the next download."""

@@ -100,7 +100,7 @@ class Folders:
             LostError: Something on the way does not exist.
             DiskError: The disk refused.
         """
-        parent = local.parent(path)
+        parent = path.rpartition("/")[0]
         found = self._held.get(parent)
         if found is None:
             if len(self._held) >= MAX_HELD:

@@ -27,6 +27,7 @@ from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import names, spelling
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import (
+    MIN_TWIN,
     Larder,
     bases_of,
     chunk_ids,
@@ -105,7 +106,7 @@ class _Pull:
         takes = await self._in_reach(takes)
         right = [take for take in takes if take.is_held]
         await self._step(self._placer.touch, right)
-        takes = await self._move([take for take in takes if not take.is_held])
+        takes = await self._move([take for take in takes if not take.is_held] if right else takes)
         links = [take for take in takes if take.told.kind == Kind.SYMLINK]
         await self._step(self._placer.make_links, links)
         await self._files([take for take in takes if take.told.kind == Kind.FILE])
@@ -248,9 +249,9 @@ class _Pull:
 
     async def _bulk(self, batch: list[Download], *, is_again: bool = False) -> None:
         at_home = {} if is_again else await bridge.run(self._find_local_chunks, batch)
-        ids = (name for take in batch for name in chunk_ids(take.told.chunks))
+        ids = chunk_ids(b"".join([take.told.chunks for take in batch]))
         bases = {} if not at_home else await bridge.run(_bases, batch, at_home)
-        wanted = (name for name in ids if name not in at_home)
+        wanted = [name for name in ids if name not in at_home]
         work = self._work
         began = work.line.began()
         if is_again:
@@ -323,7 +324,8 @@ class _Pull:
     def _find_local_chunks(self, batch: list[Download]) -> Larder:
         found: Larder = {}
         for take in batch:
-            found.update(find_sources(self._work.ledger, take))
+            if take.was is not None or take.told.size >= MIN_TWIN:
+                found.update(find_sources(self._work.ledger, take))
         return found
 
     # Deletions

@@ -13,6 +13,8 @@ import os
 from collections.abc import Sequence
 from functools import partial
 
+import msgspec
+
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import CorruptError, StaleError
@@ -31,18 +33,12 @@ class LackingError(StaleError):
     """A chunk that should be at hand is missing."""
 
 
-class Ready:
+class Ready(msgspec.Struct):
     """A complete file under a temporary name."""
 
-    def __init__(self, take: Download, file: Staged, chunks: bytes) -> None:
-        self.take = take
-        self.file = file
-        self.chunks = chunks
-
-    @property
-    def path(self) -> str:
-        """Path that the file will have."""
-        return self.take.path
+    take: Download
+    file: Staged
+    chunks: bytes
 
 
 def write(
@@ -88,13 +84,14 @@ class Writing:
     def stage(self, chunks: Sequence[Chunk], at_home: Larder) -> None:
         """Write all files whose chunks are at hand, under temporary names."""
         with ChunkSources(self._root, chunks, at_home) as pantry:
+            stage = partial(self._stage, pantry)
             for take in self.takes:
-                self._placer.attempt(take.path, partial(self._try, pantry), take)
+                self._placer.attempt(take.path, stage, take)
 
     def place(self) -> None:
         """Put the files in their places."""
         for ready in self._ready:
-            self._placer.attempt(ready.path, self._place, ready)
+            self._placer.attempt(ready.take.path, self._place, ready)
 
     def sync_names(self) -> None:
         """Make what `place` did durable."""
@@ -107,14 +104,12 @@ class Writing:
         self._ready.clear()
         self._folders.close()
 
-    def _try(self, pantry: ChunkSources, take: Download) -> None:
+    def _stage(self, pantry: ChunkSources, take: Download) -> None:
         try:
-            self._stage(take, pantry)
+            data, packed = assemble(take, pantry)
         except (LackingError, DamagedError):
             self.done.lacking.append(take)
-
-    def _stage(self, take: Download, pantry: ChunkSources) -> None:
-        data, packed = assemble(take, pantry)
+            return
         folder = self._folders.of(take.path)
         with disk_errors(take.path):
             file = folder.stage()
@@ -126,7 +121,8 @@ class Writing:
             except BaseException:
                 file.close()
                 raise
-            let_go(file)
+            os.close(file.handle)  # it keeps its temporary name
+            file.handle = -1
         self._ready.append(Ready(take, file, packed))
 
     def _place(self, ready: Ready) -> None:
@@ -145,7 +141,7 @@ def assemble(take: Download, pantry: ChunkSources) -> tuple[bytes, bytes]:
         LackingError: A chunk is missing.
         CorruptError: The whole is not what the server says.
     """
-    parts = []
+    parts, sizes = [], []
     size = 0
     for wanted in chunk_ids(take.told.chunks):
         plain = pantry.get(wanted)
@@ -154,11 +150,12 @@ def assemble(take: Download, pantry: ChunkSources) -> tuple[bytes, bytes]:
         size += len(plain)
         if size > take.told.size:
             raise CorruptError("the server names more chunks than the file has bytes")
-        parts.append((wanted, plain))
-    data = b"".join(plain for _, plain in parts)
+        parts.append(plain)
+        sizes.append((wanted, len(plain)))
+    data = b"".join(parts)
     if content_hash(data) != take.told.content:
         raise CorruptError("the server sent something else than it says it is; it was not taken")
-    return data, local.pack((wanted, len(plain)) for wanted, plain in parts)
+    return data, local.pack(sizes)
 
 
 def finish(folder: Directory, take: Download, file: Staged) -> None:
@@ -168,9 +165,3 @@ def finish(folder: Directory, take: Download, file: Staged) -> None:
         like = folder.access(local.name(take.path))
     told = take.told
     file.finish(told.mtime_ns, executable=told.executable, like=like, closed=told.closed)
-
-
-def let_go(file: Staged) -> None:
-    """Close a complete staged file; it keeps its temporary name."""
-    os.close(file.handle)
-    file.handle = -1

@@ -13,6 +13,7 @@ import stat
 import struct
 from collections.abc import Iterable, Iterator
 from enum import Enum
+from itertools import starmap
 from typing import Final, NamedTuple
 
 import msgspec
@@ -143,9 +144,9 @@ class ChunkRange(NamedTuple):
     size: int
 
 
-def pack(references: Iterator[tuple[bytes, int]]) -> bytes:
+def pack(references: Iterable[tuple[bytes, int]]) -> bytes:
     """Pack a list of chunk ids and sizes as the ledger stores it."""
-    return b"".join(REFERENCE.pack(name, size) for name, size in references)
+    return b"".join(starmap(REFERENCE.pack, references))
 
 
 def ids(chunks: bytes) -> list[bytes]:
@@ -346,7 +347,7 @@ def folders_above(paths: Iterable[str]) -> set[str]:
     """Return all folders that some paths are in, without the top folder."""
     above: set[str] = set()
     for path in paths:
-        folder = parent(path)
+        folder = path.rpartition("/")[0]
         while folder and folder not in above:
             above.add(folder)
             folder = parent(folder)

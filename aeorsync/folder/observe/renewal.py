@@ -142,6 +142,8 @@ async def recall(
         # On a first pass, what the server has deleted comes back from who has it.
         is_first = bool(copies) and await bridge.run(work.ledger.is_empty)
         new = copies if is_first else set()
+    if not (new or shown):
+        return {}
     files = {
         path: found
         for path, found in founds.items()

@@ -39,10 +39,13 @@ class StandIns:
 
     def keep_out(self, path: str, state: RemoteState | None) -> bool:
         """Whether a change of the server has to wait for a stand-in, or is about one."""
+        parent, _, name = path.rpartition("/")
+        may_be_one = program_files.is_stand_in(name, 0)
+        if not may_be_one and self._missing.get(parent) is False:
+            return False  # its folder is neither here nor elsewhere, as in a first download
         if names.flaw(path) is not None:
             return False  # no disk is asked for such a name; the download reports it
-        name = local.name(path)
-        if program_files.is_stand_in(name, 0):
+        if may_be_one:
             sizes = (self._root.size(path), None if state is None else state.size)
             if any(size is not None and program_files.is_stand_in(name, size) for size in sizes):
                 return True
@@ -50,15 +53,15 @@ class StandIns:
 
     def have(self, path: str) -> bool:
         """Whether a path that is not here, or a folder on the way to it, has a stand-in."""
-        missing = []
-        for folder in local.ways(local.parent(path)):
+        missing, parent = [], local.parent(path)
+        for folder in local.ways(parent):
             if folder in self._missing or self._root.is_there(folder):
                 break
             missing.append(folder)
         for folder in reversed(missing):
             above = self._missing.get(local.parent(folder))
             self._missing[folder] = self._has_one(folder) if above is None else above
-        above = self._missing.get(local.parent(path))
+        above = self._missing.get(parent)
         return self._has_one(path) if above is None else above
 
     def _has_one(self, path: str) -> bool:

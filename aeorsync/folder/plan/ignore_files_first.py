@@ -74,4 +74,4 @@ def copies(ledger: Ledger) -> tuple[str, ...]:
 
 
 def _is_ignore_file(path: str) -> bool:
-    return local.name(path) == FILE_NAME
+    return path.rpartition("/")[2] == FILE_NAME

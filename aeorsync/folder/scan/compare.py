@@ -148,15 +148,14 @@ class Comparison:
                 return
             if was is not None and was.kind is Kind.DIRECTORY:
                 yield from self._gone_below(path)
-            found = self._read(path, fingerprint, was, copy)
+            found = self._read(path, name, fingerprint, was, copy)
             if found is not None:
                 yield self._found(found)
 
     def _read(
-        self, path: str, fingerprint: Fingerprint, was: Agreed | None, copy: Copy | None
+        self, path: str, name: str, fingerprint: Fingerprint, was: Agreed | None, copy: Copy | None
     ) -> Found | None:
         """Read what may have changed, and return it if it did."""
-        name = local.name(path)
         try:
             return self._reading(path, name, fingerprint, was, copy)
         except OSError as error:
@@ -174,8 +173,12 @@ class Comparison:
         was: Agreed | None,
         copy: Copy | None,
     ) -> Found | None:
+        is_link = fingerprint.kind is Kind.SYMLINK
+        if copy is None and not is_link and self._may_wait(name, was, fingerprint):
+            racy = fingerprint.is_racy(self._since)
+            return Found(path, fingerprint, was, is_racy=racy, is_unread=True)
         now = self._desk.clock.now_ns()
-        if fingerprint.kind is Kind.SYMLINK:
+        if is_link:
             target = self._folder.read_link(name)
             if self._folder.look(name) != fingerprint:
                 raise ReadError
@@ -184,9 +187,6 @@ class Comparison:
                 return None
             found = Found(path, fingerprint, was, None, target, copy, fingerprint.is_racy(now))
             value = target.encode()
-        elif copy is None and self._may_wait(name, was, fingerprint):
-            racy = fingerprint.is_racy(now)
-            return Found(path, fingerprint, was, is_racy=racy, is_unread=True)
         else:
             fingerprint, data = file_content.read_file(self._folder, name)
             found = Found(path, fingerprint, was, data, "", copy, fingerprint.is_racy(now))

@@ -208,7 +208,7 @@ class Ignore(msgspec.Struct, frozen=True):
         A folder that does not match ``--include`` is not ignored, since something in it may match:
         see `passes`.
         """
-        if temp_names.is_temp(name) or self.apart.has(name):
+        if temp_names.is_temp(name) or (self.apart.inside and self.apart.has(name)):
             return True
         if not self.salt:
             return self._is_mark(name, is_folder=is_folder)

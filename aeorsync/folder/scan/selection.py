@@ -3,7 +3,6 @@
 from collections import OrderedDict
 from typing import Final
 
-from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import DiskError, LostError, SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.scan.ignore import Ignore
@@ -31,11 +30,9 @@ class Selection:
 
     def takes(self, path: str, *, is_folder: bool) -> bool:
         """Whether a path takes part."""
-        rules = self._rules_of(local.parent(path))
-        name = local.name(path)
-        if rules is None or temp_names.is_temp(name):
-            return False
-        if rules.ignores(name, is_folder=is_folder):
+        folder, _, name = path.rpartition("/")
+        rules = self._rules_of(folder)
+        if rules is None or rules.ignores(name, is_folder=is_folder):
             return False
         return not (is_folder and rules.passes(name))
 

@@ -17,6 +17,7 @@ chunks that have arrived already.
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import nullcontext
 from functools import partial
 from typing import Final
 
@@ -63,8 +64,7 @@ UNASKED: Final = 64 * KIB
 """A batch of so few bytes is sent without asking which chunks the server has."""
 MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
-
-
+_SMALL: Final = 32 * KIB
 _COMES_AGAIN: Final = "this key may not delete it on the server, so it comes again"
 _HOLDS_MORE: Final = "it holds more on the server than takes part here, so it comes again, empty"
 _FAR_DATE: Final = "servers hold dates from 1823 to 2116; there it has the nearest of these"
@@ -93,6 +93,8 @@ class _Push:
         self._moves = plan.moves()
         self._gauge = ProgressCount(Phase.PUSH, work.report, total, plan.unsent(self._moves))
         self._whole: set[str] = set()
+        self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
+        self._reads = asyncio.Lock()
         self._begun: deque[Batch] = deque()
         self._large = LargeUploads(work, self._gauge)
         self._since: str | None = None
@@ -171,8 +173,12 @@ class _Push:
     async def _prepare(self, batch: Batch) -> _Ready:
         unread = [give for give in batch.gives if give.is_unread]
         fresh = Fresh()
+        # Threads that read small files only wait for each other, and pay for each turn.
+        turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
         if unread:
-            fresh, keys = await bridge.run(self._read, unread)
+            async with turn:
+                fresh, keys = await bridge.run(self._read, unread)
+            self._modes |= fresh.modes
             for key in keys:
                 self._work.trouble(key.path, key.why, key.message)
             batch = batch.without(*(key.path for key in keys))
@@ -186,9 +192,10 @@ class _Push:
             wanted = await lacking(self._work, new)
         else:
             wanted = {name for give in new if give.content for name in ids(give.content.chunks)}
-        read = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
+        async with turn:
+            read = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
         chunks = read.chunks
-        if batch.size > UNASKED:
+        if batch.size > UNASKED and any(give.was for give in files):
             chunks = await Recipes(self._work).send(files, chunks)
         return self._without(batch, read.spoiled), chunks
 
@@ -286,14 +293,18 @@ class _Push:
         return batch.without(*paths)
 
     async def _with_modes(self, batch: Batch) -> tuple[Batch, Mapping[str, int] | None]:
-        """Read the permission bits, and leave out what is gone by now.
+        """Read the permission bits that are not known yet, and leave out what is gone by now.
 
         Without them the commit cannot say who may read or run a file that may be created again.
         """
-        paths = [give.path for give in batch.gives]
+        known, paths = self._modes, [give.path for give in batch.gives]
+        read = {path: known.pop(path) for path in paths if path in known}
+        paths = [path for path in paths if path not in read]
         modes = await bridge.run(modes_of, self._work.root, paths)
-        gone = [] if modes is None else [path for path in paths if path not in modes]
-        return self._without(batch, dict.fromkeys(gone, StaleError("it is gone"))), modes
+        if modes is None:
+            return batch, None
+        gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
+        return self._without(batch, gone), modes | read
 
     async def _note(self, rows: list[Sent]) -> str:
         """Note durably what is about to be sent, and return the name of the commit."""

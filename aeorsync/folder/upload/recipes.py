@@ -63,12 +63,13 @@ def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
     """Return the ids of the chunks that were never agreed on."""
     names: set[bytes] = set()
     for give in gives:
-        known = set(ids(give.was.chunks)) if give.was is not None else set[bytes]()
-        if give.was is None and give.content is not None and give.content.size >= MIN_TWIN:
-            for _, agreed in work.ledger.by_content(give.content.hash, limit=1):
-                known.update(ids(agreed.chunks))
-        if give.content is not None:
-            names.update(name for name in ids(give.content.chunks) if name not in known)
+        content, was = give.content, give.was
+        if content is None:
+            continue
+        if was is None and content.size >= MIN_TWIN:
+            was = next((twin for _, twin in work.ledger.by_content(content.hash, limit=1)), None)
+        own = ids(content.chunks)
+        names.update(own if was is None else set(own).difference(ids(was.chunks)))
     return names
 
 

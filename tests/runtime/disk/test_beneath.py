@@ -1,0 +1,34 @@
+"""A folder is opened below another one, and never outside of it."""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from aeorsync.runtime.disk.beneath import open_folder
+
+
+@pytest.fixture
+def top(tmp_path: Path) -> Iterator[int]:
+    (tmp_path / "top/a/b").mkdir(parents=True)
+    (tmp_path / "top/file").touch()
+    (tmp_path / "top/link").symlink_to("a")
+    handle = os.open(tmp_path / "top", os.O_RDONLY)
+    yield handle
+    os.close(handle)
+
+
+@pytest.mark.parametrize("path", ["", "a", "a/b"])
+def test_a_path_of_folders_is_opened(tmp_path: Path, top: int, path: str) -> None:
+    handle = open_folder(top, path)
+    if handle is None:
+        pytest.skip("this system has no openat2")
+    found = os.fstat(handle)
+    os.close(handle)
+    assert os.path.samestat(found, (tmp_path / "top" / path).stat())
+
+
+@pytest.mark.parametrize("path", ["link", "link/b", "file", "none", "..", "/", "a\0/none"])
+def test_nothing_else_is(top: int, path: str) -> None:
+    assert open_folder(top, path) is None
