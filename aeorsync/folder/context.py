@@ -129,16 +129,7 @@ class PassContext(msgspec.Struct):
     """One pass.
 
     Attributes:
-        root: The folder.
-        ledger: What both sides last agreed on.
-        server: The server.
-        scope: The path on the server.
-        report: Takes events.
         began_ns: When the pass began to look at the disk, by the wall clock.
-        traffic: Large files that travel beside the passes.
-        tally: What was done so far.
-        rest: What is left to the next pass.
-        urgency: Whether a pass that carries many files leaves the rest for later.
         tries: In how many passes in a row each path changed while it was worked on.
         shows: Paths whose conflict copies are written at the end of the pass; until then the
             server's change of the path stays in the ledger.
@@ -222,13 +213,8 @@ class PassContext(msgspec.Struct):
     ) -> None:
         """Record what a commit has done, and that it was answered. Blocking.
 
-        Args:
-            op: Name of the commit.
-            sent: What it was to do.
-            reply: The answer.
-            cursor: How far the server's changes are known now. None if that is not certain: then
-                the server will report this commit as well.
-            is_racy: See `Sent.agreed`.
+        ``cursor`` is how far the server's changes are known now. None if that is not certain: then
+        the server will report this commit as well. For ``is_racy`` see `Sent.agreed`.
         """
         journal, settled = self.ledger.journal, agreed_by(sent, reply, self.scope, is_racy=is_racy)
         # If a power cut undoes this, the next pass asks the server what became of the commit.

@@ -82,11 +82,10 @@ class Status(msgspec.Struct, frozen=True):
     """The state of a folder, read from its ledger alone: neither the disk nor the server is asked.
 
     Attributes:
-        conflicts: Paths with several versions.
         problems: Those of the last full pass, brought up to date by later passes over some paths.
         waiting: Changes of the server that were not applied to the folder, whatever the reason.
-        last_pass: When the last full pass ended that reached the server, in milliseconds since
-            the Unix epoch; 0 for never.
+        last_pass: When the last full pass ended that reached the server, in milliseconds since the
+            Unix epoch; 0 for never.
     """
 
     conflicts: tuple[Conflicted, ...] = ()
@@ -111,14 +110,9 @@ class FolderSync:
     ) -> None:
         """Prepare; nothing is opened yet.
 
-        Args:
-            root: The folder; it must exist.
-            client: The connection to the server; the caller closes it.
-            remote_path: The path on the server, ``/`` for all of it.
-            options: What the user chose: direction, patterns, limits.
-            ledger: File of the ledger, outside of the folder; created when it does not exist.
-            private: The private folder that the path is, or is in; all calls go through it.
-            clock: Tells the time; None for the clock of this machine.
+        The folder ``root`` must exist; the ``ledger`` is a file outside of it, and is created. The
+        caller closes the ``client``. If the path on the server is a ``private`` folder, or in one,
+        all calls go through that.
         """
         self.root = root
         self.client: Server = client if private is None else private
@@ -434,9 +428,7 @@ class _Run(msgspec.Struct):
 
     Attributes:
         began: When, by the monotonic clock.
-        urgency: Whether something comes up for which a pass leaves the rest.
         paths: The local paths that were looked at; None for all.
-        tally: What was done.
     """
 
     began: float

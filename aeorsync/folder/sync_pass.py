@@ -84,13 +84,6 @@ class Pair(msgspec.Struct):
     """A folder, a path on a server, and what all passes over them share.
 
     Attributes:
-        root: The folder.
-        ledger: What both sides last agreed on.
-        server: The server.
-        scope: The path on the server.
-        options: What the user chose.
-        clock: Tells the time.
-        traffic: Large files that travel beside the passes.
         private: The server once more, if the folder is private.
         lately: Recent deletions, where the folder is watched: then too many deletions wait, and
             everything else goes on. None for a single run, which too many deletions stop.
@@ -127,15 +120,6 @@ class Pass:
     def __init__(
         self, pair: Pair, look: LookScope, report: Report, tally: PassStats, urgency: Urgency
     ) -> None:
-        """Prepare.
-
-        Args:
-            pair: The folder and the path on the server.
-            look: What to look at.
-            report: Takes events.
-            tally: Counts what is done.
-            urgency: Whether something comes up for which the rest is left.
-        """
         self._pair = pair
         self._look = look
         self._work = PassContext(

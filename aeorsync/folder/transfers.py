@@ -43,7 +43,6 @@ class Line:
     """
 
     def __init__(self, clock: WallClock) -> None:
-        """Begin with `FIRST`."""
         self._clock = clock
         self.portion = FIRST
 
@@ -92,10 +91,8 @@ class _Slot(msgspec.Struct, Generic[T], eq=False):
     """A transfer in a lane.
 
     Attributes:
-        transfer: The transfer.
         flying: Tasks that move a piece of it now.
         is_empty: Whether every piece was begun.
-        error: What went wrong.
         has_ended: Whether the transfer is over and waits to be claimed.
     """
 
@@ -112,9 +109,8 @@ class Lane(Generic[T]):
     def __init__(self, clear: asyncio.Event, on_end: Callable[[str], None]) -> None:
         """Begin empty.
 
-        Args:
-            clear: Set while no pass carries small files.
-            on_end: Called with the path of a transfer that is complete, or has failed.
+        ``clear`` is set while no pass carries small files. ``on_end`` gets the path of a transfer
+        that is complete, or has failed.
         """
         self._clear = clear
         self._on_end = on_end
@@ -135,8 +131,7 @@ class Lane(Generic[T]):
     def claim(self, path: str) -> T | None:
         """Take over a complete transfer; the caller closes it.
 
-        Returns:
-            None: There is none at this path, or it is still under way.
+        Returns None if there is none at this path, or it is still under way.
 
         Raises:
             AeorError: The transfer failed. A new one goes on where it stopped.
@@ -270,14 +265,10 @@ class Traffic:
     """The large files that travel to and from one folder. Belongs to one event loop.
 
     Attributes:
-        line: How many bytes one request carries.
-        uploads: Large files on their way to the server.
-        downloads: Large files on their way to the folder.
         rung: Set whenever a transfer has ended.
     """
 
     def __init__(self, clock: WallClock) -> None:
-        """Begin with nothing under way."""
         self.line = Line(clock)
         self._clear = asyncio.Event()
         self._clear.set()

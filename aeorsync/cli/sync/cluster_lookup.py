@@ -39,15 +39,7 @@ async def look_up_cluster(
 ) -> tuple[FolderRecord, str]:
     """Return the record of a folder and the name of its cluster, which old servers leave empty.
 
-    Args:
-        places: The records of all folders.
-        folder: The folder.
-        client: The client for its server.
-        report: Called when the server cannot be reached, and when it answers again.
-        waits: Whether to wait for a server that cannot be reached.
-
-    Raises:
-        AeorError: The server cannot be reached, or refuses the client.
+    With ``waits`` it waits for a server that cannot be reached, and reports that.
     """
     url, path = folder.remote.url, folder.remote.path
     known = await bridge.run(places.of, folder.local, path)

@@ -28,11 +28,7 @@ class Flags(msgspec.Struct, frozen=True, kw_only=True):
 def chosen(
     local: str | None, remote: str | None, flags: Flags, *, config: str | None, is_all: bool
 ) -> tuple[SyncFolder, ...]:
-    """Return the folders to sync; at least one.
-
-    Raises:
-        StartupError: The arguments contradict each other, or one cannot be used.
-    """
+    """Return the folders to sync; at least one."""
     if not is_all:
         if local is None or remote is None or config is not None:
             text = "say LOCAL and REMOTE_URL, or --all; see aeorsync sync --help"
@@ -45,11 +41,7 @@ def chosen(
 
 
 def named(local: str, remote: str, flags: Flags) -> SyncFolder:
-    """Return the folder that the command line names.
-
-    Raises:
-        StartupError: An argument cannot be used.
-    """
+    """Return the folder that the command line names."""
     level = flags.consistency
     return SyncFolder(
         local=table.parse_local(Given(local, "LOCAL")),
@@ -67,11 +59,7 @@ def named(local: str, remote: str, flags: Flags) -> SyncFolder:
 
 
 def configured(config: str | None) -> tuple[SyncFolder, ...]:
-    """Return the folders of ``aeorsync.toml``; at least one.
-
-    Raises:
-        StartupError: The file is missing, cannot be used, or lists none.
-    """
+    """Return the folders of ``aeorsync.toml``; at least one."""
     file = table.find(config)
     found = table.load(file) if file.exists() else ()
     if not found:

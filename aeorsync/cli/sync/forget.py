@@ -15,13 +15,7 @@ from aeorsync.runtime.redact import redact
 def forget(text: str | None, *, as_json: bool) -> int:
     """Forget one folder and what it was synced with; return the exit code.
 
-    Args:
-        text: The folder; or the URL it was synced with, if one folder has several.
-        as_json: Print one JSON object.
-
-    Raises:
-        StartupError: There is no such folder, or several, or a process is syncing it, or the disk
-            refused.
+    ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
     place, note = find(text, "forget")
     try:
@@ -49,12 +43,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
 def find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
     """Find a synced folder by its path, or by the URL it was synced with.
 
-    Args:
-        text: The path or the URL.
-        verb: What the command does with the folder, for the error message.
-
-    Raises:
-        StartupError: There is no such folder, or several.
+    ``verb`` says what the command does with it, for the error if there is none or several.
     """
     advice = "aeorsync sync status lists them"
     if text is None:

@@ -119,15 +119,7 @@ _WORST_FIRST: Final = (
 
 
 class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """Options for all folders of one command.
-
-    Attributes:
-        key: The text of ``--key``.
-        watch: Go on until stopped.
-        dry_run: Print what would be done, and change nothing.
-        as_json: Print events as lines of JSON.
-        quiet: Print only events that need the user's attention.
-    """
+    """Options for all folders of one command, by their flags."""
 
     key: str | None = None
     watch: bool = False
@@ -139,12 +131,7 @@ class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
 def run(folders: Sequence[SyncFolder], how: SyncOptions) -> int:
     """Sync folders until that is done or the process is stopped.
 
-    Args:
-        folders: At least one folder.
-        how: Options for all of them.
-
-    Returns:
-        The exit code of the process: that of the folder with the worst status.
+    Returns the exit code of the folder with the worst status.
     """
     screen = screen_for(as_json=how.as_json, quiet=how.quiet, names=len(folders))
     places = FolderRegistry(home("XDG_STATE_HOME"))
@@ -197,7 +184,6 @@ class FolderKeeper:
     def __init__(
         self, folder: SyncFolder, how: SyncOptions, places: FolderRegistry, screen: Screen
     ) -> None:
-        """Prepare; nothing is opened yet."""
         self._folder = folder
         self._how = how
         self._screen = screen
@@ -210,11 +196,7 @@ class FolderKeeper:
         self._take_up(places.place(folder.local, folder.remote.url, folder.remote.path))
 
     async def keep(self) -> int:
-        """Sync the folder until that is done, and return the exit code.
-
-        Raises:
-            CancelledError: The process was stopped; writes in progress were finished.
-        """
+        """Sync the folder until that is done, and return the exit code."""
         try:
             code = await self._keep_on()
         except asyncio.CancelledError:
@@ -365,12 +347,7 @@ class FolderKeeper:
         refuse_others(self._folder, self._noter.note, own)
 
     def _prepare(self) -> None:
-        """Create the folder and its record before the first sync.
-
-        Raises:
-            StartupError: The disk refused.
-            RootGoneError: The folder is a link to a place that is not there.
-        """
+        """Create the folder and its record before the first sync."""
         try:
             self._place.make()
             if not self._place.ledger.exists():
@@ -470,11 +447,8 @@ async def first_of(*work: Coroutine[Any, Any, None]) -> None:
 def stand_in(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path]:
     """Return a folder and a ledger for a dry run, which changes neither of the real ones.
 
-    Args:
-        root: The folder; replaced by an empty one if it does not exist yet.
-        ledger: The ledger; replaced by a copy, so that a dry run works while another process
-            syncs the folder.
-        scratch: A temporary folder for the replacements.
+    The ledger is copied to ``scratch``, so that a dry run works while another process syncs the
+    folder. A folder that does not exist yet is replaced by an empty one.
     """
     if ledger.exists():
         with (

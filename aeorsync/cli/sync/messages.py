@@ -76,9 +76,7 @@ def about(path: str, message: str) -> str:
 def summary(outcome: Outcome, conflicts: int) -> Words:
     """Return the summary of a pass.
 
-    Args:
-        outcome: The result of the pass.
-        conflicts: Number of open conflicts in the folder, with those of earlier passes.
+    ``conflicts`` counts the open ones in the folder, with those of earlier passes.
     """
     would = "would be " if outcome.is_dry else ""
     parts = [

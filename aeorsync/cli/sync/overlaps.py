@@ -28,17 +28,7 @@ from aeorsync.runtime.redact import redact
 def refuse_overlaps(
     registry: FolderRegistry, folder: SyncFolder, place: FolderRecord, note: Note
 ) -> None:
-    """Refuse a folder that overlaps with one that is or was synced. Blocking.
-
-    Args:
-        registry: The records of all folders.
-        folder: The folder to sync.
-        place: Its record.
-        note: Its status note, with the cluster.
-
-    Raises:
-        StartupError: There is such a folder; the message names it.
-    """
+    """Refuse a folder that overlaps with one that is or was synced. Blocking."""
     here = mounts.place_on_disk(note.local)
     for record, other in registry.all() if here else ():
         if record.folder == place.folder or not _meet_on_server(note, other):

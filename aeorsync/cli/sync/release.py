@@ -13,12 +13,7 @@ from aeorsync.runtime.redact import redact
 def release(text: str | None, *, as_json: bool) -> int:
     """Allow the waiting deletions of one folder; return the exit code.
 
-    Args:
-        text: The folder; or the URL it was synced with, if one folder has several.
-        as_json: Print one JSON object.
-
-    Raises:
-        StartupError: There is no such folder, or no deletion waits in it.
+    ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
     place, note = find(text, "release")
     name = redact(note.local)

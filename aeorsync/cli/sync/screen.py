@@ -9,10 +9,7 @@ from aeorsync.config.settings import colours
 def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
     """Return the screen for this process.
 
-    Args:
-        as_json: Print lines of JSON, for a program.
-        quiet: Print only events that need the user's attention.
-        names: Number of folders; with a single one, lines do not repeat its name.
+    With a single folder (``names``), lines do not repeat its name.
     """
     is_named = names > 1
     if as_json:

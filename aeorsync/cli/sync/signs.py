@@ -74,13 +74,7 @@ def remove_sign(place: FolderRecord, note: Note) -> None:
 def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
     """Refuse a folder that lies in one that another user keeps, if their paths meet. Blocking.
 
-    Args:
-        folder: The folder to sync.
-        note: Its status note, with the cluster.
-        own: The names of all records of this user; `refuse_overlaps` compares their folders.
-
-    Raises:
-        StartupError: There is such a folder; the message names it, and who keeps it.
+    ``own`` are the names of all records of this user; `refuse_overlaps` compares their folders.
     """
     ours, here = _sign(folder, note), Path(os.path.realpath(folder.local))
     for top in _above(here):
@@ -139,11 +133,7 @@ def _signs(top: Path, own: Collection[str]) -> Iterator[Sign]:
 
 
 def parse_sign(data: bytes) -> Sign:
-    """Read a sign that any user may have written.
-
-    Raises:
-        BadRequestError: It is none.
-    """
+    """Read a sign that any user may have written."""
     try:
         sign = msgspec.json.decode(data, type=Sign)
     except UNREADABLE as error:

@@ -52,15 +52,7 @@ _WORST_FIRST: Final = (
 
 
 def show_status(local: str | None, *, as_json: bool) -> int:
-    """Print the status of folders, and return the exit code of the worst.
-
-    Args:
-        local: One folder, or a path in it; None for all.
-        as_json: Print one JSON object.
-
-    Raises:
-        StartupError: The folder was never synced.
-    """
+    """Print the status of folders, and return the exit code of the worst."""
     places = FolderRegistry(home("XDG_STATE_HOME"))
     found = places.all()
     if local is not None:

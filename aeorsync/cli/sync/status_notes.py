@@ -54,11 +54,7 @@ class StatusWriter:
 
     @asynccontextmanager
     async def writing(self, status: Callable[[], Status]) -> AsyncIterator[None]:
-        """Write changes of the note during the ``async with`` block, and the note at its end.
-
-        Args:
-            status: Reads the status from the ledger.
-        """
+        """Write changes of the note during the ``async with`` block, and the note at its end."""
         self._status = status
         self._take_status()
         writer = asyncio.create_task(self._write_on())

@@ -40,11 +40,7 @@ _REFUSALS: Final = (
 async def push_edits(
     work: PassContext, edits: Iterable[EditCopy], *, pushes: bool, deletes: bool
 ) -> None:
-    """Tell the server which copies were edited or deleted, as far as that may travel.
-
-    Raises:
-        AeorError: The server cannot be reached.
-    """
+    """Tell the server which copies were edited or deleted, as far as that may travel."""
     for edit in edits:
         if not (deletes if edit.found.fingerprint is None else pushes):
             text = "this conflict copy was changed here, and changes here do not travel"

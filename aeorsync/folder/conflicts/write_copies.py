@@ -60,9 +60,6 @@ async def show(
     """Bring the copies of some paths up to date with the server's changes.
 
     With ``pushes``, conflicts in which nobody disagrees are settled instead.
-
-    Raises:
-        AeorError: The server cannot be reached.
     """
     for path, told_now in shown.items():
         agreed = await bridge.run(work.ledger.agreed, path)
@@ -83,9 +80,6 @@ async def _merge(work: PassContext, path: str, told: RemoteState) -> bool:
 
     Returns:
         Whether there is nothing to show beside the file. The next pass learns what stayed.
-
-    Raises:
-        AeorError: The server cannot be reached.
     """
     state = told.kind, told.content
     if told.kind == Kind.DIRECTORY or not all(
@@ -109,10 +103,7 @@ def take_up(
 ) -> None:
     """Know copies that the scan found as new files, before these are sent. Blocking.
 
-    Args:
-        work: The pass.
-        founds: What the scan found; the copies are taken out.
-        waiting: The server's changes that wait.
+    The copies are taken out of ``founds``.
     """
     new = [one for one in founds.values() if one.was is None and one.copy is None]
     copies = [one.path for one in new if looks_like_copy(local.name(one.path))]

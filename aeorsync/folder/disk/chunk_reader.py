@@ -26,12 +26,7 @@ _MODE: Final = 0o170000 | stat.S_IXUSR
 
 
 class Read(msgspec.Struct):
-    """The chunks that were read, and the files that could not be.
-
-    Attributes:
-        chunks: The wanted chunks.
-        spoiled: Files that have changed or cannot be read, and why; they have no chunks here.
-    """
+    """The chunks that were read; ``spoiled`` files have changed or cannot be read."""
 
     chunks: list[Chunk] = msgspec.field(default_factory=list)
     spoiled: dict[str, AeorError] = msgspec.field(default_factory=dict)
@@ -41,9 +36,7 @@ class Fresh(msgspec.Struct):
     """The result of reading files that the scan left unread.
 
     Attributes:
-        contents: The content of each file.
         modes: Their permission bits while they had that content.
-        data: Their bytes.
         chunks: Their chunks, by id.
         spoiled: Files that have changed or cannot be read, and why.
     """
@@ -56,12 +49,9 @@ class Fresh(msgspec.Struct):
 
 
 def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool = True) -> Fresh:
-    """Read some files once, as a whole. Blocking.
+    """Read some files once, as a whole, if they look as at the scan. Blocking.
 
-    Args:
-        root: The folder.
-        looks: The files, and how they looked at the scan.
-        keeps: Whether to return their bytes; then all files together have to fit into memory.
+    With ``keeps`` their bytes are returned, so all of them together have to fit into memory.
     """
     found = Fresh()
     with Holder(root) as held:
@@ -97,10 +87,7 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
 def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool = False) -> Content:
     """Read a file of any size, of which the server has another version. Blocking.
 
-    Args:
-        root: The folder.
-        source: The file.
-        may_grow: Whether the file may have grown since the scan; see `has_still`.
+    For ``may_grow`` see `has_still`.
 
     Raises:
         AeorError: It has changed, or cannot be read.
@@ -120,15 +107,11 @@ def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool = False) -> Co
 
 
 def has_still(handle: int, here: Fingerprint, found: Content, *, may_grow: bool) -> bool:
-    """Whether an open file still has the content that was read. Blocking.
+    """Whether an open file, which looked like ``here``, still has the content read. Blocking.
 
-    Args:
-        handle: The file.
-        here: How it looked before it was read.
-        found: The content that was read.
-        may_grow: Whether it is enough that the file begins with that content, as a log does that
-            grows all the time. The content is read again: if it is the same both times, the file
-            had all of it at one moment in between.
+    With ``may_grow`` it is enough that the file begins with that content, as a log does that grows
+    all the time. The content is read again: if it is the same both times, the file had all of it
+    at one moment in between.
     """
     if found.size != here.size:
         return False
@@ -148,11 +131,7 @@ def read_wanted(
 ) -> Read:
     """Read those chunks of some files that the server wants, each once. Blocking.
 
-    Args:
-        root: The folder.
-        sources: The files.
-        wanted: Ids of the chunks.
-        fresh: The files that were read already.
+    Those of the ``fresh`` files are in memory already.
     """
     found = Read()
     left = set(wanted)
@@ -176,11 +155,7 @@ def read_wanted(
 
 
 def read_some(root: SafeRoot, source: Upload, places: list[ChunkRange]) -> list[Chunk]:
-    """Read some chunks of one file. Blocking.
-
-    Raises:
-        AeorError: It has changed, or cannot be read.
-    """
+    """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
     with Holder(root) as held:
         return _read_places(held, source, places)
 
@@ -199,12 +174,7 @@ class Holder:
         self._let_go()
 
     def folder_of(self, path: str) -> Directory:
-        """Return the folder that holds a path; valid until the next call.
-
-        Raises:
-            LostError: It does not exist, or something on the way is not a folder.
-            DiskError: The disk refused.
-        """
+        """Return the folder that holds a path, as `SafeRoot.folder`; valid until the next call."""
         parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
             self._let_go()
@@ -254,11 +224,7 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
 
 
 def require_unchanged(handle: int, here: Fingerprint) -> int:
-    """Return the permission bits of an open file that looks as expected.
-
-    Raises:
-        StaleError: It does not.
-    """
+    """Return the permission bits of an open file; `StaleError` if it looks different."""
     found = os.fstat(handle)
     looks = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     # The quick comparison mostly suffices; else compare the fingerprints.

@@ -44,11 +44,7 @@ def are_sure(top: Directory) -> bool:
 
 
 def now_ns(top: Directory) -> int:
-    """Return how a disk dates what happens now, in nanoseconds since the Unix epoch.
-
-    Raises:
-        OSError: It takes no file.
-    """
+    """Return how a disk dates what happens now, in nanoseconds since the Unix epoch."""
     staged = top.stage()
     try:
         return os.stat(staged.name, dir_fd=top.handle).st_mtime_ns

@@ -53,13 +53,7 @@ class Directory:
     """A folder that its creator holds open; for one thread at a time."""
 
     def __init__(self, owner: Owner, handle: int, path: str) -> None:
-        """Take an open folder.
-
-        Args:
-            owner: What all folders below the root share.
-            handle: The open folder; the caller closes it.
-            path: Its path below the root.
-        """
+        """Take an open folder, which the caller closes, and its path below the root."""
         self.owner = owner
         self.handle = handle
         self.path = path
@@ -96,12 +90,7 @@ class Directory:
             os.close(handle)
 
     def open(self, name: str) -> int:
-        """Open a file for reading; the caller closes it.
-
-        Raises:
-            ChangedError: It is not a file.
-            OSError: It does not exist, or may not be read.
-        """
+        """Open a file for reading; the caller closes it. `ChangedError` if it is not a file."""
         try:
             handle = open_to_read(name, self.handle)
         except OSError as error:
@@ -114,12 +103,7 @@ class Directory:
         return handle
 
     def open_whole(self, name: str) -> int:
-        """Open a file to learn its content, which holds for as long as it looks the same.
-
-        Raises:
-            ChangedError: It is not a file.
-            OSError: It does not exist, or may not be read.
-        """
+        """Open a file to learn its content, which holds for as long as it looks the same."""
         handle = self.open(name)
         leases.date_next_write(handle)
         return handle
@@ -159,11 +143,7 @@ class Directory:
             self._keep_end(name, os.rmdir)
 
     def remove_folder(self, name: str) -> bool:
-        """Remove an empty folder; return False when it is not empty.
-
-        Raises:
-            ChangedError: It is not a folder.
-        """
+        """Remove an empty folder; return False when it is not empty."""
         try:
             os.rmdir(name, dir_fd=self.handle)
         except FileNotFoundError:
@@ -326,11 +306,7 @@ class Directory:
         durable.sync_handle(self.handle)
 
     def give_back(self, away: str, name: str) -> str:
-        """Give an entry its own name back, or one beside it when that is taken.
-
-        Returns:
-            The name it has now.
-        """
+        """Give an entry its own name back, or one beside it when that is taken; return which."""
         wanted = name
         while True:
             try:

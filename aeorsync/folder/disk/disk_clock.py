@@ -16,12 +16,6 @@ class DiskClock:
     """A clock that tells the time at which the disk of a folder dates a change of now."""
 
     def __init__(self, root: SafeRoot, clock: WallClock) -> None:
-        """Prepare; nothing is asked yet.
-
-        Args:
-            root: The folder.
-            clock: That of this machine.
-        """
         self._root = root
         self._clock = clock
         self._ahead = 0

@@ -58,12 +58,7 @@ def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
 
 
 def hash_of(folder: Directory, name: str) -> bytes:
-    """Return the hash of the content that a file has now.
-
-    Raises:
-        ChangedError: It is not a file any more.
-        OSError: It cannot be read.
-    """
+    """Return the hash of the content that a file has now; `ChangedError` if it is no file."""
     handle = folder.open(name)
     try:
         return hash_open(handle)
@@ -80,16 +75,9 @@ def hash_open(handle: int, most: int | None = None) -> bytes:
 
 
 def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) -> Content:
-    """Return the content of an open file, from its start to its end.
+    """Return the content of an open file, or of its first ``most`` bytes.
 
-    Args:
-        handle: The file.
-        chunking: How it becomes chunks.
-        hint: Bytes it probably has.
-        most: Bytes to read at most; None for all.
-
-    Raises:
-        OSError: It cannot be read.
+    ``hint`` is the size that it probably has.
     """
     if most is not None and most <= MIN_CHUNK:
         return of(os.pread(handle, most, 0), chunking)
@@ -102,11 +90,7 @@ def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) ->
 
 
 class Cutting:
-    """Reads an open file once, from its start to its end. For one thread at a time.
-
-    Attributes:
-        size: Bytes read so far.
-    """
+    """Reads an open file once, from its start to its end. For one thread at a time."""
 
     def __init__(self, handle: int, chunking: Chunking, most: int | None = None) -> None:
         """Take an open file, to be read up to ``most`` bytes; the caller closes it."""
@@ -123,11 +107,7 @@ class Cutting:
         return self._whole.digest()
 
     def chunks(self) -> Iterator[Cut]:
-        """Yield the chunks; their bytes are never overwritten.
-
-        Raises:
-            OSError: It cannot be read.
-        """
+        """Yield the chunks; their bytes are never overwritten."""
         chunker = Chunker(self._chunking)
         for piece in _pieces(self._handle, self._most):
             self.size += len(piece)
@@ -173,9 +153,7 @@ def read_place(
 ) -> tuple[bytes, memoryview | bytes]:
     """Return the bytes at a place of an open file, and the chunk that holds them.
 
-    Raises:
-        ReadError: Other bytes are there by now.
-        OSError: It cannot be read.
+    Raises `ReadError` if other bytes are there by now.
     """
     data = os.pread(handle, place.size, place.start)
     name, _, chunk = _cut(data, chunking)

@@ -53,7 +53,6 @@ class RootId(msgspec.Struct, frozen=True):
     """Which folder of which file system it is.
 
     Attributes:
-        inode: Inode of the folder.
         system: Id of the file system; 0 when it has none.
         mark: The id that aeorsync gave the folder; empty for none.
     """
@@ -113,15 +112,10 @@ def known(ledger: Ledger) -> RootId | None:
 
 
 def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
-    """Whether a folder is the one that a ledger is about, though the ledger knows another path.
+    """Whether the folder ``now`` is the one that a ledger knows by the path ``before``.
 
     It was renamed or moved, or a symlink or a bind mount leads to it. A copy has another inode.
     That of a whole disk has the same one; then the original may still be at its path.
-
-    Args:
-        ledger: The file of the ledger.
-        before: The path that the ledger knows.
-        now: The path of the folder.
     """
     with suppress(AeorError), Ledger(ledger) as opened:
         wanted = known(opened)
@@ -166,9 +160,7 @@ def remember(ledger: Ledger, found: RootId) -> None:
 def give(top: Directory, mark: str) -> str:
     """Give a folder an id, durably, before a ledger notes it.
 
-    Args:
-        top: The folder.
-        mark: The id it had; empty for a new one.
+    ``mark`` is the id that it had; empty for a new one.
 
     Returns:
         The id that is in the folder now; empty where the disk takes none.

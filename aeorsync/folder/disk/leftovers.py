@@ -34,17 +34,10 @@ _NAMELESS: Final = "left by aeorsync"
 def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock) -> list[Trouble]:
     """Clean up the temporary files of earlier runs; no download of this run may be under way.
 
-    Args:
-        root: The folder.
-        ledger: What was agreed.
-        found: Paths of temporary files that a scan met (`Scan.temps`).
-        clock: Tells the age of the files of other pairs.
+    ``found`` are those that a scan met (`Scan.temps`).
 
     Returns:
         Files of the user that have another name now.
-
-    Raises:
-        DiskError: The disk refused.
     """
     troubles: list[Trouble] = []
     kept = {local.join(local.parent(part.path), part.temp) for part in ledger.parts()}
@@ -62,10 +55,7 @@ def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
 def end_needless(root: SafeRoot, ledger: Ledger, travels: Callable[[str], bool]) -> None:
     """Delete partial downloads that no change of the server needs any more. Blocking.
 
-    Args:
-        root: The folder.
-        ledger: What was agreed.
-        travels: Whether the download of a path is under way.
+    Those stay of which ``travels`` says that they are under way.
     """
     for part in ledger.parts():
         if travels(part.path) or ledger.change_of(part.path) is not None:

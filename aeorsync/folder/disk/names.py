@@ -16,8 +16,7 @@ from aeorsync.runtime import randomness
 def flaw(path: str) -> str | None:
     """Return what is wrong with a path, as a sentence for the user; None when nothing is.
 
-    Args:
-        path: Relative to the folder; a name that is not UTF-8 has lone surrogates in it.
+    The path is relative to the folder; a name that is not UTF-8 has lone surrogates in it.
     """
     if temp_names.is_temp(path.rpartition("/")[2]):
         return "The name is reserved for temporary files."
@@ -59,9 +58,6 @@ def require_utf8() -> None:
     """Refuse to look at a folder where Python reads names in another encoding.
 
     The command line sees to that itself; another program that keeps folders has to.
-
-    Raises:
-        StartupError: It does; nothing was looked at.
     """
     encoding = sys.getfilesystemencoding()
     if encoding != "utf-8":

@@ -61,13 +61,10 @@ class SafeRoot:
     def __init__(
         self, path: Path, tag: str, known: RootId | None = None, chunking: Chunking = PLAIN
     ) -> None:
-        """Open the folder.
+        """Open the folder, or a symlink to one.
 
-        Args:
-            path: Path of the folder; it may be a symlink to one.
-            tag: Eight hex digits in the names of temporary files, which tell whose they are.
-            known: The identity of the folder in an earlier run.
-            chunking: How its files become chunks.
+        ``tag`` is eight hex digits in the names of temporary files, which tell whose they are.
+        ``known`` is the identity of the folder in an earlier run.
 
         Raises:
             RootGoneError: The folder does not exist, or is not the known one.
@@ -149,11 +146,7 @@ class SafeRoot:
         return self.id
 
     def check(self) -> None:
-        """Check that the folder is still at its path.
-
-        Raises:
-            RootGoneError: It is not.
-        """
+        """Raise `RootGoneError` unless the folder is still at its path."""
         with suppress(OSError):
             found = self.path.stat()
             if (found.st_dev, found.st_ino) == self._seen:
@@ -179,12 +172,7 @@ class SafeRoot:
             os.close(handle)
 
     def walk(self, path: str) -> int:
-        """Open a folder; the caller closes it.
-
-        Raises:
-            OSError: It does not exist, something on the way is not a folder, or it may not be
-                read.
-        """
+        """Open a folder; the caller closes it."""
         handle = os.dup(self._handle)
         for component in path.split("/") if path else ():
             try:
@@ -195,11 +183,7 @@ class SafeRoot:
         return handle
 
     def require_room(self, path: str, size: int) -> None:
-        """Refuse a file that does not fit on the disk, before anything is fetched or written.
-
-        Raises:
-            DiskError: There is not enough room.
-        """
+        """Raise `DiskError` for a file that does not fit, before anything is fetched."""
         with disk_errors(path):
             room = os.fstatvfs(self._handle)
             # Some disks do not say how large they are.
@@ -207,11 +191,7 @@ class SafeRoot:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def sync(self) -> None:
-        """Make everything durable that was done on the disk of the folder.
-
-        Raises:
-            DiskError: The disk failed.
-        """
+        """Make everything durable that was done on the disk of the folder."""
         with disk_errors(""):
             durable.sync_system(self._handle)
 
@@ -266,11 +246,7 @@ class SafeRoot:
         return not Path(os.path.realpath(f"{top}/{path}")).is_relative_to(top)
 
     def look(self, path: str) -> local.Fingerprint | None:
-        """Return how an entry looks; None when nothing is there, or a special file.
-
-        Raises:
-            DiskError: The disk refused.
-        """
+        """Return how an entry looks; None when nothing is there, or a special file."""
         try:
             with self.folder(local.parent(path)) as folder:
                 return folder.look(local.name(path)) if path else local.FOLDER

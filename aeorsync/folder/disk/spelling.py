@@ -74,11 +74,7 @@ def is_respelled(folder: int, name: str) -> bool:
 
 
 def respell(folder: int, name: str, wanted: str) -> bool:
-    """Give a folder another spelling where the disk takes both for one name.
-
-    Returns:
-        Whether the disk does.
-    """
+    """Give a folder another spelling if the disk takes both for one name; return whether."""
     if not _is_there(folder, wanted) or not is_respelled(folder, wanted):
         return False
     os.rename(name, wanted, src_dir_fd=folder, dst_dir_fd=folder)
@@ -88,10 +84,7 @@ def respell(folder: int, name: str, wanted: str) -> bool:
 def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[str, str]:
     """Return how entries are called that the disk lists in another Unicode form than was given.
 
-    Args:
-        folder: The folder, held open.
-        listed: The names in it, as the disk lists them.
-        known: Names that were given to entries of the folder.
+    ``listed`` are the names as the disk lists them, ``known`` those that were given.
     """
     names, given = set(listed), dict[str, str]()
     forms = {_composed(name): name for name in known if not name.isascii()}
@@ -118,11 +111,7 @@ def oddly_spelled(folder: int) -> frozenset[str]:
 
 
 def require_kept(folder: int, name: str) -> None:
-    """Raise if the disk has cut off the end of a name that was just given.
-
-    Raises:
-        OSError: It lists another name.
-    """
+    """Raise `OSError` if the disk has cut off the end of a name that was just given."""
     if name[-1] in _CUT and is_misnamed(folder, name):
         raise impossible(name)
 

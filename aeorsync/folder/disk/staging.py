@@ -31,7 +31,6 @@ class Owner(msgspec.Struct, frozen=True):
         device: Device of the root; an entry on another one takes no part.
         mode: Permission bits that new entries may have.
         leads_to: Whether a path from the root still leads to a folder that is held open.
-        chunking: How its files become chunks.
     """
 
     tag: str
@@ -45,9 +44,6 @@ class Access(NamedTuple):
     """Who may use a file; what replaces it is for the same people.
 
     Attributes:
-        mode: Its permission bits.
-        user: Its owner.
-        group: Its group.
         people: Its access control list, as Linux stores it; empty for none.
     """
 
@@ -89,9 +85,7 @@ class Staged(msgspec.Struct):
         folder: Its folder; the code that staged it holds that open.
         name: Its name now; empty once it was placed or discarded.
         handle: The file, open for reading and writing; -1 for a symlink.
-        inode: Its inode.
         mode: Permission bits that a new file may have.
-        size: Bytes written so far.
     """
 
     folder: int
@@ -102,11 +96,7 @@ class Staged(msgspec.Struct):
     size: int = 0
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Append bytes.
-
-        Raises:
-            OSError: The disk is full, or refused.
-        """
+        """Append bytes."""
         durable.append(self.handle, data)
         self.size += len(data)
 
@@ -115,11 +105,8 @@ class Staged(msgspec.Struct):
     ) -> None:
         """Set times and mode of the open file; `sync` makes them durable.
 
-        Args:
-            mtime_ns: When the content changed.
-            executable: Whether it may be run.
-            like: Who may use the file that it replaces; None for a new file.
-            closed: Which users may not read it (`core.modes`).
+        ``like`` is who may use the file that it replaces; None for a new file. ``closed`` says
+        which users may not read it (`core.modes`).
         """
         if like is not None:
             like.give(self.handle)
@@ -168,11 +155,7 @@ def take_up(owner: Owner, folder: int, name: str) -> Staged | None:
 
 
 def make_link(owner: Owner, folder: int, target: str, mtime_ns: int) -> Staged:
-    """Create a symlink in an open folder.
-
-    Raises:
-        OSError: The disk refused, or cannot hold symlinks.
-    """
+    """Create a symlink in an open folder."""
     name = temp_names.staged(owner.tag)
     try:
         os.symlink(target, name, dir_fd=folder)

@@ -30,7 +30,6 @@ class Temp(NamedTuple):
     """What the name of a temporary file says.
 
     Attributes:
-        tag: The pair that it belongs to.
         role: ``s``, ``x`` or ``d``.
         inode: Inode of the staged file; only for ``x``.
     """

@@ -83,11 +83,7 @@ async def fetch(server: Server, ids: Iterable[bytes], *, checked: bool = False) 
 
 
 def unpack(chunk: Chunk, chunking: Chunking) -> bytes:
-    """Return the bytes of a file in a chunk that came from the server.
-
-    Raises:
-        DamagedError: They do not match the chunk's id.
-    """
+    """Return the bytes of a file in a chunk from the server; `DamagedError` if they are others."""
     text = "the server sent a chunk that does not match its name"
     try:
         plain = chunk.stored if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)
@@ -117,11 +113,7 @@ class ChunkSources:
             os.close(handle)
 
     def get(self, wanted: bytes) -> bytes | None:
-        """Return the bytes of a chunk; None when it is nowhere.
-
-        Raises:
-            DamagedError: The server sent something else.
-        """
+        """Return the bytes of a chunk, as `unpack` does; None when it is nowhere."""
         chunk = self._fetched.get(wanted)
         if chunk is not None:
             return unpack(chunk, self._chunking)
@@ -145,12 +137,7 @@ class ChunkSources:
 
 
 class Came(NamedTuple):
-    """What was fetched.
-
-    Attributes:
-        chunks: The chunks, as they came or as the deltas made them.
-        bytes: Bytes that travelled.
-    """
+    """Fetched chunks, as they came or as the deltas made them, and the bytes that travelled."""
 
     chunks: list[Chunk]
     bytes: int
@@ -177,12 +164,7 @@ async def fetch_with_deltas(
 ) -> Came:
     """Fetch chunks, some as deltas; leave out those that the server does not have.
 
-    Args:
-        server: The server.
-        root: The folder.
-        ids: Ids of the chunks.
-        bases: Delta bases that are on the disk, by chunk id.
-        at_home: Where on the disk the bases lie.
+    ``bases`` are the delta bases by chunk id; ``at_home`` says where on the disk they lie.
     """
     wanted = list(dict.fromkeys(ids))
     known = {name: bases[name] for name in wanted if name in bases}

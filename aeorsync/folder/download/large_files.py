@@ -59,7 +59,6 @@ class _Writing:
     """A file that is being written; by one thread at a time.
 
     Attributes:
-        file: The file, under a temporary name.
         whole: Hash of what was written.
         places: Ids and sizes of the chunks that were written.
     """
@@ -90,18 +89,11 @@ class LargeDownload:
     """Downloads a large file (`transfers.Transfer`).
 
     Attributes:
-        take: What is fetched.
         done: Bytes that are here.
         work: The context of this transfer alone: its tally counts the bytes received.
     """
 
     def __init__(self, work: PassContext, take: Download) -> None:
-        """Prepare; nothing is opened yet.
-
-        Args:
-            work: The context of this transfer alone.
-            take: The file.
-        """
         self.take = take
         self.done = 0
         self.work = work
@@ -162,9 +154,7 @@ class LargeDownload:
     def place(self, placer: Placer, take: Download) -> Agreed:
         """Put the file in its place. Blocking.
 
-        Args:
-            placer: The pass's placer.
-            take: The state that the path shall have; its content is that of this file.
+        ``take`` is the state that the path shall have; its content is that of this file.
 
         Raises:
             StaleError: The entry there is not as expected, or the downloaded file is gone.

@@ -77,13 +77,7 @@ class Folders:
     """Folders held open while their entries change. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, *, are_many: bool = False) -> None:
-        """Begin with none.
-
-        Args:
-            root: The root of all these folders.
-            are_many: Whether `sync` makes everything durable that was done on the disk, not only
-                names.
-        """
+        """With ``are_many``, `sync` makes the whole disk durable, not only names."""
         self._root = root
         self._held: dict[str, Directory] = {}
         self._are_many = are_many
@@ -91,9 +85,7 @@ class Folders:
     def of(self, path: str, *, makes: bool = True) -> Directory:
         """Return the folder that holds a path; create it when the server has it only implicitly.
 
-        Args:
-            path: Path of an entry.
-            makes: Whether to create the folder; not for an entry that is deleted or moved away.
+        It is not created without ``makes``: for an entry that is deleted or moved away.
 
         Raises:
             NoFolderError: Something on the way is not a folder.
@@ -310,12 +302,8 @@ class Placer:
     ) -> None:
         """Run ``act`` for some paths, then make their names durable.
 
-        Args:
-            steps: The paths.
-            act: Changes one of them, in its folder.
-            gone: Called instead where something else is in the folder's place. Without it, that is
-                a problem, and missing folders are made.
-            are_many: See `Folders`.
+        Where something else is in the place of a step's folder, ``gone`` is called instead.
+        Without it that is a problem, and missing folders are made. For ``are_many`` see `Folders`.
         """
         folders = Folders(self._work.root, are_many=are_many)
 
@@ -407,13 +395,7 @@ class Placer:
 
 
 class Move(msgspec.Struct, frozen=True):
-    """A file that is deleted at one path and appears at another.
-
-    Attributes:
-        source: The deletion.
-        take: The download.
-        chunks: Its packed chunk list.
-    """
+    """A file that is deleted at one path and appears at another, with its packed chunk list."""
 
     source: DeleteLocal
     take: Download

@@ -18,11 +18,7 @@ from aeorsync.folder.model.steps import Plan
 
 
 def respell_folders(work: PassContext, plan: Plan) -> bool:
-    """Rename folders of which only the spelling changes; return whether there were any. Blocking.
-
-    Raises:
-        DiskError: The disk refused.
-    """
+    """Rename folders of which only the spelling changes; return whether any were. Blocking."""
     gone = {
         step.path.casefold(): step.path for step in plan.remove if step.here.kind is Kind.DIRECTORY
     }

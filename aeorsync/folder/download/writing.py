@@ -65,10 +65,8 @@ class Writing:
     """A batch of files on its way into the folder. For one thread at a time.
 
     Attributes:
-        takes: The files.
         are_few: Whether each file is synced by itself. Else the caller syncs them all between
             `stage` and `place`, and again before anything is recorded.
-        done: The results so far.
     """
 
     def __init__(self, work: PassContext, placer: Placer, takes: Sequence[Download]) -> None:

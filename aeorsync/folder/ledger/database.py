@@ -95,7 +95,6 @@ class LedgerFile:
     """The database that `Ledger` is built on. Blocking; safe from any thread.
 
     Attributes:
-        path: The file.
         lock: Held during a transaction. Who keeps in memory what was read takes it, too, and so
             never shows what may still be undone.
         moment: Changes when all that was read before may be wrong.
@@ -104,9 +103,7 @@ class LedgerFile:
     def __init__(self, path: Path, *, only_reads: bool = False) -> None:
         """Open the file, and create it when it does not exist; its folder has to.
 
-        Args:
-            path: The file.
-            only_reads: Whether it is another pair's, which is neither created nor written.
+        With ``only_reads`` it is another pair's, which is neither created nor written.
 
         Raises:
             CorruptError: It is damaged, not a ledger, or of a later version. The user may move it
@@ -132,11 +129,7 @@ class LedgerFile:
             ) from error
 
     def require_file(self) -> None:
-        """Check that the file is still there, for what is written would be lost with this process.
-
-        Raises:
-            RecordsLostError: It was deleted or replaced.
-        """
+        """Raise if the file was deleted or replaced: what is written would be lost at the end."""
         with suppress(OSError):
             if self.path.stat().st_ino == self._inode:
                 return
@@ -181,9 +174,8 @@ class LedgerFile:
     def transaction(self, *, lasts: bool = True) -> Iterator[None]:
         """Write all changes of the block, or none; may be nested.
 
-        Args:
-            lasts: Whether they are durable on return, with all before them. Else a power cut may
-                undo them, and what came after them. The outermost block decides.
+        With ``lasts`` they are durable on return, with all before them. Else a power cut may undo
+        them, and what came after them. The outermost block decides.
 
         Raises:
             RecordsError: The disk refused; nothing was written.
@@ -226,12 +218,7 @@ class LedgerFile:
 
 
 def _open(path: Path, *, only_reads: bool) -> sqlite3.Connection:
-    """Open the file of a ledger, and create it when it does not exist; its writes are durable.
-
-    Raises:
-        CorruptError: A later version has written it.
-        DatabaseError: It is damaged or not a ledger, or the disk refused.
-    """
+    """Open the file of a ledger, and create it when it does not exist; its writes are durable."""
     db = sqlite3.connect(
         f"{path.absolute().as_uri()}?mode=ro" if only_reads else path,
         timeout=_BUSY_MS / 1000,

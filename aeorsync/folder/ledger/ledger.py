@@ -51,7 +51,6 @@ class Part(msgspec.Struct, frozen=True):
     """A download that was interrupted.
 
     Attributes:
-        path: Path that the file will have.
         temp: Name of the temporary file, in the folder of ``path``.
         content: Hash of the whole file.
         chunks: Packed list of all its chunks.
@@ -64,14 +63,9 @@ class Part(msgspec.Struct, frozen=True):
 
 
 class Ledger(LedgerFile):
-    """What both sides of one pair last agreed on.
-
-    Attributes:
-        journal: What else is to be remembered.
-    """
+    """What both sides of one pair last agreed on."""
 
     def __init__(self, path: Path, *, only_reads: bool = False) -> None:
-        """Open the file; see `LedgerFile`."""
         super().__init__(path, only_reads=only_reads)
         self.journal = Journal(self)
         self._numbers: OrderedDict[str, int] = OrderedDict()

@@ -37,14 +37,7 @@ class PairLock:
     """Held from `__init__` to `release`, or until the process ends in any way."""
 
     def __init__(self, path: Path) -> None:
-        """Take the lock.
-
-        Args:
-            path: A file beside the ledger; created when it does not exist.
-
-        Raises:
-            BusyError: Another process holds the lock.
-        """
+        """Take the lock on a file, which is created; `BusyError` if another process has it."""
         self._handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -77,9 +70,7 @@ class KeeperLock:
     def __init__(self, folder: Path, place: str) -> None:
         """Take the lock. Blocking.
 
-        Args:
-            folder: The synced folder.
-            place: Names the cluster and the path on it.
+        ``place`` names the cluster and the path on it.
 
         Raises:
             BusyError: Somebody keeps the folder equal to this place already.

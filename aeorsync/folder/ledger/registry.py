@@ -75,14 +75,9 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     """The last state of one folder. Times are milliseconds since the Unix epoch, 0 for never.
 
     Attributes:
-        local: The folder.
         url: The address by which the server was reached last.
-        path: The path on the server.
         cluster: Name of its cluster; empty while that is not known.
         addresses: All other addresses by which the cluster was reached.
-        profile: The login that was used.
-        direction: Which way changes travel.
-        state: The state in one word.
         reason: Why it is ``offline`` or ``stopped``, for the user.
         exit_code: Exit code of the process that stopped; 0 while it runs, or if it ended well.
         last_pass: When a pass ended that reached the server.
@@ -132,7 +127,6 @@ class FolderRecord:
     """The directory that holds what is known of one folder."""
 
     def __init__(self, folder: Path) -> None:
-        """Take its path; nothing is created yet."""
         self.folder = folder
 
     @property
@@ -141,11 +135,7 @@ class FolderRecord:
         return self.folder / "ledger.sqlite3"
 
     def make(self) -> None:
-        """Create the directory, for its owner only.
-
-        Raises:
-            OSError: The disk refuses.
-        """
+        """Create the directory, for its owner only."""
         durable.make_folders(self.folder, mode=_MODE)
 
     def read(self) -> Note | None:
@@ -156,11 +146,7 @@ class FolderRecord:
             return None
 
     def write(self, note: Note) -> None:
-        """Replace the note. On a full disk it lists only as much as the last one has room for.
-
-        Raises:
-            OSError: The disk refuses.
-        """
+        """Replace the note. On a full disk it lists only as much as the last one has room for."""
         try:
             durable.write_once(self.folder / _NOTE, msgspec.json.encode(note))
         except OSError as error:
@@ -186,9 +172,7 @@ class FolderRecord:
     def forget(self) -> None:
         """Delete all that is known of the folder; the folder itself stays as it is.
 
-        Raises:
-            BusyError: A process syncs the folder.
-            OSError: The disk refuses.
+        Raises `BusyError` while a process syncs it.
         """
         lock = PairLock(lock_of(self.ledger))
         try:
@@ -238,7 +222,6 @@ class FolderRegistry:
     """The records of all folders that this user ever synced on this machine."""
 
     def __init__(self, home: Path) -> None:
-        """Take the directory for state, which need not exist."""
         self._home = home / "folders"
 
     def place(self, local: Path, url: str, path: str) -> FolderRecord:
@@ -249,12 +232,8 @@ class FolderRegistry:
     def new(self, local: Path, name: str, path: str) -> FolderRecord:
         """Return a new record for a folder; the same arguments give the same one.
 
-        But if the folder that was there has another path now, its record stays.
-
-        Args:
-            local: The folder.
-            name: Name of the cluster, or the address of a server that does not name it.
-            path: The path on the server.
+        But if the folder that was there has another path now, its record stays. ``name`` is that
+        of the cluster, or the address of a server that does not name it.
         """
         three = "\0".join((str(local), name, path)).encode(errors="surrogateescape")
         while True:

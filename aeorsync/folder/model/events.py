@@ -114,7 +114,6 @@ class Conflicted(msgspec.Struct, frozen=True):
     """A path has several versions; readers see one of them.
 
     Attributes:
-        path: The path.
         copies: Files beside it that show the other versions; a deletion has no copy.
     """
 
@@ -140,7 +139,6 @@ class Problem(msgspec.Struct, frozen=True):
 
     Attributes:
         path: The path; empty for the folder as a whole.
-        why: The kind of problem.
         message: What happened, what was kept, what to do.
     """
 
@@ -179,14 +177,10 @@ class Outcome(msgspec.Struct, frozen=True):
     Attributes:
         uploaded: Files, symlinks and folders that were uploaded.
         downloaded: Files, symlinks and folders that were downloaded.
-        deleted_local: Paths deleted in the folder.
-        deleted_remote: Paths deleted on the server.
         moved: Those of all these paths whose content did not travel.
         conflicts: Paths that have several versions now.
-        problems: Paths that could not be made equal.
         bytes_sent: Bytes of chunks that travelled to the server, compressed.
         bytes_received: Bytes of chunks that came from the server, compressed.
-        seconds: How long the pass took.
         is_dry: Whether nothing was changed; then the counts are what would have been done.
     """
 
@@ -231,8 +225,6 @@ class Late(msgspec.Struct, frozen=True):
     """A path that is not equal on both sides yet.
 
     Attributes:
-        path: The path.
-        why: It is being sent or fetched, or a program is writing to it.
         done: Bytes that have travelled.
         size: Bytes of the file; 0 while that is not known.
     """

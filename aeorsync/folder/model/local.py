@@ -44,7 +44,6 @@ class Fingerprint(NamedTuple):
     """How an entry looks from outside.
 
     Attributes:
-        kind: File, symlink or folder.
         size: Bytes of a file, or of a symlink's target.
         mtime_ns: When its content changed, in nanoseconds since the Unix epoch; see
             `nearest_time`.
@@ -127,7 +126,6 @@ class Content(NamedTuple):
 
     Attributes:
         hash: Hash of the whole file (`core.hashing.content_hash`).
-        size: Bytes.
         chunks: Its chunks in file order, packed; see `REFERENCE`.
     """
 
@@ -238,11 +236,8 @@ class Found(msgspec.Struct, frozen=True):
     """A path that is not as agreed.
 
     Attributes:
-        path: The path.
         fingerprint: How it looks now; None when it is gone.
         was: What was agreed; None for a new path.
-        content: Content of a file.
-        target: Target of a symlink.
         copy: The conflict copy that was at the path, if it was one.
         is_racy: Whether the state recorded of it has to be `Agreed.is_racy`.
         is_unread: Whether the file certainly has another content than agreed, and is read only
@@ -300,7 +295,6 @@ class Trouble(msgspec.Struct, frozen=True):
 
     Attributes:
         path: The path, fit for print; empty for the folder as a whole.
-        flaw: The kind of problem.
         message: What happened, what was kept, what to do.
     """
 

@@ -25,23 +25,14 @@ _ALL: Final = 100
 
 
 class DeleteLimit(msgspec.Struct, frozen=True):
-    """How much a pass may delete on one side.
-
-    Attributes:
-        number: Paths, or percent of the agreed ones.
-        is_percent: Whether it is a percentage.
-    """
+    """How much a pass may delete on one side: so many paths, or percent of the agreed ones."""
 
     number: int = 50
     is_percent: bool = True
 
     @classmethod
     def parse(cls, text: str) -> "DeleteLimit":
-        """Read a limit that the user wrote.
-
-        Raises:
-            BadRequestError: It is neither a number nor 0% to 100%.
-        """
+        """Read a limit that the user wrote."""
         found = _LIMIT.match(text.strip())
         if found is None or (found[2] and int(found[1]) > _ALL):
             raise BadRequestError(f"{text!r} is no limit: write a number, or a percentage")
@@ -68,12 +59,10 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     """What the user chose.
 
     Attributes:
-        direction: Which way changes travel.
         include: Patterns in gitignore syntax; if there are any, only what matches takes part.
         exclude: Patterns in gitignore syntax of what takes no part, besides `.aeorsyncignore`.
         delete_local: Whether a path that is deleted on the server is deleted here.
         delete_remote: Whether a path that is deleted here is deleted on the server.
-        max_delete: How much a pass may delete; see the top of this module.
         dry_run: Whether to report what would be done, and change nothing.
         rescan_s: While watching, seconds between scans of the whole folder.
         debounce_s: While watching, seconds for which a burst of local changes is collected.

@@ -50,10 +50,6 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     Attributes:
         kind: A `Kind`, as an int.
         content: Hash of a file; target of a symlink in UTF-8; empty for a folder.
-        size: Bytes of a file.
-        chunks: Chunks of a file.
-        executable: Whether a file may be run.
-        mtime_ns: When its content changed.
         base: ETag that covers just this version; empty for a folder.
         version: Id of this version; empty for a folder.
         losers: The versions in conflict with it.

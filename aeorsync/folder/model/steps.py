@@ -23,8 +23,6 @@ class Download(NamedTuple):
     """Download what the server has.
 
     Attributes:
-        path: Where.
-        told: What the server has. For large files, the chunk list is read from the ledger later.
         here: What is there now, and is replaced.
         was: What was agreed.
         held: Content of the file that is there now.
@@ -46,10 +44,6 @@ class Upload(NamedTuple):
     """Upload what the folder has.
 
     Attributes:
-        path: Where.
-        here: How the entry looks.
-        content: Content of a file.
-        target: Target of a symlink.
         base: ETag of the version that the change is based on, as in `wire.blobs`.
         was: What was agreed.
         is_conflict: Whether the server will have two versions.
@@ -82,13 +76,7 @@ class DeleteLocal(NamedTuple):
 
 
 class DeleteRemote(NamedTuple):
-    """Delete a path on the server.
-
-    Attributes:
-        path: Where.
-        was: What was agreed.
-        base: ETag of the version to delete, as in `wire.blobs`.
-    """
+    """Delete the version on the server whose ETag is ``base``, as in `wire.blobs`."""
 
     path: str
     was: Agreed
@@ -119,12 +107,9 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
     is_new: bool = False
 
     def agreed(self, base: str, version: str, *, is_racy: bool = True) -> Agreed | None:
-        """Return the agreed state; None for a deletion.
+        """Return the agreed state with the server's ETag and version; None for a deletion.
 
-        Args:
-            base: ETag from the server.
-            version: Id from the server.
-            is_racy: Whether the file may have changed since, and is read again.
+        With ``is_racy`` the file may have changed since, and is read again.
         """
         if self.look is None:
             return None

@@ -37,12 +37,7 @@ from aeorsync.wire.sync import DiffReply
 
 
 class _PageNews(msgspec.Struct, frozen=True):
-    """What a page reports.
-
-    Attributes:
-        paths: All paths in it.
-        news: Those that are not as agreed.
-    """
+    """All paths in a page, and those that are not as agreed."""
 
     paths: list[str]
     news: list[str]
@@ -52,14 +47,7 @@ class Observer:
     """Reads the server's changes once."""
 
     def __init__(self, work: PassContext, conflicted: set[str], *, sends: bool) -> None:
-        """Prepare.
-
-        Args:
-            work: The pass.
-            conflicted: Paths that are known to be in conflict.
-            sends: Whether this folder uploads, and can send again what a server forgot; else the
-                user decides.
-        """
+        """With ``sends`` the folder can send again what a server forgot; else the user decides."""
         self._sends = sends
         self._work = work
         self._ledger = work.ledger
@@ -146,11 +134,8 @@ class Observer:
     ) -> "_PageNews":
         """Store what a page reports.
 
-        Args:
-            page: The page.
-            is_new: Whether nothing was agreed yet.
-            is_doubtful: Whether another server than before may have listed it.
-            resumes: Whether a pass that breaks off can go on after it.
+        ``is_new``: nothing was agreed yet. ``is_doubtful``: another server than before may have
+        listed it. ``resumes``: a pass that breaks off can go on after it.
         """
         found = remote.read_page(page, self._work.scope)
         news: dict[str, bytes] = {}

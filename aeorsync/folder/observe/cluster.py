@@ -38,12 +38,6 @@ async def is_known_by(server: Server, scope: Scope, ledger: Path, name: str) -> 
     """Whether a server can read the ETags of a ledger that has no cluster; if so, store its name.
 
     So a ledger from before clusters had names is recognised, also at another address.
-
-    Args:
-        server: The server to ask.
-        scope: The path on the server.
-        ledger: The file of the ledger.
-        name: What the server calls its cluster.
     """
     held = await bridge.run(_some_held, ledger)
     if not held:
@@ -78,9 +72,7 @@ class ClusterMatch(Enum):
 async def recognise(work: PassContext, name: str) -> ClusterMatch:
     """Compare the cluster that answers with the one agreed with.
 
-    Args:
-        work: The pass.
-        name: What the server calls its cluster; empty from an old one.
+    ``name`` is what the server calls its cluster; empty from an old one.
 
     Raises:
         OtherClusterError: It is another one; nothing was changed.

@@ -37,11 +37,7 @@ def set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
 
 
 async def look_again(work: PassContext) -> None:
-    """Ask which paths are still out of sight; the others take part again.
-
-    Raises:
-        AeorError: The server cannot be reached.
-    """
+    """Ask which paths are still out of sight; the others take part again."""
     aside = await bridge.run(work.ledger.journal.hidden.all)
     if not aside:
         return

@@ -111,10 +111,8 @@ def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dic
 
     Older clients have sent such folders. They are not fetched, since they hold keys.
 
-    Args:
-        ledger: Has all changes of the server that wait; what is not fetched stays there.
-        news: Some of these changes, by their paths.
-        is_all: Whether these are all.
+    ``news`` are some of the changes that wait in the ledger, or with ``is_all`` all of them. What
+    is not fetched stays there.
     """
     found: dict[str, str] = {}
     for folder in sorted(local.folders_above(news)):

@@ -42,7 +42,6 @@ class Renewal(msgspec.Struct, frozen=True):
     """What a pass has to forget before it begins.
 
     Attributes:
-        age: How the folder compares with its records.
         sends: Whether deletions made here travel from now on.
         takes: Whether deletions on the server are followed from now on.
     """
@@ -86,10 +85,7 @@ def deletions(options: Options) -> str:
 def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[Found]) -> None:
     """Forget what cannot be relied on. Blocking.
 
-    Args:
-        ledger: What was agreed.
-        renewal: What has happened.
-        founds: All that is not here as it was agreed.
+    ``founds`` is all that is not here as it was agreed.
     """
     is_old = renewal.age is not Age.SAME
     known = [found for found in founds if found.was is not None or found.copy is not None]
@@ -121,17 +117,11 @@ async def recall(
 ) -> dict[str, bytes]:
     """Agree on files of which the server knows that they are older than what it has.
 
-    Args:
-        work: The pass.
-        founds: What is not as agreed. Older files are taken out, and what was read is kept.
-        waiting: The server's changes that wait.
-        is_behind: Whether the folder or its records were put back.
+    These are taken out of ``founds``; what was read of the others is kept there. ``is_behind``
+    says that the folder or its records were put back.
 
     Returns:
         Changes that wait from now on: deletions that the server had no reason to tell.
-
-    Raises:
-        AeorError: The server cannot be reached.
     """
     if not founds:
         return {}
@@ -166,11 +156,8 @@ async def give_way(
 ) -> dict[str, bytes]:
     """Agree on files as they are here, so that what the server has there is the newer state.
 
-    Args:
-        work: The pass.
-        founds: What is not as agreed. The files are taken out, unless they changed again.
-        older: Their paths.
-        told: The paths at which a change of the server waits.
+    The ``older`` files are taken out of ``founds``, unless they changed again. ``told`` are the
+    paths at which a change of the server waits.
 
     Returns:
         Changes that wait from now on: deletions that the server had no reason to tell.
@@ -229,11 +216,8 @@ def _compare(
 ) -> tuple[dict[str, Content], set[str]]:
     """Read files; return their contents, and which of them the server shows now. Blocking.
 
-    Args:
-        work: The pass.
-        files: What the scan found of them.
-        about: The path at which the server has each of them, or had it.
-        shown: What it shows, where that is not as agreed.
+    ``about`` has the path at which the server has each of them, or had it; ``shown`` what it
+    shows, where that is not as agreed.
     """
     contents = _read(work, files)
     alike = set()
@@ -249,11 +233,7 @@ def _compare(
 async def _past(
     work: PassContext, contents: Mapping[str, Content], about: Mapping[str, str]
 ) -> set[str]:
-    """Return the files whose content the server once had at the path that they are about.
-
-    Raises:
-        AeorError: The server cannot be reached.
-    """
+    """Return the files whose content the server once had at the path that they are about."""
     found, left = set[str](), dict(contents)
     while left:
         # One request asks about one content of a path, which may have copies, too.

@@ -42,11 +42,7 @@ def forget(work: PassContext, op: str) -> None:
 
 
 async def hear(work: PassContext) -> None:
-    """Ask what became of commits without an answer; `PassContext.sent` keeps the unknown ones.
-
-    Raises:
-        AeorError: The server cannot be reached.
-    """
+    """Ask what became of commits without an answer; `PassContext.sent` keeps the unknown ones."""
     for op, rows in (await bridge.run(work.ledger.journal.sent.all)).items():
         try:
             reply = await work.server.committed(op)

@@ -88,11 +88,7 @@ def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None
 def forget(ledger: Ledger, root: SafeRoot) -> bool:
     """Forget the agreed state where another version may have been placed. Blocking.
 
-    Returns:
-        Whether there is such a path.
-
-    Raises:
-        UnavailableError: The disk refused the ledger; nothing was forgotten.
+    Returns whether there is such a path.
     """
     paths = ledger.journal.placing.all()
     if not paths:

@@ -64,10 +64,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
 async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> SeenAnswer:
     """Ask about all versions that the server's changes would delete, replace or bring back.
 
-    Args:
-        work: The pass.
-        waiting: Paths with the changes of the server that wait. Our own edits that the server does
-            not report are asked about, too (`PassContext.undone`).
+    Our own edits that the server does not report are asked about, too (`PassContext.undone`).
 
     Raises:
         UnavailableError: The server cannot say; it is too old.
@@ -176,8 +173,7 @@ def _has(shown: RemoteState | None, version: str) -> bool:
 def as_found(work: PassContext, path: str, agreed: Agreed, verdict: SeenAnswer) -> Found | None:
     """Read an entry again that is as agreed, so that it can be sent. Blocking.
 
-    Returns:
-        None: It is changing now; the next pass looks at it again.
+    Returns None if it is changing now; the next pass looks at it again.
     """
     look = agreed.fingerprint
     if path in verdict.ended:

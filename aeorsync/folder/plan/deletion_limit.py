@@ -61,7 +61,6 @@ class RecentDeletions:
     """
 
     def __init__(self, clock: WallClock) -> None:
-        """Begin with none."""
         self.allowed: set[str] = set()
         self._clock = clock
         self._counts: list[tuple[float, int, int]] = []
@@ -80,16 +79,9 @@ class RecentDeletions:
 
 
 def check_deletions(ledger: Ledger, options: Options, plan: Plan, unseen: Container[str]) -> None:
-    """Raise if a plan deletes too much. Blocking.
+    """Raise `MassDeletionError` if a plan deletes too much. Blocking.
 
-    Args:
-        ledger: What was agreed.
-        options: What the user allows.
-        plan: What would be done.
-        unseen: Paths whose version here the server has never seen.
-
-    Raises:
-        MassDeletionError: The plan deletes more than it may.
+    ``unseen`` are the paths whose version here the server has never seen.
     """
     limit, released = options.max_delete, _released(ledger)
     known = ledger.count() if plan.remove or plan.drop else 0
@@ -110,13 +102,6 @@ def hold_back(
     work: PassContext, lately: RecentDeletions, options: Options, plan: Plan, pass_: "Seen"
 ) -> None:
     """Remove deletions from a plan that are too many, or wait since an earlier pass. Blocking.
-
-    Args:
-        work: The pass; takes the problem to report.
-        lately: Recent deletions.
-        options: What the user allows.
-        plan: What would be done.
-        pass_: Where the pass looks, and what the server has never seen.
 
     Raises:
         MassDeletionError: The server may be another one than before: nothing at all is done.
@@ -153,12 +138,7 @@ def hold_back(
 
 
 class Seen(NamedTuple):
-    """Where a pass looks, and what the server has never seen.
-
-    Attributes:
-        unseen: Paths whose version here the server has never seen.
-        paths: Paths that the pass looks at; None for all.
-    """
+    """The paths whose version the server has never seen, and those looked at (None for all)."""
 
     unseen: Container[str]
     paths: Container[str] | None
@@ -182,11 +162,7 @@ def _released(ledger: Ledger) -> set[str]:
 
 
 def _require_trust(ledger: Ledger, options: Options, plan: Plan, unseen: Container[str]) -> None:
-    """Raise if a server that has never seen our versions would cost one of them. Blocking.
-
-    Raises:
-        MassDeletionError: It would.
-    """
+    """Raise if a server that has never seen our versions would cost one of them. Blocking."""
     if not ledger.journal.doubt:
         return
     if not options.max_delete.is_none:

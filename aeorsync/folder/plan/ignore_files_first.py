@@ -22,11 +22,9 @@ def has_new_rules(
 ) -> bool:
     """Whether ignore files changed, so that everything has to be compared anew first.
 
-    Args:
-        ledger: What was agreed; its cursor is removed when ignore files changed.
-        files: The ignore files that the scan has met (`Ignore.files`).
-        paths: The paths that were scanned; None for all.
-        is_anew: Whether the server lists everything in this pass, so that this is that comparison.
+    Then the cursor is removed. ``files`` are the ignore files that a scan of ``paths`` has met
+    (`Ignore.files`); None for all paths. With ``is_anew`` the server lists everything in this
+    pass, so this is that comparison.
     """
     journal = ledger.journal
     known = journal.ignore_files or {}

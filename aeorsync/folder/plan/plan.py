@@ -74,12 +74,6 @@ class Planner:
     """Makes a plan: `add_copy` for each changed copy, `add` for each path, then `finish`."""
 
     def __init__(self, policy: Policy, conflicted: Container[str] = ()) -> None:
-        """Begin.
-
-        Args:
-            policy: Which changes may travel, and which deletions.
-            conflicted: Paths that are known to be in conflict.
-        """
         self._policy = policy
         self._conflicted = conflicted
         self._deleted: set[tuple[str, str]] = set()
@@ -97,12 +91,9 @@ class Planner:
     ) -> None:
         """Plan what to do at a path.
 
-        Args:
-            path: The path.
-            agreed: What both sides last had.
-            found: How the disk differs from that; None if it does not.
-            reported: What the server has now, None for nothing; `UNTOLD` for what was agreed.
-            is_unseen: Whether the server has never seen what was agreed.
+        ``found`` is None if the disk is as agreed. ``reported`` is what the server has now: None
+        for nothing, `UNTOLD` for what was agreed. With ``is_unseen`` it has never seen what was
+        agreed.
         """
         if isinstance(reported, RemoteState) and reported.losers and program_files.is_note(path):
             reported = self._without_losers(path, reported)
@@ -230,13 +221,7 @@ def _was_deleted(
 
 
 class _Facts(NamedTuple):
-    """What is known about a path.
-
-    Attributes:
-        agreed: What both sides last had.
-        found: How the disk differs from that; None if it does not.
-        reported: What the server has, if it reported anything.
-    """
+    """What is known about a path; see `Planner.add`. ``reported`` is also None if untold."""
 
     agreed: Agreed | None
     found: Found | None

@@ -62,18 +62,9 @@ async def meet(
 ) -> list[tuple[str, bytes]]:
     """Let what is older give way, in each repository whose files cannot be merged one by one.
 
-    Args:
-        work: The pass.
-        founds: What is not as agreed. What gives way is taken out.
-        waiting: The server's changes that wait.
-        is_behind: Whether the folder or its records were put back.
-        writes: False for a dry run.
-
-    Returns:
-        The changes that this pass takes up.
-
-    Raises:
-        AeorError: The server cannot be reached.
+    Returns the changes of the server that this pass takes up. What gives way is taken out of
+    ``founds``. ``is_behind`` says that the folder or its records were put back; a dry run
+    ``writes`` nothing.
     """
     if not (founds and waiting):
         return waiting
@@ -229,11 +220,7 @@ class _Meeting:
         return texts
 
     async def _theirs(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the texts of those files that the server shows.
-
-        Raises:
-            DamagedError: It cannot give all of them.
-        """
+        """Return the texts of those files that the server shows; all, or `DamagedError`."""
         shown = {name: state for name in names if (state := self._shown(name))}
         if sum(state.size for state in shown.values()) > _MOST:
             raise DamagedError("its lists of branches are too large")

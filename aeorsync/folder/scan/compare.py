@@ -31,10 +31,7 @@ class Desk(msgspec.Struct):
     """What the comparisons of one scan share, and what they collect for the ledger.
 
     Attributes:
-        ledger: What was agreed.
-        clock: Tells which changes are so recent that the next scan has to look again.
         tell: Takes what has to be left out.
-        has_copies: Whether there are any conflict copies.
         defers: Whether files that certainly changed are left for the upload to read.
         fresh: Paths that look different though their content and times are as agreed: the new
             fingerprint, and whether it is racy.
@@ -73,14 +70,7 @@ class Comparison:
     """
 
     def __init__(self, desk: Desk, folder: Directory, rules: Ignore, since_ns: int) -> None:
-        """Prepare.
-
-        Args:
-            desk: What the comparisons of this scan share.
-            folder: The folder to compare, held open.
-            rules: Its ignore rules.
-            since_ns: When its listing began to be read.
-        """
+        """Take a folder that is held open; ``since_ns`` is when its listing began to be read."""
         self._desk = desk
         self._folder = folder
         self._rules = rules

@@ -84,7 +84,6 @@ class _Level(NamedTuple):
     """Patterns that hold in a folder and below.
 
     Attributes:
-        patterns: The patterns.
         inner: The path from the folder of the patterns to the folder in question, with a slash at
             its end.
     """
@@ -150,11 +149,7 @@ class Ignore(msgspec.Struct, frozen=True):
         exclude: Sequence[str] = (),
         tell: Callable[[Trouble], None] = lambda _: None,
     ) -> Self:
-        """Return the rules of the options; `enter_top` adds the ignore file of the top folder.
-
-        Raises:
-            BadRequestError: A pattern is not in gitignore syntax.
-        """
+        """Return the rules of the options; `enter_top` adds the ignore file of the top folder."""
         salt = content_hash(_MEANING + repr((tuple(include), tuple(exclude))).encode())
         return cls(
             salt=salt if include or exclude else b"",
@@ -302,8 +297,7 @@ def _level(texts: Sequence[str]) -> _Level | None:
 def _lines(body: str) -> list[str]:
     """Return the lines of an ignore file, empty ones in place of comments.
 
-    Raises:
-        BadRequestError: A line has a carriage return in it, as in files of old Macs.
+    Raises `BadRequestError` for a carriage return inside a line, as in files of old Macs.
     """
     lines = [line.removesuffix("\r") for line in body.split("\n")]
     for number, line in enumerate(lines, 1):
@@ -315,11 +309,7 @@ def _lines(body: str) -> list[str]:
 
 
 def _read(folder: Directory, name: str) -> bytes | None:
-    """Return the bytes of an ignore file; None when there is none.
-
-    Raises:
-        _UnclearError: It cannot be read, or not as a whole.
-    """
+    """Return the bytes of an ignore file; None when there is none."""
     try:
         handle = folder.open(name)
     except FileNotFoundError:

@@ -46,7 +46,6 @@ class Listing:
     __slots__ = ("broken", "folders", "looks", "others", "temps")
 
     def __init__(self) -> None:
-        """Begin empty."""
         self.folders: list[str] = []
         self.others: list[str] = []
         self.temps: list[str] = []
@@ -66,12 +65,7 @@ class Listing:
 def read(handle: int, known: Collection[str] | None = None) -> Listing:
     """List a folder that is held open.
 
-    Args:
-        handle: The folder.
-        known: Where the disk may list other names than it was given: those that it was given.
-
-    Raises:
-        OSError: The disk refused.
+    Where the disk may list other names than it was given, ``known`` are those that it was given.
     """
     found = Listing()
     folders, others = found.folders, found.others
@@ -106,10 +100,7 @@ def some(handle: int, names: Iterable[str]) -> Listing:
 def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     """Return the digest of a listing; keep the stats in it when they fit into one slice.
 
-    Args:
-        listing: What was read from the folder.
-        handle: The folder, held open.
-        salt: More that has to be the same for equal digests; empty for nothing.
+    ``salt`` is more that has to be the same for equal digests.
     """
     state = hasher().update(_joined(listing.folders))
     if len(listing.others) <= SLICE:

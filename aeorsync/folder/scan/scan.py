@@ -53,13 +53,7 @@ _OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class _Frame(msgspec.Struct):
-    """A folder on the way down.
-
-    Attributes:
-        folder: The folder; its handle is -1 where it is too deep to be held open.
-        rules: Its ignore rules.
-        rest: Names of the folders in it that were not visited yet.
-    """
+    """A folder on the way down."""
 
     folder: Directory
     rules: Ignore
@@ -84,16 +78,10 @@ class Scan:
         *,
         defers: bool = False,
     ) -> None:
-        """Prepare.
+        """Prepare; ``tell`` takes what has to be left out.
 
-        Args:
-            root: The folder.
-            ledger: What was agreed.
-            rules: The ignore rules of the options.
-            clock: Tells which changes are so recent that the next scan has to look again.
-            tell: Takes what has to be left out.
-            defers: Whether files that certainly changed are left unread, for the upload to read
-                them (`Found.is_unread`).
+        With ``defers``, files that certainly changed are left unread, for the upload to read them
+        (`Found.is_unread`).
         """
         self._root = root
         self._rules = rules
@@ -122,9 +110,7 @@ class Scan:
     def some(self, paths: Iterable[str]) -> Iterator[Found]:
         """Yield what is not as agreed at and below some paths; only these are looked at.
 
-        Raises:
-            RootGoneError: The folder does not exist (any more); what was yielded before is void.
-            UnavailableError: The disk refused the folder itself, or the ledger.
+        It raises as `all` does.
         """
         self._root.check()
         done: set[str] = set()

@@ -18,12 +18,6 @@ class Selection:
     """
 
     def __init__(self, root: SafeRoot, rules: Ignore) -> None:
-        """Prepare.
-
-        Args:
-            root: The folder.
-            rules: The ignore rules of the options.
-        """
         self._root = root
         self._rules = rules
         self._known: OrderedDict[str, Ignore | None] = OrderedDict()

@@ -86,10 +86,7 @@ class Batch(msgspec.Struct):
 def batches(plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads) -> Iterator[Batch]:
     """Yield the changes of a plan, commit by commit.
 
-    Args:
-        plan: What is to be done.
-        moves: The files that move; see `Plan.moves`.
-        large: Takes the files that are too large for a commit.
+    ``moves`` are those of `Plan.moves`; ``large`` takes the files that are too large for a commit.
     """
     batch, room = Batch(), large.portion()
     for change in _changes(plan, moves, large):
@@ -148,14 +145,10 @@ def _is_below(path: str, folders: list[str]) -> bool:
 def request(
     batch: Batch, scope: Scope, op: str, since: str | None, modes: Mapping[str, int] | None
 ) -> CommitRequest:
-    """Return the request that commits a batch.
+    """Return the request that commits a batch, of which all files were read.
 
-    Args:
-        batch: The changes; all files were read.
-        scope: The path on the server.
-        op: Name of the commit.
-        since: The cursor; None to have the server report this commit like any other change.
-        modes: Permission bits of its files and folders (`chunk_reader.modes_of`).
+    ``since`` is the cursor; None to have the server report this commit like any other change.
+    ``modes`` are the permission bits (`file_content.modes_of`).
     """
     absolute = scope.absolute
     bits = modes or {}

@@ -58,9 +58,7 @@ _SOME: Final = 32
 def upload(work: PassContext, give: Upload) -> "LargeUpload":
     """Prepare to send the chunks of a large file.
 
-    Args:
-        work: The context of this transfer alone: its tally counts the bytes sent.
-        give: The file.
+    ``work`` is the context of this transfer alone: it counts the bytes sent.
     """
     return (
         NewUpload(work, give) if give.is_unread and give.was is None else LargeUpload(work, give)
@@ -70,15 +68,8 @@ def upload(work: PassContext, give: Upload) -> "LargeUpload":
 async def send_file(work: PassContext, give: Upload, *, at_once: bool = False) -> None:
     """Send the chunks that the server lacks of a file that was read before.
 
-    Args:
-        work: The pass.
-        give: The file.
-        at_once: Whether the chunks are durable on return, for a caller that does not send again
-            what a commit misses.
-
-    Raises:
-        StaleError: The file has changed.
-        AeorError: The server cannot be reached, or refuses.
+    With ``at_once`` they are durable on return, for a caller that does not send again what a
+    commit misses. Raises `StaleError` if the file has changed.
     """
     sending = LargeUpload(work, give, at_once=at_once)
 
@@ -200,12 +191,7 @@ class NewUpload(LargeUpload):
         return True
 
     async def finish(self) -> None:
-        """Check that the file still holds what was read, or begins with it.
-
-        Raises:
-            StaleError: It does not.
-            AeorError: It cannot be read.
-        """
+        """Raise `StaleError` unless the file still holds what was read, or begins with it."""
         if self._reader is not None:
             content = await bridge.run(self._reader.end)
             self.give = self.give._replace(content=content, is_unread=False)
@@ -233,11 +219,7 @@ class NewUpload(LargeUpload):
 
 
 class _Reader:
-    """Reads a file piece by piece. Blocking; for one thread at a time.
-
-    Attributes:
-        size: Bytes of the chunks so far.
-    """
+    """Reads a file piece by piece, ``size`` bytes so far. Blocking; for one thread at a time."""
 
     def __init__(self, work: PassContext, give: Upload) -> None:
         self.size = 0
@@ -253,11 +235,7 @@ class _Reader:
         self._chunks = self._cutting.chunks()
 
     def window(self, limit: int) -> "dict[bytes, memoryview | bytes]":
-        """Return the next chunks, about ``limit`` bytes, without those that came before.
-
-        Raises:
-            StaleError: The file is gone, or shorter than it was.
-        """
+        """Return the next chunks, about ``limit`` bytes, without those that came before."""
         found: dict[bytes, memoryview | bytes] = {}
         stop = self.size + limit
         with disk_errors(self._give.path):
@@ -275,11 +253,7 @@ class _Reader:
         return found
 
     def end(self) -> Content:
-        """Return the content that was read, if the file still has it.
-
-        Raises:
-            StaleError: It has changed.
-        """
+        """Return the content that was read, if the file still has it."""
         content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
         with disk_errors(self._give.path):
             here = self._give.here
@@ -330,7 +304,6 @@ class LargeUploads:
     """
 
     def __init__(self, work: PassContext, gauge: ProgressCount) -> None:
-        """Begin empty; the gauge leaves out what travels beside the pass."""
         self.there: dict[str, LargeUpload] = {}
         self.untouched: dict[str, Agreed | None] = {}
         self._work = work

@@ -72,11 +72,7 @@ class Feed:
     """Delivers events of inotify."""
 
     def __init__(self, root: SafeRoot, rules: Callable[[], Skip]) -> None:
-        """Prepare.
-
-        Args:
-            root: The folder.
-            rules: Reads which paths take no part now; called in the thread of `run`.
+        """Prepare; ``rules`` reads which paths take no part now, in the thread of `run`.
 
         Raises:
             OSError: The user has too many inotify instances, or the system has no inotify.

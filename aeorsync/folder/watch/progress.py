@@ -44,11 +44,8 @@ class ProgressMeter:
     ) -> None:
         """Prepare.
 
-        Args:
-            traffic: Large files on their way.
-            report: Takes the events.
-            reasons: The paths that wait for a pass, where the folder is watched.
-            written: Returns the paths that a program is writing to just now.
+        Where the folder is watched, ``reasons`` are the paths that wait for a pass, and
+        ``written`` returns those that a program is writing to just now.
         """
         self._traffic = traffic
         self._report = report

@@ -48,7 +48,6 @@ class Reasons:
     """
 
     def __init__(self, rung: asyncio.Event | None = None) -> None:
-        """Begin with no reason."""
         self.rung = asyncio.Event() if rung is None else rung
         self.urgency = Urgency()
         self._is_full = False
@@ -88,12 +87,7 @@ class Reasons:
         self.rung.set()
 
     def remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
-        """Take a change on the server.
-
-        Args:
-            paths: Where; None if the server does not say.
-            root_hash: What it led to; empty if the server does not say.
-        """
+        """Take a change on the server: where, and what it led to, as far as the server says."""
         if root_hash:
             self._told = root_hash
         else:
@@ -114,11 +108,8 @@ class Reasons:
     def ended(self, rest: Rest, tries: Mapping[str, int], now: float, *, is_much: bool) -> None:
         """Take what a pass has left.
 
-        Args:
-            rest: What is left.
-            tries: In how many passes in a row paths have changed.
-            now: The time.
-            is_much: Whether the pass has changed much: reading the server's report takes a while.
+        ``tries`` says in how many passes in a row paths have changed. If the pass has changed
+        much, reading the server's report takes a while.
         """
         self._known = rest.root_hash
         self._is_full |= rest.is_all
@@ -148,9 +139,7 @@ class Reasons:
 
         What has just changed comes first, then what earlier passes left.
 
-        Args:
-            now: The time.
-            has_arrived: Whether a large file has arrived.
+        ``has_arrived`` says that a large file has.
         """
         due = [path for path, at in self._later.items() if at <= now]
         for path in due:

@@ -51,12 +51,7 @@ _LIMITED: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Changed:
-    """What may have changed.
-
-    Attributes:
-        paths: Changed paths; a folder stands for all that is in it.
-        is_everything: Whether anything may have changed.
-    """
+    """What may have changed: some paths, a folder standing for all that is in it, or anything."""
 
     paths: frozenset[str] = frozenset()
     is_everything: bool = False
@@ -90,14 +85,10 @@ class Watch:
         tell: Callable[[Trouble], None],
         pace: Pace | None = None,
     ) -> None:
-        """Prepare.
+        """Prepare; ``tell`` takes what cannot be watched, in the loop.
 
-        Args:
-            root: The folder.
-            rules: Reads which paths take no part now; called in another thread, again whenever an
-                ignore file changed.
-            tell: Takes what cannot be watched, in the loop.
-            pace: How long to wait.
+        ``rules`` reads which paths take no part now. It is called in another thread, again
+        whenever an ignore file changed.
         """
         self._root = root
         self._rules = rules
