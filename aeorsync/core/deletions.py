@@ -7,7 +7,7 @@ of this holds. Else it is *not seen*: nothing goes, and what is there counts as 
     place      it is missing where it was seen before. Where a folder, a disk in it, its records or
                the server is another one, or was put back, the client forgets what was agreed
                (`folder.observe`), and what is not agreed is never missing
-    question   everything there was read, and the name itself was asked for (`folder.scan.compare`)
+    question   everything there was read, and the name itself was asked for (`folder.scan.scan`)
     version    what would go on the server is the very version that was here, not one like it
 
 `folder.plan` asks `is_deletion` before it deletes anything on a server. Whoever deletes a conflict

@@ -12,8 +12,7 @@ from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, Why
 from aeorsync.folder.model.local import Agreed
-from aeorsync.folder.model.remote import Scope
-from aeorsync.folder.model.server import Server
+from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.model.steps import Sent
 from aeorsync.folder.transfers import Line, Traffic
 from aeorsync.wire.blobs import CommitReply
@@ -134,7 +133,7 @@ class PassContext(msgspec.Struct):
         shows: Paths whose conflict copies are written at the end of the pass; until then the
             server's change of the path stays in the ledger.
         reborn: Paths that were gone on both sides, and that the server shows again.
-        sent: Changes that were committed without an answer, by path (`observe.unanswered`).
+        sent: Changes that were committed without an answer, by path (`observe.interrupted`).
         recognised: Paths at which the server shows such a change after all; they may have been
             scanned before that was known.
         placed: What an earlier run downloaded and did not record; the scan records it.

@@ -29,9 +29,8 @@ from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import AeorError, OtherFolderError, StartupError, UntrustedError
 from aeorsync.folder.context import MAX_TRIES, PassStats, Rest, Urgency
-from aeorsync.folder.disk import generation, identity, names
-from aeorsync.folder.disk.disk_clock import DiskClock
-from aeorsync.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.folder.disk import identity, names
+from aeorsync.folder.disk.root import DiskClock, RootGoneError, SafeRoot
 from aeorsync.folder.ledger.database import RecordsError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_of
@@ -51,15 +50,14 @@ from aeorsync.folder.model.events import (
     silent,
 )
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import Scope
-from aeorsync.folder.model.server import Server
+from aeorsync.folder.model.remote import Scope, Server
+from aeorsync.folder.observe import renewal
 from aeorsync.folder.observe.renewal import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError, RecentDeletions
 from aeorsync.folder.sync_pass import LookScope, Pair, Pass
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import ProgressMeter
-from aeorsync.folder.watch.reasons import Reasons
-from aeorsync.folder.watch.triggers import hear_folder, hear_server, watch_over
+from aeorsync.folder.watch.reasons import Reasons, hear_folder, hear_server, watch_over
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.backoff import backoff
@@ -368,7 +366,7 @@ class FolderSync:
             return
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
-                generation.grow(pair.root, pair.ledger, key)
+                renewal.grow_generation(pair.root, pair.ledger, key)
                 pair.has_grown, self._grew_at = True, self._clock.monotonic()
 
     # Opening

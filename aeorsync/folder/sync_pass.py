@@ -9,6 +9,9 @@
 Left to the next pass are paths that changed meanwhile, the server's report of what was committed,
 and large files that travel beside the passes (`transfers`). An interrupted pass can be repeated:
 the ledger knows what the server reported and what both sides agreed on.
+
+The scan leaves files unread that certainly changed. The pass reads those whose content the plan
+has to know, and keeps only the hashes: the upload reads the files again.
 """
 
 import asyncio
@@ -20,28 +23,33 @@ from msgspec.structs import replace
 
 from aeorsync.core.reconcile import Direction, Policy
 from aeorsync.core.versions import Kind
-from aeorsync.folder.conflicts.edited_copies import push_edits
-from aeorsync.folder.conflicts.write_copies import show, take_up
+from aeorsync.errors import StaleError
+from aeorsync.folder.conflicts import push_edits, show, take_up
 from aeorsync.folder.context import PassContext, PassStats, Rest, Urgency
-from aeorsync.folder.disk import generation, identity
-from aeorsync.folder.disk.generation import Age
+from aeorsync.folder.disk import identity
+from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.leftovers import end_needless, sweep
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.placing import Placer
+from aeorsync.folder.download.placing import Placer, respell_folders
 from aeorsync.folder.download.pull import pull
-from aeorsync.folder.download.respelling import respell_folders
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Act, Noted, Planned, Problem, Report, Why
-from aeorsync.folder.model.local import Agreed, Found, Trouble
+from aeorsync.folder.model.local import Agreed, Content, Found, Trouble
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import RemoteState, Scope
-from aeorsync.folder.model.server import Server
+from aeorsync.folder.model.remote import RemoteState, Scope, Server
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe import hidden, places, renewal, stand_ins, unanswered, unfinished
+from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
 from aeorsync.folder.observe.changes import Observer
-from aeorsync.folder.observe.unseen import SeenAnswer, as_found, judge
-from aeorsync.folder.plan import deferred_reads, ignore_files_first, repositories
+from aeorsync.folder.observe.renewal import Age
+from aeorsync.folder.observe.unseen import (
+    SeenAnswer,
+    as_found,
+    judge,
+    look_at_hidden,
+    withhold_hidden,
+)
+from aeorsync.folder.plan import ignore_files_first, repositories
 from aeorsync.folder.plan.deletion_limit import (
     MassDeletionError,
     RecentDeletions,
@@ -50,9 +58,8 @@ from aeorsync.folder.plan.deletion_limit import (
     hold_back,
 )
 from aeorsync.folder.plan.plan import UNTOLD, Planner
-from aeorsync.folder.scan.ignore import Ignore
+from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import Scan
-from aeorsync.folder.scan.selection import Selection
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.upload.push import push
 from aeorsync.runtime import bridge
@@ -197,7 +204,7 @@ class Pass:
         plan = await bridge.run(self._plan, founds, waiting, verdict)
         await self._tell_troubles()
         if plan.drop:
-            await bridge.run(deferred_reads.read_moved, self._work.root, plan)
+            await bridge.run(read_moved, self._work.root, plan)
         if self._options.dry_run:
             _only_tell(self._work, plan)
         elif bool(plan.remove) and await bridge.run(respell_folders, self._work, plan):
@@ -216,11 +223,11 @@ class Pass:
         if not self._look.remote:
             return await bridge.run(self._scan), set()
         # Before the scan, which compares the disk with the agreed state.
-        await unanswered.hear(self._work)
+        await interrupted.ask_about_commits(self._work)
         if self._look.paths is None:
-            await hidden.look_again(self._work)
+            await look_at_hidden(self._work)
         if (self._look.waiting or not self._pair.swept) and not self._options.dry_run:
-            self._work.placed = await bridge.run(unfinished.recognise, self._work)
+            self._work.placed = await bridge.run(interrupted.find_placed, self._work)
         sends = self._options.direction is not Direction.PULL
         observer = Observer(self._work, self._conflicted, sends=sends)
         observing = asyncio.create_task(observer.run())
@@ -351,7 +358,7 @@ class Pass:
     def _renew(self) -> None:
         pair, ledger = self._pair, self._ledger
         key = renewal.generation_key(ledger, pair.scope)
-        age = generation.compare(pair.root, ledger, key) if key else Age.SAME
+        age = renewal.age_of(pair.root, ledger, key) if key else Age.SAME
         needed = renewal.find_out(ledger, self._options, age)
         if needed.is_needed:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
@@ -411,7 +418,7 @@ class Pass:
         placed = self._work.placed
         if placed:
             self._ledger.record(placed.items())
-        if unfinished.forget(self._ledger, pair.root) or is_swept or placed:
+        if interrupted.forget_replaced(self._ledger, pair.root) or is_swept or placed:
             _, found = self._run_scan()
         return found
 
@@ -463,7 +470,7 @@ class Pass:
         aside = verdict.late | verdict.hidden
         waiting = [(path, row) for path, row in waiting if path not in aside]
         left = self._postpone_recognised(founds)
-        left |= deferred_reads.read_told(self._work, founds, waiting) | verdict.stands
+        left |= read_told(self._work, founds, waiting) | verdict.stands
         copies = {path: found.copy for path, found in founds.items() if found.copy is not None}
         for path, copy in copies.items():
             planner.add_copy(founds.pop(path), copy)
@@ -528,7 +535,7 @@ class Pass:
             self._ledger.journal.cursor = None
             self._work.rest.is_all = True
         if plan.give:
-            hidden.withhold(self._work, plan)
+            withhold_hidden(self._work, plan)
         return plan
 
     def _agreed_at(self, path: str, found: Found | None) -> Agreed | None:
@@ -570,3 +577,54 @@ def _only_tell(work: PassContext, plan: Plan) -> None:
     tally.uploaded += len(plan.give)
     tally.deleted_local += len(plan.remove)
     tally.deleted_remote += len(plan.drop)
+
+
+def read_told(
+    work: PassContext, founds: dict[str, Found], waiting: list[tuple[str, bytes]]
+) -> frozenset[str]:
+    """Read those files at whose paths the server reports a change. Blocking.
+
+    Returns:
+        Paths of the files that changed meanwhile, or could not be read.
+    """
+    some = {
+        path: found.fingerprint
+        for path, _ in waiting
+        if (found := founds.get(path)) and found.is_unread and found.fingerprint
+    }
+    fresh = read_fresh(work.root, some, keeps=False)
+    for path, data in fresh.contents.items():
+        founds[path] = replace(founds[path], content=data, is_unread=False)
+    for path, error in fresh.spoiled.items():
+        del founds[path]
+        if isinstance(error, StaleError):
+            work.rest.again.add(path)
+        else:
+            work.trouble(path, Why.UNREADABLE, error.message)
+    return frozenset(fresh.spoiled)
+
+
+def read_moved(root: SafeRoot, plan: Plan) -> None:
+    """Read new files that may be deleted ones at another path: a move is no deletion. Blocking.
+
+    In a folder that was renamed each file looks as before, and is not read again: a program that
+    had written to it would have changed its ctime.
+    """
+    gone = {drop.was.fingerprint: drop.was for drop in plan.drop if drop.kind is Kind.FILE}
+    known = {
+        give.path: Content(was.content, give.here.size, was.chunks)
+        for give in plan.give
+        if give.is_unread and (was := gone.get(give.here)) and was.chunks and not was.is_racy
+    }
+    sizes = {look.size for look in gone}
+    some = {
+        give.path: give.here
+        for give in plan.give
+        if give.is_unread and give.path not in known and give.here.size in sizes
+    }
+    # A file that could not be read is reported when it is sent.
+    known |= read_fresh(root, some, keeps=False).contents
+    plan.give = [
+        give._replace(content=known[give.path], is_unread=False) if give.path in known else give
+        for give in plan.give
+    ]

@@ -14,10 +14,10 @@ import pytest
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.disk import generation
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Why
 from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.observe import renewal
 from aeorsync.folder.scan import listing
 from aeorsync.storage.maintenance.collector import Collector
 from tests.folder.test_local_state import drop
@@ -315,7 +315,7 @@ def test_a_disk_that_one_computer_sees_as_a_share_is_known_to_both(
                 with monkeypatch.context() as patch:
                     if number % 2:
                         patch.setattr("aeorsync.runtime.disk.mounts.kind", lambda _: "nfs4")
-                        patch.setattr(generation, "_ATTRIBUTE", "user.unseen.")
+                        patch.setattr(renewal, "_ATTRIBUTE", "user.unseen.")
                     await sync(disk)
                 assert {
                     name: disk.texts[name] for name in disk.texts if name[0] != "."

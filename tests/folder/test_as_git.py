@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
-from aeorsync.folder.scan.selection import Selection
+from aeorsync.folder.scan.ignore import FILE_NAME, Ignore, Selection
 
 SOME_NAMES = r"a b ab A B1 x.txt keep.log a.log logs sub [a] #x !y b- a] 1 a\b a* ? .a z"
 SOME_PIECES = r"""

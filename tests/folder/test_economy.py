@@ -24,7 +24,7 @@ from aeorsync.folder.model.local import NOWHERE, SURE_NS, Agreed, Found
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.transfers import Traffic
-from aeorsync.folder.upload import commits, large_files
+from aeorsync.folder.upload import large_files, push
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk import mounts
@@ -240,7 +240,7 @@ def test_a_moved_file_comes_and_goes_in_one_commit(
         a.write(f"before/f{number:02d}", f"text {number}")
     a.sync()
     (a.path / "before").rename(a.path / "after")
-    monkeypatch.setattr(commits, "MAX_CHANGES", 10)
+    monkeypatch.setattr(push, "MAX_CHANGES", 10)
     asked = counted(monkeypatch, SyncCalls, "commit")
     a.events.clear()
     assert a.sync().moved == 30
@@ -364,7 +364,7 @@ def test_a_commit_waits_for_the_ledger_once(person: Make, monkeypatch: pytest.Mo
         return whole(ledger, lasts=lasts)
 
     monkeypatch.setattr(Ledger, "transaction", count)
-    monkeypatch.setattr(commits, "MAX_CHANGES", 10)
+    monkeypatch.setattr(push, "MAX_CHANGES", 10)
     spent = []
     for count_of_commits in (2, 7):
         before = lasting
@@ -381,7 +381,7 @@ def test_a_commit_is_recorded_while_the_next_is_under_way_and_whatever_becomes_o
 ) -> None:
     a = person("a")
     a.sync()
-    monkeypatch.setattr(commits, "MAX_CHANGES", 10)
+    monkeypatch.setattr(push, "MAX_CHANGES", 10)
     for number in range(40):
         a.write(f"file{number:02}", "text")
     commit, record, close = SyncCalls.commit, PassContext.record_commit, Traffic.close
@@ -431,7 +431,7 @@ def test_commits_that_nobody_heard_of_are_asked_about_in_their_order(
     (a.path / "thing" / "inside").unlink()
     (a.path / "thing").rmdir()
     a.write("thing", "a file now")
-    monkeypatch.setattr(commits, "MAX_CHANGES", 1)
+    monkeypatch.setattr(push, "MAX_CHANGES", 1)
     falling = itertools.count(1 << 60, -1)
     monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
     sent, asked = list[str](), list[str]()
@@ -468,7 +468,7 @@ def test_of_what_was_sent_nothing_is_asked_unless_others_did_something(
     for who in (a, b):
         who.sync()
     asked = counted(monkeypatch, SyncCalls, "diff")
-    monkeypatch.setattr(commits, "MAX_CHANGES", 10)
+    monkeypatch.setattr(push, "MAX_CHANGES", 10)
     for number in range(40):
         a.write(f"file{number}", "text")
     assert (a.sync().uploaded, len(asked)) == (40, 1)

@@ -22,7 +22,7 @@ from aeorsync.folder.model.local import Agreed
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.model.remote import Scope
 from aeorsync.folder.model.steps import Download, Plan, Sent
-from aeorsync.folder.observe.cluster import OtherClusterError
+from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.sync_pass import LookScope, Pass

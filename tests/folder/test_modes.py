@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.disk.chunk_reader import modes_of
+from aeorsync.folder.disk.file_content import modes_of
 from aeorsync.folder.disk.root import SafeRoot
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced

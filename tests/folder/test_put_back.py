@@ -23,7 +23,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import Outcome
 from aeorsync.folder.model.options import DeleteLimit, Options
-from aeorsync.folder.observe.cluster import OtherClusterError
+from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from tests.api.conftest import NoMember

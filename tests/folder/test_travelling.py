@@ -12,8 +12,7 @@ import pytest
 from aeorsync import AsyncClient
 from aeorsync.client.calls.chunk_frames import Along
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.staging import Staged
+from aeorsync.folder.disk.directory import Directory, Staged
 from aeorsync.folder.model.events import Event, Outcome, PassEnded, PassStarted, Uploaded, Waiting
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.transfers import Traffic

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.folder.disk import directory, spelling
+from aeorsync.folder.disk import directory, names
 from aeorsync.runtime.disk import open_files, rename
 
 
@@ -51,7 +51,7 @@ def _fold(
     }
     folding_os = SimpleNamespace(**(vars(os) | folding))
     monkeypatch.setattr(directory, "os", folding_os)
-    monkeypatch.setattr(spelling, "os", folding_os)
+    monkeypatch.setattr(names, "os", folding_os)
     monkeypatch.setattr(open_files, "os", folding_os)
     monkeypatch.setattr(rename, "rename_new", to(rename.rename_new))
     monkeypatch.setattr(rename, "exchange", to(rename.exchange))

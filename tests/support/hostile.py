@@ -53,7 +53,7 @@ def a_page(*, full: bool = True, more: bool = False, root: str = "c1", **changes
 
 @dataclass
 class HostileServer:
-    """Speaks what a folder client needs of a server; see `aeorsync.folder.model.server`.
+    """Speaks what a folder client needs of a server; see `aeorsync.folder.model.remote`.
 
     Attributes:
         pages: What it tells, once; then nothing but what it was sent.

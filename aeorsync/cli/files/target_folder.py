@@ -26,8 +26,8 @@ from aeorsync.core.hashing import content_hash, hasher
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names, temp_names
-from aeorsync.folder.disk.chunk_reader import Holder
 from aeorsync.folder.disk.directory import Directory
+from aeorsync.folder.disk.file_content import Holder
 from aeorsync.folder.disk.leftovers import sweep
 from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger

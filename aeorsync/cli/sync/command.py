@@ -9,14 +9,20 @@
 This module has the arguments and the help; `cli.sync.keeper` does the work.
 """
 
+from collections.abc import Sequence
 from typing import Annotated, Final
 
+import msgspec
 import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import KeyOption, ProfileOption
-from aeorsync.cli.sync import folders
 from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.config import folders as table
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Exit
+from aeorsync.config.values import Given, parse_consistency
+from aeorsync.errors import StartupError
 
 _STATUS: Final = "status"
 _FORGET: Final = "forget"
@@ -143,7 +149,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
 
     aeorsync sync forget LOCAL drops what is known of a folder; its files stay.
     """
-    flags = folders.Flags(
+    flags = Flags(
         direction=direction,
         include=include,
         exclude=exclude,
@@ -154,7 +160,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         profile=profile,
         private=private,
     )
-    is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_ and flags == folders.Flags()
+    is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_ and flags == Flags()
     if is_word:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
         refuse_with_others(f"aeorsync sync {local}", {**others, "--config": config, "--key": key})
@@ -163,15 +169,72 @@ def sync(  # noqa: PLR0913  # one parameter a flag
 
         raise typer.Exit(show_status(remote, as_json=as_json))
     if is_word and local == _FORGET:
-        from aeorsync.cli.sync.forget import forget  # noqa: PLC0415  # loads the registry
+        from aeorsync.cli.sync.records import forget  # noqa: PLC0415  # loads the registry
 
         raise typer.Exit(forget(remote, as_json=as_json))
     if is_word:
-        from aeorsync.cli.sync.release import release  # noqa: PLC0415  # opens a ledger
+        from aeorsync.cli.sync.records import release  # noqa: PLC0415  # opens a ledger
 
         raise typer.Exit(release(remote, as_json=as_json))
     from aeorsync.cli.sync.keeper import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
-    chosen = folders.chosen(local, remote, flags, config=config, is_all=all_)
+    folders = _chosen(local, remote, flags, config=config, is_all=all_)
     how = SyncOptions(key=key, watch=watch, dry_run=dry_run, as_json=as_json, quiet=quiet)
-    raise typer.Exit(run(chosen, how))
+    raise typer.Exit(run(folders, how))
+
+
+class Flags(msgspec.Struct, frozen=True, kw_only=True):
+    """Flags of the command line about one folder; None for each that was not given."""
+
+    direction: str | None = None
+    include: Sequence[str] | None = None
+    exclude: Sequence[str] | None = None
+    max_delete: str | None = None
+    delete_local: bool | None = None
+    delete_remote: bool | None = None
+    consistency: str | None = None
+    profile: str | None = None
+    private: bool = False
+
+
+def _chosen(
+    local: str | None, remote: str | None, flags: Flags, *, config: str | None, is_all: bool
+) -> tuple[SyncFolder, ...]:
+    """Return the folders to sync; at least one."""
+    if not is_all:
+        if local is None or remote is None or config is not None:
+            text = "say LOCAL and REMOTE_URL, or --all; see aeorsync sync --help"
+            raise StartupError(text, Exit.USAGE)
+        return (named(local, remote, flags),)
+    if local is not None or flags != Flags():
+        text = "--all takes folders and their options from aeorsync.toml: say one or the other"
+        raise StartupError(text, Exit.USAGE)
+    return _configured(config)
+
+
+def named(local: str, remote: str, flags: Flags) -> SyncFolder:
+    """Return the folder that the command line names."""
+    level = flags.consistency
+    return SyncFolder(
+        local=table.parse_local(Given(local, "LOCAL")),
+        remote=table.parse_remote(Given(remote, "REMOTE_URL")),
+        profile=flags.profile,
+        private=flags.private,
+        direction=table.parse_direction(Given(flags.direction or "both", "--direction")),
+        include=table.parse_globs(flags.include or (), "--include"),
+        exclude=table.parse_globs(flags.exclude or (), "--exclude"),
+        max_delete=table.parse_max_delete(Given(flags.max_delete or "50%", "--max-delete")),
+        delete_local=flags.delete_local is not False,
+        delete_remote=flags.delete_remote is not False,
+        consistency=None if level is None else parse_consistency(Given(level, "--consistency")),
+    )
+
+
+def _configured(config: str | None) -> tuple[SyncFolder, ...]:
+    """Return the folders of ``aeorsync.toml``; at least one."""
+    file = table.find(config)
+    found = table.load(file) if file.exists() else ()
+    if not found:
+        text = "lists no folder" if file.exists() else "is not there; it lists the folders to sync"
+        raise StartupError(f"{file} {text}: write a [[sync]] table for each", Exit.CONFIG)
+    return found

@@ -9,6 +9,12 @@ reports the reason and the others go on. A keeper
 
 *Ctrl-C*, *SIGTERM* and a closed terminal cancel the keepers. They finish what they are writing;
 the next run does the rest. A second Ctrl-C ends the process at once.
+
+First a keeper finds its record. The agreed state of a folder belongs to a cluster
+(`folder.ledger.registry`). If the address was used for the folder before, the recorded cluster is
+taken: every answer about changes names the cluster again, and is checked
+(`folder.observe.changes`). For any other address, the server is asked before any record is opened.
+A folder that was renamed or moved, or goes by several names, keeps its record (`disk.identity`).
 """
 
 import asyncio
@@ -16,12 +22,12 @@ import re
 import signal
 import sqlite3
 import sys
-from collections.abc import Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 import uvloop
@@ -29,11 +35,8 @@ from msgspec.structs import replace
 
 from aeorsync.cli.output import hints
 from aeorsync.cli.output.confirm import agrees
-from aeorsync.cli.sync.cluster_lookup import look_up_cluster, patiently
-from aeorsync.cli.sync.lines import Screen
-from aeorsync.cli.sync.overlaps import refuse_overlaps
-from aeorsync.cli.sync.screen import screen_for
-from aeorsync.cli.sync.signs import put_sign, refuse_others
+from aeorsync.cli.sync.overlaps import put_sign, refuse_others, refuse_overlaps
+from aeorsync.cli.sync.screen import Screen, screen_for
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client.call import PATIENCE_S
 from aeorsync.client.folder_client import FolderClient
@@ -56,24 +59,30 @@ from aeorsync.errors import (
     UnconfirmedError,
     UntrustedError,
 )
+from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.database import RecordsError, RecordsLostError
 from aeorsync.folder.ledger.lock import KeeperLock
 from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, State
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Event, Outcome
+from aeorsync.folder.model.events import Event, Offline, Online, Outcome, Report
 from aeorsync.folder.model.options import DeleteLimit
-from aeorsync.folder.observe.cluster import OtherClusterError
+from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.observe.changes import OtherClusterError, is_known_by
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import FolderSync, Status
-from aeorsync.runtime import bridge
+from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.runtime.resources import keep_spare, search_seldom, share_arenas
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
+
+
+T = TypeVar("T")
 
 NO_LIMIT: Final = DeleteLimit(100)
 # The first match counts, because some of these classes are subclasses of others.
@@ -116,6 +125,8 @@ _WORST_FIRST: Final = (
     Exit.CONFLICTS,
     Exit.OK,
 )
+BASE_S: Final = 0.5
+CAP_S: Final = 60.0
 
 
 class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -481,3 +492,72 @@ def code_of(outcome: Outcome, status: Status) -> int:
     if outcome.failures:
         return Exit.PROBLEMS
     return Exit.CONFLICTS if status.conflicts or outcome.conflicts else Exit.OK
+
+
+async def look_up_cluster(
+    places: FolderRegistry,
+    folder: SyncFolder,
+    client: FolderClient,
+    report: Report,
+    *,
+    waits: bool,
+) -> tuple[FolderRecord, str]:
+    """Return the record of a folder and the name of its cluster, which old servers leave empty.
+
+    With ``waits`` it waits for a server that cannot be reached, and reports that.
+    """
+    url, path = folder.remote.url, folder.remote.path
+    known = await bridge.run(places.of, folder.local, path)
+    if not any(note.is_at(url) and place.ledger.exists() for place, note in known):
+        known = await bridge.run(_under_other_names, places, folder, known)
+    latest = next((one for one in known if one[1].is_at(url)), None)
+    # A record without a cluster was last written by an older version. It must not be ignored, so
+    # the server is asked whether the record is its own.
+    if latest is not None and latest[1].cluster:
+        return latest[0], latest[1].cluster
+    server = await patiently(client.blob_config, report, waits=waits)
+    names = server.cluster, *server.formerly
+    for place, note in known:
+        if note.cluster and server.cluster:
+            is_it = note.cluster in names
+        else:
+            is_it = note.is_at(url)
+            if server.cluster and place.ledger.exists() and not note.is_private:
+                is_it |= await is_known_by(client, Scope.of(path), place.ledger, server.cluster)
+        if is_it:
+            return place, server.cluster
+    return places.new(folder.local, server.cluster or url, path), server.cluster
+
+
+def _under_other_names(
+    places: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, Note]]
+) -> list[tuple[FolderRecord, Note]]:
+    """Return also the records that this folder has under other paths; these first."""
+    found = [
+        (place, note)
+        for place, note in places.all()
+        if note.path == folder.remote.path
+        and note.local != str(folder.local)
+        and place.ledger.exists()
+        and identity.is_under_another_name(place.ledger, Path(note.local), folder.local)
+    ]
+    return [*found, *known]
+
+
+async def patiently(ask: Callable[[], Awaitable[T]], report: Report, *, waits: bool) -> T:
+    """Ask the server; with ``waits`` again and again, as long as it cannot be reached."""
+    failures = 0
+    while True:
+        try:
+            reply = await ask()
+        except AeorError as error:
+            if not waits or not error.retry or isinstance(error, UntrustedError):
+                raise
+            failures += 1
+            pause = backoff(failures, BASE_S, CAP_S, randomness.fraction())
+            report(Offline(error.message, pause))
+            await asyncio.sleep(pause)
+        else:
+            if failures:
+                report(Online())
+            return reply

@@ -25,8 +25,8 @@ from rich.text import Text
 
 from aeorsync.cli.output.streams import write_nowhere
 from aeorsync.cli.sync import messages
-from aeorsync.cli.sync.lines import REDRAWS, LineScreen, Screen
 from aeorsync.cli.sync.messages import Words
+from aeorsync.cli.sync.screen import REDRAWS, LineScreen, Screen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Phase
 from aeorsync.runtime.redact import redact

@@ -6,23 +6,37 @@ the other has just copied. It does not matter who started them, or when. These g
     paths on the server that lie apart        nothing comes back
     both only send, or both only receive      nothing comes back either
     the outer folder ignores the inner one    so also a disk with a folder of its own
+
+The records tell the pairs of one user. Other users of the machine tell theirs by a *sign*: an
+attribute of the folder that they keep. Who keeps a folder looks at the signs of all folders above
+it, before he begins and after each pass, so it does not matter who of the two was first. Disks
+without attributes have no signs. A sign names no path on the server, and no cluster: it has only
+their hashes.
 """
 
-from collections.abc import Iterator
+import os
+import pwd
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
+from typing import Final
+
+import msgspec
 
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
-from aeorsync.errors import AeorError, StartupError
+from aeorsync.core.hashing import content_hash
+from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, StartupError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
-from aeorsync.folder.scan.ignore import Ignore
-from aeorsync.folder.scan.selection import Selection
+from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.runtime.disk import mounts
 from aeorsync.runtime.redact import redact
+
+_NAME: Final = "user.aeorsync.pair."
+_BYTES: Final = 8
 
 
 def refuse_overlaps(
@@ -95,4 +109,141 @@ def _text(one: Note, other: Note) -> str:
         " on the server, so each would copy the other without end. Nothing was changed. Give them"
         " paths there that lie apart, or ignore the inner folder in the outer one. If"
         f" {other.local} is not synced any more: aeorsync sync forget {other.local}"
+    )
+
+
+class Sign(msgspec.Struct, frozen=True):
+    """What somebody tells the other users of a folder that he keeps.
+
+    Attributes:
+        user: His number.
+        inode: That of the folder, which no copy of it has.
+        places: Hashes of the path on the server and of all above it, the root first.
+        direction: Which way changes travel.
+        include: Globs of the files that take part; empty for all.
+        exclude: Globs of those that do not.
+    """
+
+    user: int
+    inode: int
+    places: tuple[str, ...]
+    direction: str
+    include: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = ()
+
+    def meets(self, other: "Sign") -> bool:
+        """Whether what one of the two pairs sends may come to the other."""
+        is_inside = self.places[-1] in other.places or other.places[-1] in self.places
+        return is_inside and not self.direction == other.direction != "both"
+
+
+def put_sign(folder: SyncFolder, place: FolderRecord, note: Note) -> None:
+    """Tell the other users that a folder is kept. Blocking."""
+    with suppress(OSError, AttributeError):
+        data = msgspec.json.encode(_sign(folder, note))
+        if _read(folder.local, place.folder.name) != data:
+            os.setxattr(folder.local, _NAME + place.folder.name, data)
+
+
+def remove_sign(place: FolderRecord, note: Note) -> None:
+    """Tell them that it is not kept any more. Blocking."""
+    with suppress(OSError, AttributeError):
+        os.removexattr(note.local, _NAME + place.folder.name)
+
+
+def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
+    """Refuse a folder that lies in one that another user keeps, if their paths meet. Blocking.
+
+    ``own`` are the names of all records of this user; `refuse_overlaps` compares their folders.
+    """
+    ours, here = _sign(folder, note), Path(os.path.realpath(folder.local))
+    for top in _above(here):
+        for sign in _signs(top, own):
+            inner = str(here.relative_to(top))
+            is_same = inner == "." and sign.places == ours.places
+            if not is_same and ours.meets(sign) and _takes(top, sign, inner):
+                raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
+
+
+def _sign(folder: SyncFolder, note: Note) -> Sign:
+    paths = note.path.strip("/").split("/") if note.path != "/" else []
+    above = ["/".join(paths[:count]) for count in range(len(paths) + 1)]
+    server = note.cluster or note.url
+    places = (content_hash(f"{server}\0{path}".encode(errors="surrogateescape")) for path in above)
+    inode = 0
+    with suppress(OSError):
+        inode = folder.local.stat().st_ino
+    return Sign(
+        os.geteuid(),
+        inode,
+        tuple(place[:_BYTES].hex() for place in places),
+        note.direction,
+        folder.include,
+        folder.exclude,
+    )
+
+
+def _above(folder: Path) -> Iterator[Path]:
+    """Yield a folder and those above it, as far as a scan of them would come down to it."""
+    mount = None
+    for top in (folder, *folder.parents):
+        with suppress(OSError):
+            handle = os.open(top, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+            try:
+                found = mounts.number(handle)
+            finally:
+                os.close(handle)
+            if found != (mount or found):
+                return
+            mount = found
+        yield top
+
+
+def _signs(top: Path, own: Collection[str]) -> Iterator[Sign]:
+    """Yield what the others tell of a folder, as far as it can be read."""
+    names: list[str] = []
+    with suppress(OSError, AttributeError):
+        names = os.listxattr(top)
+    for name in names:
+        if name.startswith(_NAME) and name.removeprefix(_NAME) not in own:
+            with suppress(OSError, BadRequestError):
+                sign = parse_sign(_read(top, name.removeprefix(_NAME)))
+                if sign.inode == top.stat().st_ino:
+                    yield sign
+
+
+def parse_sign(data: bytes) -> Sign:
+    """Read a sign that any user may have written."""
+    try:
+        sign = msgspec.json.decode(data, type=Sign)
+    except UNREADABLE as error:
+        raise BadRequestError("what another user tells of a folder cannot be read") from error
+    if not sign.places:
+        raise BadRequestError("what another user tells of a folder names no place")
+    return sign
+
+
+def _read(folder: Path, name: str) -> bytes:
+    with suppress(OSError, AttributeError):
+        return os.getxattr(folder, _NAME + name)
+    return b""
+
+
+def _takes(top: Path, sign: Sign, inner: str) -> bool:
+    """Whether a folder takes part in one above it that somebody else keeps."""
+    if inner != ".":
+        with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
+            return Selection(root, Ignore.parse(sign.include, sign.exclude)).enters(inner)
+    return True
+
+
+def _text_of_sign(here: Path, top: Path, sign: Sign) -> str:
+    who = f"the user with the number {sign.user}"
+    with suppress(KeyError):
+        who = pwd.getpwuid(sign.user).pw_name
+    return redact(
+        f"{here} lies in {top}, which {who} keeps, and their paths on the server lie in each"
+        " other, too, so each would copy the other without end. Nothing was changed. Choose a path"
+        f" there that lies apart, or let {who} ignore this folder. If {top} is not synced any"
+        f" more, {who} says so: aeorsync sync forget {top}"
     )

@@ -18,7 +18,7 @@ import threading
 from typing import Final
 
 from aeorsync.cli.passphrases import ask_passphrase
-from aeorsync.cli.sync.lines import Screen
+from aeorsync.cli.sync.screen import Screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private import vault
 from aeorsync.client.private.server import PrivateServer

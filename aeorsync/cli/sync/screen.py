@@ -1,9 +1,66 @@
-"""Chooses how `aeorsync sync` prints: lines for programs and logs, a live view for a terminal."""
+"""Prints events of synced folders: as plain lines or lines of JSON; on a terminal by `live`."""
 
+import errno
+import json
 import sys
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import TracebackType
+from typing import Final, Self
 
-from aeorsync.cli.sync.lines import JsonScreen, LineScreen, Screen
+import msgspec
+
+from aeorsync.cli.output.streams import write_nowhere
+from aeorsync.cli.sync import messages
+from aeorsync.cli.sync.messages import Words
 from aeorsync.config.settings import colours
+from aeorsync.folder.model import events
+from aeorsync.folder.model.events import Event, Outcome
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.redact import redact
+
+REDRAWS: Final = 5
+"""Updates of the progress per second."""
+MAX_PROBLEMS: Final = 20
+"""Problems of one pass that get a line each; further ones are only counted."""
+_FULL: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
+"""Errors of a disk that takes no more output."""
+
+
+_MANY: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
+"""Events that come by the thousand. They are flushed with the next event of another kind, at the
+latest with the next progress."""
+
+
+class Screen:
+    """Receives the events of all folders; this one shows nothing."""
+
+    def event(self, folder: str, event: Event) -> None:
+        """Take what happened."""
+
+    def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
+        """Tell what a pass came to."""
+
+    def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
+        """Tell why a folder is not kept any more."""
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Leave the terminal to a question."""
+        yield
+
+    def __enter__(self) -> Self:
+        """Begin."""
+        return self
+
+    def __exit__(
+        self,
+        _kind: type[BaseException] | None,
+        _error: BaseException | None,
+        _trace: TracebackType | None,
+    ) -> None:
+        """Leave the terminal as it was."""
 
 
 def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
@@ -20,3 +77,132 @@ def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
     from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
 
     return terminal_screen(is_named=is_named, quiet=quiet)
+
+
+class _UnlessRefused:
+    """Ignores that a disk is full or a reader is gone while output is written."""
+
+    def __enter__(self) -> None:
+        """Do nothing."""
+
+    def __exit__(
+        self,
+        _kind: type[BaseException] | None,
+        error: BaseException | None,
+        _trace: TracebackType | None,
+    ) -> bool:
+        """Suppress these errors; for a reader that is gone, nothing more is written."""
+        if isinstance(error, BrokenPipeError):
+            write_nowhere()
+            return True
+        return isinstance(error, OSError) and error.errno in _FULL
+
+
+_unless_refused: Final = _UnlessRefused()
+
+
+def _put_out() -> None:
+    with _unless_refused:
+        sys.stdout.flush()
+
+
+class JsonScreen(Screen):
+    """Prints each event as one line of JSON."""
+
+    def __init__(self) -> None:
+        self._told_at = 0.0
+        self._now = SystemClock().monotonic
+
+    def event(self, folder: str, event: Event) -> None:
+        """Take what happened."""
+        if isinstance(event, events.Progress):
+            now = self._now()
+            if now - self._told_at < 1 / REDRAWS:
+                _put_out()
+                return
+            self._told_at = now
+        facts = {**messages.facts(event), "folder": folder}
+        self._print(facts, is_last=not isinstance(event, _MANY))
+
+    def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
+        """Print nothing: the event `PassEnded` has the same facts."""
+
+    def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
+        """Tell why a folder is not kept any more."""
+        facts = {"event": "ended", "state": state, "exit_code": exit_code, "reason": reason}
+        self._print({**facts, "folder": folder})
+
+    @staticmethod
+    def _print(facts: dict[str, object], *, is_last: bool = True) -> None:
+        text = msgspec.json.format(msgspec.json.encode(facts), indent=0)
+        # ASCII is the same in every encoding that the reader may expect.
+        line = text.decode() if text.isascii() else json.dumps(facts)
+        with _unless_refused:
+            sys.stdout.write(f"{line}\n")
+            if is_last:
+                sys.stdout.flush()
+
+
+class LineScreen(Screen):
+    """Prints each event as one line of text, for another program or a log."""
+
+    def __init__(self, *, is_named: bool, quiet: bool = False) -> None:
+        self._is_named = is_named
+        self._quiet = quiet
+        self._known: dict[tuple[str, type[Event], str], set[Event]] = {}
+        self._troubles: Counter[str] = Counter()
+
+    def event(self, folder: str, event: Event) -> None:
+        """Take what happened."""
+        if not self._is_news(folder, event):
+            return
+        if isinstance(event, events.Problem):
+            self._troubles[folder] += 1
+            if self._troubles[folder] > MAX_PROBLEMS:
+                return
+        elif isinstance(event, events.PassEnded):
+            rest = self._troubles.pop(folder, 0) - MAX_PROBLEMS
+            if rest > 0:
+                more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
+                self._print(folder, [(more, "")])
+        words = messages.worth_a_person if self._quiet else messages.line
+        is_last = not isinstance(event, _MANY)
+        if (text := words(event)) is not None:
+            self._print(folder, text, is_last=is_last)
+        elif is_last:
+            _put_out()
+
+    def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
+        """Tell what a pass came to."""
+        if not self._quiet:
+            self._print(folder, messages.summary(outcome, conflicts))
+
+    def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
+        """Tell why a folder is not kept any more."""
+        if reason:
+            style = "red" if exit_code else "dim"
+            line = [(f"{state}:", style), (f" {redact(reason)}", "")]
+            self._print(folder, line, is_prose=True)
+
+    def _is_news(self, folder: str, event: Event) -> bool:
+        if isinstance(event, events.Settled | events.Mended):
+            ended = events.Conflicted if isinstance(event, events.Settled) else events.Problem
+            self._known.pop((folder, ended, event.path), None)
+        if not isinstance(event, events.Conflicted | events.Problem):
+            return True
+        known = self._known.setdefault((folder, type(event), event.path), set())
+        is_news = event not in known
+        known.add(event)
+        return is_news
+
+    def _print(
+        self, folder: str, words: Words, *, is_last: bool = True, is_prose: bool = False
+    ) -> None:
+        line = [(f"{redact(folder)}: ", ""), *words] if self._is_named else words
+        with _unless_refused:
+            self._show(line, is_prose=is_prose)
+            if is_last:
+                sys.stdout.flush()
+
+    def _show(self, line: Words, *, is_prose: bool) -> None:  # noqa: ARG002  # others wrap it
+        sys.stdout.write("".join(text for text, _ in line) + "\n")

@@ -1,16 +1,56 @@
-"""Checks which names may travel.
+"""Names of files: which of them may travel, and how disks spell them.
 
 A local name that the server would refuse, and a server's name that the disk cannot hold, are
-reported: the client never renames, shortens or guesses.
+reported (`flaw`): the client never renames, shortens or guesses. Some disks take several names for
+one, or list another name than they were given:
+
+    the disk                        takes these for one name
+    --------                        ------------------------
+    FAT, exFAT, NTFS, SMB, APFS     README, readme
+    HFS+, APFS                      é as one character, é as two
+    FAT, exFAT, SMB                 ``Inc.``, ``Inc``: dots and blanks at the end are cut off
+
+A name that would stand for another entry is refused, and reported. HFS+ also lists é in two parts
+when it was given as one character. That is the same name, so it is read as it was given, or as one
+character if we did not give it (`as_given`).
+
+A disk that is mounted with another encoding than before, and programs such as ``convmv`` and old
+archivers, spell all but plain letters with other bytes, or with question marks (`in_encodings`).
 """
 
+import errno
+import os
 import sys
+import unicodedata
+from collections.abc import Iterable
+from typing import Final
 
 from aeorsync.core import paths
+from aeorsync.core.paths import MAX_NAME
 from aeorsync.core.versions import MAX_TARGET
 from aeorsync.errors import BadRequestError, NotFoundError, StartupError
 from aeorsync.folder.disk import temp_names
 from aeorsync.runtime import randomness
+from aeorsync.runtime.disk.open_files import entries
+
+_CUT: Final = ". "
+_ENCODINGS: Final = (
+    *(
+        "ascii",
+        "koi8-r",
+        "koi8-u",
+        "mac-roman",
+        "shift-jis",
+        "euc-jp",
+        "euc-kr",
+        "gb18030",
+        "big5",
+    ),
+    *(f"iso8859-{part}" for part in (1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 13, 14, 15, 16)),
+    *(f"cp{page}" for page in (437, 737, 775, 850, 852, 855, 857, 860, 862, 863, 864, 865, 866)),
+    *(f"cp{page}" for page in (869, 874, 932, 949, 950, *range(1250, 1259))),
+)
+"""Those that Linux can mount FAT, NTFS and SMB disks with, and those of old systems."""
 
 
 def flaw(path: str) -> str | None:
@@ -66,3 +106,107 @@ def require_utf8() -> None:
             " deleted; nothing was changed. Start Python with -X utf8"
         )
         raise StartupError(text, 1)
+
+
+def variants(name: str) -> set[str]:
+    """Return other spellings that some disks take for the same name."""
+    spellings = {name.swapcase(), name.lower(), name.upper(), name.rstrip(_CUT)}
+    spellings |= {unicodedata.normalize(form, name) for form in ("NFC", "NFD")}
+    return {one for one in spellings if 0 < len(one.encode()) <= MAX_NAME} - {name}
+
+
+def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
+    """Whether the disk lists the entry of this name only under another spelling.
+
+    With ``in_any_form`` another Unicode form is the same spelling.
+    """
+    if not _is_there(folder, name) or not any(_is_there(folder, one) for one in variants(name)):
+        return False
+    folded = fold(name)
+    listed = {entry.name for entry in entries(folder) if fold(entry.name) == folded}
+    if in_any_form and _composed(name) in map(_composed, listed):
+        return False
+    return bool(listed) and name not in listed
+
+
+def is_respelled(folder: int, name: str) -> bool:
+    """Whether an entry that answers to a name is listed under another spelling of it."""
+    if not any(_is_there(folder, one) for one in variants(name)):
+        return False
+    folded, asked = fold(name), _looks(folder, name)
+    listed = [entry.name for entry in entries(folder) if fold(entry.name) == folded]
+    return name not in listed and any(_looks(folder, one) == asked for one in listed)
+
+
+def respell(folder: int, name: str, wanted: str) -> bool:
+    """Give a folder another spelling if the disk takes both for one name; return whether."""
+    if not _is_there(folder, wanted) or not is_respelled(folder, wanted):
+        return False
+    os.rename(name, wanted, src_dir_fd=folder, dst_dir_fd=folder)
+    return True
+
+
+def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[str, str]:
+    """Return how entries are called that the disk lists in another Unicode form than was given.
+
+    ``listed`` are the names as the disk lists them, ``known`` those that were given.
+    """
+    names, given = set(listed), dict[str, str]()
+    forms = {_composed(name): name for name in known if not name.isascii()}
+    for name in names.difference(known):
+        composed = _composed(name)
+        for one in (forms.get(composed, name), composed):
+            # A name that is there and is not listed stands for the same entry.
+            if one != name and one not in names and _is_there(folder, one):
+                given[name] = one
+                break
+    return given
+
+
+def in_encodings(name: str) -> set[str]:
+    """Return a name as other encodings than UTF-8 spell it, the way that Python reads it then."""
+    composed = _composed(name)
+    return {os.fsdecode(composed.encode(one, "replace")) for one in _ENCODINGS} - {name}
+
+
+def oddly_spelled(folder: int) -> frozenset[str]:
+    """Return the names in a folder that may be such spellings."""
+    names = [entry.name for entry in entries(folder)]
+    return frozenset(name for name in names if "?" in name or not _is_utf8(name))
+
+
+def require_kept(folder: int, name: str) -> None:
+    """Raise `OSError` if the disk has cut off the end of a name that was just given."""
+    if name[-1] in _CUT and is_misnamed(folder, name):
+        raise impossible(name)
+
+
+def impossible(name: str) -> OSError:
+    """Return the error for a name that the disk cannot hold."""
+    return OSError(errno.EINVAL, os.strerror(errno.EINVAL), name)
+
+
+def fold(name: str) -> str:
+    """Return what all spellings of a name have in common."""
+    return _composed(name).casefold().rstrip(_CUT)
+
+
+def _composed(name: str) -> str:
+    return unicodedata.normalize("NFC", name)
+
+
+def _is_utf8(name: str) -> bool:
+    return name.isascii() or not any("\udc80" <= char <= "\udcff" for char in name)
+
+
+def _looks(folder: int, name: str) -> tuple[int, int, int]:
+    found = os.stat(name, dir_fd=folder, follow_symlinks=False)
+    return found.st_mode, found.st_size, found.st_mtime_ns
+
+
+def _is_there(folder: int, name: str) -> bool:
+    try:
+        os.stat(name, dir_fd=folder, follow_symlinks=False)
+    except OSError:
+        return False
+    return True

@@ -10,6 +10,16 @@ program may replace a folder by a symlink at any moment. A walk ends in a `direc
 The folder may be *gone*: `check` compares what is at its path with what is held open, and
 `identity` with what an earlier run saw. A disk that is not mounted is an error, not an empty
 folder.
+
+A file whose dates, size and inode stay the same is taken for unchanged. Two things have to hold
+for that. They do on the file systems of Linux; of other disks a temporary file of ours tells:
+
+    each change is dated    by the ctime, which no program can set. FAT, exFAT and sshfs show the
+                            mtime in its place: who edits a file and sets its old date again
+                            leaves no trace, so a file is read before it is replaced or deleted
+    by a clock we know      a file that changed just now may change again without another date
+                            (`local.is_young`). A file server dates by its own clock, which may
+                            be behind ours or ahead of it (`DiskClock`)
 """
 
 import errno
@@ -26,17 +36,26 @@ from msgspec.structs import replace
 
 from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
-from aeorsync.folder.disk import dates, identity
-from aeorsync.folder.disk.directory import Directory
+from aeorsync.folder.disk import identity
+from aeorsync.folder.disk.directory import Directory, Owner
 from aeorsync.folder.disk.identity import RootId
-from aeorsync.folder.disk.staging import Owner
 from aeorsync.folder.model import local
+from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import beneath, durable, mounts
 
 _OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _NAME: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
 _MOVED: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
+
+
+_UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
+"""Some kernels show a ctime for these, which is lost once the disk is unmounted."""
+_LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
+
+
+_LASTS_NS: Final = 600 * 1_000_000_000
+"""So long the clock of a disk counts as known, for both clocks may be set."""
 
 
 class RootGoneError(UnavailableError):
@@ -133,7 +152,7 @@ class SafeRoot:
         if mounts.is_linux(mounts.kind(self._handle)):
             return True
         with self.folder() as top:
-            return dates.are_sure(top)
+            return _are_dates_sure(top)
 
     def mark(self) -> RootId:
         """Make sure that the folder has an id by which it is recognised; return its identity."""
@@ -294,3 +313,61 @@ def _umask() -> int:
         if found is not None:
             return int(found[1], 8)
     return 0o022
+
+
+def _are_dates_sure(top: Directory) -> bool:
+    """Whether a disk dates each change of a file, whatever programs do to its dates.
+
+    False where that cannot be found out.
+    """
+    if mounts.kind(top.handle) in _UNDATED:
+        return False
+    with suppress(OSError):
+        staged = top.stage()
+        try:
+            os.utime(staged.handle, ns=(_LONG_AGO_NS, _LONG_AGO_NS))
+            seen = os.stat(staged.name, dir_fd=top.handle)
+            return seen.st_ctime_ns != seen.st_mtime_ns
+        finally:
+            staged.close()
+    return False
+
+
+def _disk_time_ns(top: Directory) -> int:
+    """Return how a disk dates what happens now, in nanoseconds since the Unix epoch."""
+    staged = top.stage()
+    try:
+        return os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
+    finally:
+        staged.close()
+
+
+class DiskClock:
+    """A clock that tells the time at which the disk of a folder dates a change of now."""
+
+    def __init__(self, root: SafeRoot, clock: WallClock) -> None:
+        self._root = root
+        self._clock = clock
+        self._ahead = 0
+        self._asked: int | None = None
+
+    def now_ms(self) -> int:
+        """Return milliseconds since the Unix epoch, as this machine has it."""
+        return self._clock.now_ms()
+
+    def monotonic(self) -> float:
+        """Return seconds since some moment; never goes back."""
+        return self._clock.monotonic()
+
+    def now_ns(self) -> int:
+        """Return nanoseconds since the Unix epoch, as the disk has it. Blocking.
+
+        Rather too few than too many, so that no change seems older than it is.
+        """
+        now = self._clock.now_ns()
+        if self._root.is_shared and (self._asked is None or abs(now - self._asked) > _LASTS_NS):
+            with suppress(AeorError, OSError), self._root.folder() as top:
+                self._ahead = _disk_time_ns(top) - self._clock.now_ns()
+            # A disk that cannot be written to is asked again later, too.
+            self._asked = now
+        return now + self._ahead

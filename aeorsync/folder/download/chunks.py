@@ -18,12 +18,11 @@ from aeorsync.core.chunks.chunking import Chunking
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.hashing import HASH_SIZE, chunk_id
 from aeorsync.errors import AeorError, CorruptError
-from aeorsync.folder.disk.chunk_reader import Holder
-from aeorsync.folder.disk.file_content import read_place
+from aeorsync.folder.disk.file_content import Holder, read_place
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ChunkRange, name, places
-from aeorsync.folder.model.server import Server
+from aeorsync.folder.model.remote import Server
 from aeorsync.folder.model.steps import Download
 from aeorsync.runtime import bridge
 from aeorsync.runtime.compression import apply_delta, decompress

@@ -20,9 +20,8 @@ from aeorsync.core.chunks.chunking import Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.errors import AeorError, CorruptError, StaleError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.directory import Directory
+from aeorsync.folder.disk.directory import Directory, Staged
 from aeorsync.folder.disk.root import disk_errors
-from aeorsync.folder.disk.staging import Staged
 from aeorsync.folder.download.chunks import (
     ChunkSources,
     DamagedError,
@@ -33,14 +32,13 @@ from aeorsync.folder.download.chunks import (
     fetch_with_deltas,
     find_sources,
 )
-from aeorsync.folder.download.placing import Folders, Placer
-from aeorsync.folder.download.writing import finish
+from aeorsync.folder.download.placing import Folders, Placer, finish
 from aeorsync.folder.ledger.ledger import Part
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Agreed
 from aeorsync.folder.model.remote import decode
 from aeorsync.folder.model.steps import Download
-from aeorsync.folder.observe import unfinished
+from aeorsync.folder.observe import interrupted
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk import durable
 from aeorsync.wire.deltas import Bases
@@ -167,7 +165,7 @@ class LargeDownload:
         with disk_errors(take.path):
             finish(folder, take, file)
             file.sync()
-            unfinished.begin(self.work.ledger, [take])
+            interrupted.note_placing(self.work.ledger, [take])
             expected = placer.make_room(folder, take)
             here = folder.place(file, local.name(take.path), expected)
             self._folders.sync()

@@ -24,7 +24,7 @@ from typing import Final
 from aeorsync.core.versions import Kind
 from aeorsync.errors import CorruptError, StaleError
 from aeorsync.folder.context import PassContext, ProgressCount
-from aeorsync.folder.disk import names, spelling
+from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import (
     MIN_TWIN,
@@ -36,12 +36,11 @@ from aeorsync.folder.download.chunks import (
     find_sources,
 )
 from aeorsync.folder.download.large_files import LargeDownload
-from aeorsync.folder.download.placing import MAX_HELD, Done, Move, Placer
-from aeorsync.folder.download.writing import Writing
+from aeorsync.folder.download.placing import MAX_HELD, Done, Move, Placer, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side, Why
 from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
-from aeorsync.folder.observe import unfinished
+from aeorsync.folder.observe import interrupted
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
@@ -119,7 +118,7 @@ class _Pull:
             await self._record(some, await bridge.run(self._noted, act, some))
 
     def _noted(self, act: Callable[[Sequence[Download]], Done], takes: Sequence[Download]) -> Done:
-        unfinished.begin(self._work.ledger, takes)
+        interrupted.note_placing(self._work.ledger, takes)
         return act(takes)
 
     # Moves
@@ -267,7 +266,7 @@ class _Pull:
             async with self._stages:
                 await bridge.run(writing.stage, chunks, at_home)
             async with self._writes:
-                await bridge.run(unfinished.begin, work.ledger, batch)
+                await bridge.run(interrupted.note_placing, work.ledger, batch)
                 await self._put(writing)
         finally:
             await bridge.run_surely(writing.close)
@@ -363,8 +362,8 @@ class _Pull:
 
 def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]]:
     """Set apart what lies in folders that the disk may take for others among these."""
-    counts = Counter(spelling.fold(take.path) for take in folders)
-    twins = {take.path for take in folders if counts[spelling.fold(take.path)] > 1}
+    counts = Counter(names.fold(take.path) for take in folders)
+    twins = {take.path for take in folders if counts[names.fold(take.path)] > 1}
     parts: tuple[list[Download], list[Download]] = [], []
     for take in folders:
         parts[not twins.isdisjoint(local.ways(local.parent(take.path)))].append(take)

@@ -250,7 +250,7 @@ class Journal:
     cursor = Value("cursor", TEXT)
     """Up to where its changes were read. Removed to have it list everything."""
     cluster = Value("cluster", TEXT)
-    """Name of the cluster that was agreed with (`observe.cluster`)."""
+    """Name of the cluster that was agreed with (`observe.changes`)."""
     policies = Value("policies", TEXT)
     """Its policies at the cursor: with others, other paths may be in conflict."""
     doubt = Value("doubt", FLAG)
@@ -265,7 +265,7 @@ class Journal:
     folder_id = Value("folder id", TEXT)
     """The id in the folder; ledgers from before the ids have only `root`."""
     generation = Value("generation", TEXT)
-    """Key, generation, and the next one while it is written (`disk.generation`)."""
+    """Key, generation, and the next one while it is written (`observe.renewal`)."""
     tag = Value("tag", TEXT)
     """What stands in the names of this pair's temporary files."""
 
@@ -299,7 +299,7 @@ class Journal:
         self.made = Notes(texts, "made", Form(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
         self.placing = Notes(texts, "placing", FLAG)
-        """Paths whose agreed versions are being replaced here (`observe.unfinished`)."""
+        """Paths whose agreed versions are being replaced here (`observe.interrupted`)."""
         self.held = Notes(texts, "held", _HELD)
         """Deletions that wait for the user; whether they are released (`plan.deletion_limit`)."""
 
@@ -314,7 +314,7 @@ class Journal:
         self.elsewhere = Notes(texts, "elsewhere", FLAG)
         """Paths that have a stand-in, or are in a folder that has one (`observe.stand_ins`)."""
         self.hidden = Notes(texts, "hidden", as_json(Agreed))
-        """What was agreed about paths that this user may not see any more (`observe.hidden`)."""
+        """What was agreed about paths that this user may not see any more (`observe.unseen`)."""
         self.forged = Notes(texts, "forged", _HELD)
         """Paths of a private folder that were changed without its key; whether they are released
         (`observe.forgeries`).

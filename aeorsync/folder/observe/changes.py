@@ -14,26 +14,44 @@ mentioned
     was edited      the server may have forgotten the edit: `unseen` finds out
     was deleted     the server forgot the deletion, so it has to list everything
 
+Each page names its cluster, and the ledger stores the name. So it is recognised at any address:
+
+    stored     the server says                         so
+    ------     ---------------                         --
+    nothing    a name                                  it is stored; see `Journal.doubt`
+    a name     the same                                it is the cluster agreed with
+    a name     another, and that it had ours before    the same cluster, with a new signing key
+    a name     another                                 nothing is changed: the user decides
+    a name     nothing: it is an old server            it is known by its address alone
+
 A server that lists everything may be another node, or one restored from an older copy, or the key
 may see less by now. So a path that it does not list need not have been deleted: `unseen` asks. If
-the server does not prove that it belongs to the cluster agreed with (`cluster`), it may be another
-server altogether. That is noted (`Journal.doubt`), and if it has never seen our versions, the user
+the server does not prove that it belongs to the cluster agreed with, it may be another server
+altogether. That is noted (`Journal.doubt`), and if it has never seen our versions, the user
 decides (`plan.deletion_limit`).
 """
 
+from contextlib import suppress
+from enum import Enum, auto
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
 import msgspec
 
-from aeorsync.errors import BadRequestError
+from aeorsync.errors import BadRequestError, ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ChangeKind
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
 from aeorsync.folder.model.local import Agreed
-from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.observe import unanswered
-from aeorsync.folder.observe.cluster import ClusterMatch, recognise
+from aeorsync.folder.model.remote import RemoteState, Scope, Server
+from aeorsync.folder.observe import interrupted
 from aeorsync.runtime import bridge
-from aeorsync.wire.sync import DiffReply
+from aeorsync.wire.sync import DiffReply, Held
+
+_SOME: Final = 200
 
 
 class _PageNews(msgspec.Struct, frozen=True):
@@ -62,7 +80,7 @@ class Observer:
         newly = await self._read_changes(await bridge.run(lambda: self._journal.cursor))
         if self._has_lost_deletions:
             newly |= await self._read_changes(None, doubts=False)
-        await bridge.run(unanswered.end, self._work)
+        await bridge.run(interrupted.forget_unarrived, self._work)
         return newly
 
     async def _read_changes(self, cursor: str | None, *, doubts: bool = True) -> set[str]:
@@ -121,7 +139,7 @@ class Observer:
 
     async def _begins_anew(self, cluster: str, cursor: str | None) -> bool:
         """Find out which cluster answers; return whether the changes read so far are of no use."""
-        standing = await recognise(self._work, cluster)
+        standing = await _match_cluster(self._work, cluster)
         self._answers = cluster
         self._is_sure = self._sends and standing is not ClusterMatch.UNSURE
         if self._is_sure and await bridge.run(self._end_doubt):
@@ -146,7 +164,7 @@ class Observer:
             waits = self._ledger.has_pending()
             self._journal.made.remove(found)
             for path, state in found.items():
-                unanswered.recognise(self._work, path, state)
+                interrupted.recognise_sent(self._work, path, state)
                 agreed = None if is_new else self._ledger.agreed(path)
                 if state is None and agreed is None:
                     agreed = self._work.placed.get(path)  # it is here, and has to go
@@ -221,7 +239,7 @@ class Observer:
     def _note_missing(self, listed: set[str]) -> list[str]:
         """Store as deleted what a complete listing does not contain; return these paths."""
         for path in self._work.sent.keys() - listed:
-            unanswered.recognise(self._work, path, None)
+            interrupted.recognise_sent(self._work, path, None)
         gone = [path for path, _ in self._ledger.below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         with self._ledger.transaction():
@@ -229,3 +247,87 @@ class Observer:
             self._ledger.clear_pending(stale)
             self._ledger.postpone(dict.fromkeys(gone, b""))
         return gone
+
+
+class OtherClusterError(ConflictError):
+    """Another cluster answers than the one that the folder was synced with."""
+
+    code = "OTHER_CLUSTER"
+
+
+async def is_known_by(server: Server, scope: Scope, ledger: Path, name: str) -> bool:
+    """Whether a server can read the ETags of a ledger that has no cluster; if so, store its name.
+
+    So a ledger from before clusters had names is recognised, also at another address.
+    """
+    held = await bridge.run(_some_held, ledger)
+    if not held:
+        return False
+    reply = await server.seen({scope.absolute(path): one for path, one in held.items()})
+    if reply.stands or reply.past:
+        await bridge.run(_name, ledger, name)
+        return True
+    return False
+
+
+def _some_held(ledger: Path) -> dict[str, Held]:
+    with suppress(CorruptError, UnavailableError), Ledger(ledger) as opened:
+        found = (pair for pair in opened.below() if pair[1].version and pair[1].base)
+        return {path: Held(one.version, one.base) for path, one in islice(found, _SOME)}
+    return {}
+
+
+def _name(ledger: Path, name: str) -> None:
+    with Ledger(ledger) as opened:
+        opened.journal.cluster = name
+
+
+class ClusterMatch(Enum):
+    """Whether the cluster that answers is the one agreed with."""
+
+    UNSURE = auto()
+    SAME = auto()
+    RENAMED = auto()
+
+
+async def _match_cluster(work: PassContext, name: str) -> ClusterMatch:
+    """Compare the cluster that answers with the one agreed with.
+
+    ``name`` is what the server calls its cluster; empty from an old one.
+
+    Raises:
+        OtherClusterError: It is another one; nothing was changed.
+    """
+    if not name:
+        return ClusterMatch.UNSURE
+    known = await bridge.run(_known, work.ledger, name)
+    if name == known:
+        return ClusterMatch.SAME
+    if known is None:
+        return ClusterMatch.UNSURE
+    config = await work.server.blob_config()
+    if known not in config.formerly:
+        raise OtherClusterError(
+            "another cluster answers there than the one this folder was synced with. Nothing was"
+            " changed. If it took that one's place for good: aeorsync sync forget FOLDER, then"
+            " sync again; both sides are joined then, and nothing is deleted"
+        )
+    await bridge.run(_rename, work, name)
+    return ClusterMatch.RENAMED
+
+
+def _known(ledger: Ledger, name: str) -> str | None:
+    """Return the name of the cluster agreed with; if there is none, this one is it from now on."""
+    known = ledger.journal.cluster
+    if known is None:
+        ledger.journal.cluster = name
+    return known
+
+
+def _rename(work: PassContext, name: str) -> None:
+    """Store the new name; forget the ETags, which were signed with the old key."""
+    with work.ledger.transaction():
+        work.ledger.void_bases()
+        work.ledger.journal.tombstones.clear()
+        work.ledger.journal.cursor = None
+        work.ledger.journal.cluster = name

@@ -25,9 +25,8 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Problem, Why
 from aeorsync.folder.model.local import Found
 from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import Ignore
+from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import DISK
-from aeorsync.folder.scan.selection import Selection
 
 LINK: Final = "link"
 """What a place is that leads out of the folder; the others are `DISK` and those of `Own`."""

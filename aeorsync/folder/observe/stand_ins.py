@@ -4,7 +4,7 @@
     ------------                                    ----------
     a small file (`scan.program_files`)             another sync client, which keeps the file in
                                                     its cloud
-    its name in another encoding (`disk.spelling`)  a disk that is mounted in another way today, or
+    its name in another encoding (`disk.names`)     a disk that is mounted in another way today, or
                                                     a program that renames
 
 What it stands for was not deleted, so it stays on the server, and does not come back here. The
@@ -17,7 +17,7 @@ ledger notes it. When
 
 from contextlib import suppress
 
-from aeorsync.folder.disk import names, spelling
+from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError, LostError, SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -82,9 +82,9 @@ class StandIns:
                 self._root.folder(folder) as opened,
                 disk_errors(folder),
             ):
-                self._odd[folder] = spelling.oddly_spelled(opened.handle)
+                self._odd[folder] = names.oddly_spelled(opened.handle)
         odd = self._odd[folder]
-        return bool(odd) and not odd.isdisjoint(spelling.in_encodings(local.name(path)))
+        return bool(odd) and not odd.isdisjoint(names.in_encodings(local.name(path)))
 
 
 def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, Found]) -> bool:

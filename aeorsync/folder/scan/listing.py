@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final, TypeAlias
 
 from aeorsync.core.hashing import hasher
-from aeorsync.folder.disk import spelling, temp_names
+from aeorsync.folder.disk import names, temp_names
 from aeorsync.runtime.disk.open_files import entries
 
 SLICE: Final = 4096
@@ -129,7 +129,7 @@ def _look_safely(handle: int, name: str) -> Look:
 def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
     """Give entries the names that they were given, where the disk lists others."""
     listed = [name for name in (*found.folders, *found.others) if not name.isascii()]
-    given = spelling.as_given(handle, filter(is_text, listed), known) if listed else {}
+    given = names.as_given(handle, filter(is_text, listed), known) if listed else {}
     for some in (found.folders, found.others) if given else ():
         some[:] = [given.get(name, name) for name in some]
 

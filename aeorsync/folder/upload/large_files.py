@@ -36,13 +36,12 @@ from aeorsync.errors import (
     TooDeepError,
 )
 from aeorsync.folder.context import PassContext, ProgressCount
-from aeorsync.folder.disk.chunk_reader import Holder, has_still, read_edited, read_some
-from aeorsync.folder.disk.file_content import Cutting
+from aeorsync.folder.disk.file_content import Cutting, Holder, has_still, read_edited, read_some
 from aeorsync.folder.disk.root import DiskError, disk_errors
 from aeorsync.folder.model.events import Why
 from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, name, places
 from aeorsync.folder.model.steps import Upload
-from aeorsync.folder.scan.compare import is_untouched
+from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
 from aeorsync.folder.upload.recipes import Recipes, after, lacking
 from aeorsync.runtime import bridge

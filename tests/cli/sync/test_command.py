@@ -15,7 +15,7 @@ import pytest
 import typer
 
 from aeorsync.cli.entry import main
-from aeorsync.cli.sync import folders, keeper
+from aeorsync.cli.sync import command, keeper
 from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
@@ -327,7 +327,7 @@ def test_a_known_folder_that_is_gone_is_not_made_anew(home: Path) -> None:
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
-        keeper.run([folders.named(str(home / "docs"), URL, folders.Flags())], SyncOptions())
+        keeper.run([command.named(str(home / "docs"), URL, command.Flags())], SyncOptions())
     assert not (home / "docs").exists()
 
 

@@ -5,8 +5,8 @@ import io
 import pytest
 from rich.console import Console
 
-from aeorsync.cli.sync.lines import MAX_PROBLEMS, LineScreen
 from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, Row
+from aeorsync.cli.sync.screen import MAX_PROBLEMS, LineScreen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase
 

@@ -5,9 +5,8 @@ import time
 import pytest
 
 from aeorsync.folder.model.local import Flaw
-from aeorsync.folder.scan.ignore import FILE_NAME, MAX_FILE, Ignore
+from aeorsync.folder.scan.ignore import FILE_NAME, MAX_FILE, Ignore, Selection
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
-from aeorsync.folder.scan.selection import Selection
 from tests.support.folders import World
 
 

@@ -13,8 +13,7 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.local import Trouble
 from aeorsync.folder.watch import watch as watch_module
-from aeorsync.folder.watch.feeds import FileChange
-from aeorsync.folder.watch.watch import FEW, Pace, Watch
+from aeorsync.folder.watch.watch import FEW, FileChange, Pace, Watch
 from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = Pace(quiet=0.03, rescan=100.0, poll=100.0)

@@ -26,7 +26,7 @@ from aeorsync.api.commits import _parse_header as parse_commit
 from aeorsync.api.dav import documents, gate, resources
 from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.web.json_body import parse_body
-from aeorsync.cli.sync.signs import parse_sign
+from aeorsync.cli.sync.overlaps import parse_sign
 from aeorsync.cluster import push
 from aeorsync.cluster.peers import records as terms
 from aeorsync.cluster.peers.records import parse_filters, parse_label
@@ -1479,7 +1479,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "what another user tells of his folder",
         parse_sign,
         lines('{"user":1000,"inode":7,"places":["00"],"direction":"both"}'),
-        ("cli.sync.signs:parse_sign",),
+        ("cli.sync.overlaps:parse_sign",),
     ),
     Parser(
         "own certificate",

@@ -1,14 +1,20 @@
-"""``aeorsync sync forget``: deletes this machine's records of a synced folder; its files stay."""
+"""The commands that change this machine's records of a synced folder, and none of its files.
+
+``aeorsync sync forget`` deletes the records; ``aeorsync sync release`` allows deletions that wait
+for the user's consent.
+"""
 
 import json
 
-from aeorsync.cli.sync.signs import remove_sign
+from aeorsync.cli.sync.overlaps import remove_sign
 from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given
 from aeorsync.config.xdg import home
 from aeorsync.errors import BusyError, StartupError
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.plan import deletion_limit
 from aeorsync.runtime.redact import redact
 
 
@@ -17,7 +23,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
-    place, note = find(text, "forget")
+    place, note = _find(text, "forget")
     try:
         place.forget()
         remove_sign(place, note)
@@ -40,7 +46,30 @@ def forget(text: str | None, *, as_json: bool) -> int:
     return Exit.OK
 
 
-def find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
+def release(text: str | None, *, as_json: bool) -> int:
+    """Allow the waiting deletions of one folder; return the exit code.
+
+    ``text`` is the folder; or the URL it was synced with, if one folder has several.
+    """
+    place, note = _find(text, "release")
+    name = redact(note.local)
+    if not place.ledger.exists():
+        raise StartupError(f"{name} was never synced to its end; nothing waits", Exit.USAGE)
+    # A process that syncs the folder checks the ledger for this every second.
+    with Ledger(place.ledger) as ledger:
+        count = deletion_limit.release(ledger)
+    if not count:
+        raise StartupError(f"no deletion waits in {name}; nothing was changed", Exit.USAGE)
+    if as_json:
+        print(json.dumps({"released": {"local": note.local, "count": count}}))  # noqa: T201
+        return Exit.OK
+    when = "now" if place.is_running else "with the next aeorsync sync"
+    what = "what waited happens" if note.is_private else "the deletions that waited happen"
+    print(f"{name}: {what} {when}")  # noqa: T201
+    return Exit.OK
+
+
+def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
     """Find a synced folder by its path, or by the URL it was synced with.
 
     ``verb`` says what the command does with it, for the error if there is none or several.

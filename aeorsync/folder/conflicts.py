@@ -3,7 +3,7 @@
     of the versions         a copy on the disk              then
     ---------------         ------------------              ----
     it is known             as it was written               nothing
-    it is known             edited, or deleted              `edited_copies` tells the server
+    it is known             edited, or deleted              `push_edits` tells the server
     it is not known         a file of its form and content  that is its copy: the ledger was lost,
                                                             or an edit gave the version a new id
     it is not known         none                            the copy is written
@@ -11,9 +11,13 @@
     it is a deletion        -                               it is counted; there is nothing to show
     it is gone              as it was written               the copy is deleted: the conflict was
                                                             resolved
-    it is gone              edited                          `edited_copies` uploads it as a version
+    it is gone              edited                          `push_edits` uploads it as a version
 
 A copy is never a file of its own for the server, and there is at most one for each version.
+
+Editing a copy edits its version: the new version replaces that one and no other. The same commit
+then states the version that readers see again, so that they go on seeing it. Deleting a copy gives
+its version up.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -28,30 +32,44 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
+    ConflictError,
     DeniedError,
     NotFoundError,
+    PreconditionError,
     ReadOnlyError,
     StaleError,
 )
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.directory import Directory
+from aeorsync.folder.disk.file_content import modes_of
 from aeorsync.folder.disk.root import LostError, disk_errors
 from aeorsync.folder.download.chunks import chunk_ids, fetch
-from aeorsync.folder.download.placing import Done, Placer
-from aeorsync.folder.download.writing import write
+from aeorsync.folder.download.placing import Done, Placer, write
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Conflicted, Settled, Why
-from aeorsync.folder.model.local import NOWHERE, Copy, Fingerprint, Found
+from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, Why
+from aeorsync.folder.model.local import NOWHERE, Agreed, Copy, Fingerprint, Found, places
 from aeorsync.folder.model.remote import Loser, RemoteState
-from aeorsync.folder.model.steps import Download
+from aeorsync.folder.model.steps import Download, EditCopy, Upload
+from aeorsync.folder.upload.large_files import send_file
+from aeorsync.folder.upload.push import commit_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
 from aeorsync.wire.framing import Chunk
 
 _ANY: Final = -1
 """In the place of an inode."""
+
+
+_REFUSALS: Final = (
+    BadRequestError,
+    NotFoundError,
+    ConflictError,
+    PreconditionError,
+    ReadOnlyError,
+)
 
 
 async def show(
@@ -369,3 +387,99 @@ def _content(folder: Directory, name: str, here: Fingerprint) -> bytes:
     if here.kind is Kind.SYMLINK:
         return folder.read_link(name).encode()
     return file_content.hash_of(folder, name)
+
+
+async def push_edits(
+    work: PassContext, edits: Iterable[EditCopy], *, pushes: bool, deletes: bool
+) -> None:
+    """Tell the server which copies were edited or deleted, as far as that may travel."""
+    for edit in edits:
+        if not (deletes if edit.found.fingerprint is None else pushes):
+            text = "this conflict copy was changed here, and changes here do not travel"
+            work.trouble(edit.found.path, Why.LOCAL_CHANGE, text)
+            continue
+        try:
+            if edit.found.fingerprint is None:
+                await _give_up(work, edit)
+            else:
+                await _edit(work, edit)
+        except StaleError:
+            work.rest.again.add(edit.found.path)
+        except _REFUSALS as error:
+            text = f"the server refused this edit of a version: {error.told or error.message}"
+            work.trouble(edit.found.path, Why.REFUSED, text)
+
+
+async def _give_up(work: PassContext, edit: EditCopy) -> None:
+    agreed = await bridge.run(work.ledger.agreed, edit.path)
+    path = work.scope.absolute(edit.path)
+    if agreed is None:
+        # No version is visible here, so delete this one directly. To give it up would commit the
+        # visible version again, under a new id, and that may be the next one to be deleted.
+        await _delete(work, path, edit.copy)
+        work.tally.deleted_remote += 1
+    elif agreed.version != edit.copy.version:
+        # If both are equal, the user has moved the copy over the file, and so has chosen this
+        # version: the server may have recognised it by its content.
+        await _drop(work, path, edit.copy)
+        work.tally.deleted_remote += 1
+    await bridge.run(work.ledger.drop_copy, edit.found.path)
+    work.rest.has_news = True
+
+
+async def _drop(work: PassContext, path: str, copy: Copy) -> None:
+    try:
+        # If the version is gone, another client has given it up.
+        with suppress(NotFoundError):
+            await work.server.give_up(path, copy.version)
+    except ConflictError:
+        # The version that readers saw is gone, so they see this one by now.
+        await _delete(work, path, copy)
+
+
+async def _delete(work: PassContext, path: str, copy: Copy) -> None:
+    gone = CommitDelete(path=path, base=copy.etag)
+    await work.server.commit(CommitRequest(deletes=[gone]))
+
+
+async def _edit(work: PassContext, edit: EditCopy) -> None:
+    found = edit.found
+    here = found.fingerprint
+    if here is None or here.kind is not Kind.FILE or found.content is None:
+        text = "a conflict copy has to be a file; make it one again, or delete it"
+        work.trouble(found.path, Why.CLASH, text)
+        return
+    give = Upload(found.path, here, found.content, "", edit.copy.etag, None)
+    await send_file(work, give, at_once=True)
+    path = work.scope.absolute(edit.path)
+    winner = await bridge.run(work.ledger.agreed, edit.path)
+    if winner is not None and winner.base == edit.copy.etag:
+        winner = None  # the visible version is gone, and this one is visible now
+    modes = await bridge.run(modes_of, work.root, [found.path])
+    if modes is not None and found.path not in modes:
+        raise StaleError("it is gone")
+    files = [commit_file(path, give, None if modes is None else modes[found.path])]
+    links = []
+    if winner is not None and winner.kind is Kind.FILE:
+        files.append(_file_again(path, winner, has_modes=work.root.has_modes))
+    elif winner is not None and winner.kind is Kind.SYMLINK:
+        links.append(CommitLink(path=path, target=winner.content.decode(), base=winner.base))
+    await work.server.commit(CommitRequest(files=files, links=links))
+    work.tally.uploaded += 1
+    work.rest.has_news = True
+    work.report(Uploaded(edit.path, here.size, is_new=False))
+    # The server reports the new version's id next; until then the copy is known by its content.
+    copy = type(edit.copy)(edit.path, "", edit.copy.etag, found.content.hash, here)
+    await bridge.run(work.ledger.add_copy, found.path, copy)
+
+
+def _file_again(path: str, winner: Agreed, *, has_modes: bool) -> CommitFile:
+    return CommitFile(
+        path=path,
+        chunks=[place.id.hex() for place in places(winner.chunks)],
+        content_hash=winner.content.hex(),
+        size=winner.fingerprint.size,
+        base=winner.base,
+        mtime_ns=winner.mtime_ns,
+        executable=winner.fingerprint.executable if has_modes else None,
+    )

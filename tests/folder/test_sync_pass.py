@@ -10,7 +10,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.local import Agreed, Fingerprint
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.folder.plan.deferred_reads import read_moved
+from aeorsync.folder.sync_pass import read_moved
 
 OLD, NEW = b"old text", b"new text"
 

@@ -1,1 +1,0 @@
-"""Shows conflicts as copies beside the file, and takes back what was edited in them."""
