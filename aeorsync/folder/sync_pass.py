@@ -34,7 +34,7 @@ from aeorsync.folder.download.placing import Placer, respell_folders
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Act, Noted, Planned, Problem, Report, Why
+from aeorsync.folder.model.events import Act, Noted, Planned, Report, Why
 from aeorsync.folder.model.local import Agreed, Content, Found, Trouble
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState, Scope, Server
@@ -177,11 +177,8 @@ class Pass:
         traffic.put_back(left)
         traffic.forget(arrived - left)
         self._count_tries()
-        rest.root_hash = await bridge.run(self._known_root)
+        rest.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
         return rest
-
-    def _known_root(self) -> str:
-        return self._ledger.journal.cursor or ""
 
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
@@ -200,8 +197,8 @@ class Pass:
         if await bridge.run(self._takes_other_part, founds):
             self._work.rest.is_all = True
             return
-        founds, waiting, verdict = await self._ask_about(founds, newly)
-        plan = await bridge.run(self._plan, founds, waiting, verdict)
+        founds, waiting, answer = await self._ask_about(founds, newly)
+        plan = await bridge.run(self._plan, founds, waiting, answer)
         await self._tell_troubles()
         if plan.drop:
             await bridge.run(read_moved, self._work.root, plan)
@@ -210,7 +207,7 @@ class Pass:
         elif bool(plan.remove) and await bridge.run(respell_folders, self._work, plan):
             self._work.rest.is_all = True
             return
-        await bridge.run(self._limit_deletions, plan, verdict.unseen)
+        await bridge.run(self._limit_deletions, plan, answer.unseen)
         if self._options.dry_run:
             return
         await self._stop_unwanted(plan)
@@ -257,25 +254,27 @@ class Pass:
             )
         if pair.is_behind:
             pair.is_behind = pair.has_grown = False
-        verdict = await judge(self._work, waiting)
-        if verdict.hidden:  # nothing is agreed about these any more
+        answer = await judge(self._work, waiting)
+        if answer.hidden:  # nothing is agreed about these any more
             founds = await bridge.run(self._scan)
             await bridge.run(take_up, self._work, founds, waiting)
         if pair.private is not None:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
             sends = self._options.direction is not Direction.PULL and not self._options.dry_run
-            verdict = await forgeries.set_aside(
-                self._work, pair.private, waiting, verdict, sends=sends
+            answer = await forgeries.set_aside(
+                self._work, pair.private, waiting, answer, sends=sends
             )
-        return founds, waiting, verdict
+        return founds, waiting, answer
 
     async def _tell_troubles(self) -> None:
         """Report what was left out; if a pass over everything follows, that does it."""
         for trouble in () if self._work.rest.is_all else self._troubles:
             self._work.trouble(trouble.path, Why(trouble.flaw.value), trouble.message)
         if self._look.paths is None:
-            for problem in await bridge.run(self._problems_of_places):
+            rules = self._rules.without(())
+            here = await bridge.run(places.problems, self._pair.root, self._places, rules)
+            for problem in here + places.problems_there(self._own_there):
                 self._work.trouble(problem.path, problem.why, problem.message)
 
     def _limit_deletions(self, plan: Plan, unseen: frozenset[str]) -> None:
@@ -380,27 +379,19 @@ class Pass:
             self._work.report(Noted("", text))
 
     def _takes_other_part(self, founds: dict[str, Found]) -> bool:
-        """Whether other paths take part than this pass began with, so that it begins anew."""
-        has_new_places = self._has_new_places(founds)
-        return self._has_new_rules() or has_new_places
+        """Whether other paths take part than this pass began with, so that it begins anew.
 
-    def _has_new_places(self, founds: dict[str, Found]) -> bool:
-        """Note places that are not the folder's own; then everything is compared without them."""
+        Places that are not the folder's own are noted: everything is compared without them.
+        """
         found = self._apart | places.recognise(self._pair.root, self._ledger, founds.values())
         places.note(self._ledger, found)
         if self._has_lost:
             self._ledger.journal.cursor = None
+        files, paths, is_anew = self._rules.files, self._look.paths, self._is_anew
+        if ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=is_anew):
+            return True
         # What takes part again is listed anew, and a scan of some paths may miss it.
-        is_part = self._is_anew and self._look.paths is not None
-        return bool(found) or self._has_lost or is_part
-
-    def _problems_of_places(self) -> list[Problem]:
-        here = places.problems(self._pair.root, self._places, self._rules.without(()))
-        return here + places.problems_there(self._own_there)
-
-    def _has_new_rules(self) -> bool:
-        files, paths = self._rules.files, self._look.paths
-        return ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=self._is_anew)
+        return bool(found) or self._has_lost or (is_anew and paths is not None)
 
     def _scan(self) -> dict[str, Found]:
         pair = self._pair
@@ -452,7 +443,7 @@ class Pass:
     # Planning
 
     def _plan(
-        self, founds: dict[str, Found], waiting: list[tuple[str, bytes]], verdict: SeenAnswer
+        self, founds: dict[str, Found], waiting: list[tuple[str, bytes]], answer: SeenAnswer
     ) -> Plan:
         options = self._options
         policy = Policy(options.direction, options.delete_local, options.delete_remote)
@@ -466,33 +457,33 @@ class Pass:
         # server has never seen are not sent again.
         is_asked = self._ledger.journal.doubt
         if is_asked:
-            verdict = SeenAnswer(verdict.stands, late=verdict.late, hidden=verdict.hidden)
-        aside = verdict.late | verdict.hidden
+            answer = SeenAnswer(answer.stands, late=answer.late, hidden=answer.hidden)
+        aside = answer.late | answer.hidden
         waiting = [(path, row) for path, row in waiting if path not in aside]
         left = self._postpone_recognised(founds)
-        left |= read_told(self._work, founds, waiting) | verdict.stands
+        left |= read_told(self._work, founds, waiting) | answer.stands
         copies = {path: found.copy for path, found in founds.items() if found.copy is not None}
         for path, copy in copies.items():
             planner.add_copy(founds.pop(path), copy)
         self._add_gone_copies(planner, waiting, copies)
-        for path, row in (*waiting, *self._lost_edits(waiting, verdict.unseen)):
+        for path, row in (*waiting, *self._lost_edits(waiting, answer.unseen)):
             if path in left or path in copies:
                 continue
             found = founds.pop(path, None)
             found = None if path in self._work.reborn else found
-            agreed = None if is_new else self._agreed_at(path, found)
-            agreed = agreed or verdict.ended.get(path)
+            agreed = None if is_new else self._ledger.agreed(path) if found is None else found.was
+            agreed = agreed or answer.ended.get(path)
             state = remote.decode(row)
             takes_part = selection.takes(path, is_folder=_is_folder(state, agreed))
             if self._own_there and not self._own_there.keys().isdisjoint(local.ways(path)):
                 takes_part = False
             if takes_part and not elsewhere.keep_out(path, state):
-                is_unseen = path in verdict.unseen
+                is_unseen = path in answer.unseen
                 if is_unseen and agreed is not None:
-                    found = found or as_found(self._work, path, agreed, verdict)
+                    found = found or as_found(self._work, path, agreed, answer)
                 planner.add(path, agreed, found, state, is_unseen=is_unseen)
         for path, found in founds.items():
-            planner.add(path, found.was or verdict.ended.get(path), found, UNTOLD)
+            planner.add(path, found.was or answer.ended.get(path), found, UNTOLD)
         return self._finish(planner)
 
     def _add_gone_copies(
@@ -537,9 +528,6 @@ class Pass:
         if plan.give:
             withhold_hidden(self._work, plan)
         return plan
-
-    def _agreed_at(self, path: str, found: Found | None) -> Agreed | None:
-        return self._ledger.agreed(path) if found is None else found.was
 
     def _pending(self, founds: dict[str, Found], newly: set[str]) -> list[tuple[str, bytes]]:
         if self._look.paths is None or self._look.waiting:

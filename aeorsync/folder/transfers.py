@@ -202,7 +202,7 @@ class Lane(Generic[T]):
             ]
             if not open_:
                 return
-            slot = min(open_, key=_left)
+            slot = min(open_, key=lambda one: one.transfer.size - one.transfer.done)
             slot.flying += 1
             self._start(self._carry(slot))
 
@@ -255,10 +255,6 @@ class Lane(Generic[T]):
             await slot.transfer.close()
         finally:
             self._leaving.remove(slot)
-
-
-def _left(slot: _Slot[T]) -> int:
-    return slot.transfer.size - slot.transfer.done
 
 
 class Traffic:

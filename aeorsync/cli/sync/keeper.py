@@ -231,13 +231,13 @@ class FolderKeeper:
                 await self._stopped(State.OFFLINE if is_offline else State.STOPPED, reason, code)
             self._screen.ended(self._name, "stopped", code, reason)
         else:
-            self._screen.ended(self._name, self._noter.note.state.value, code, "")
+            self._screen.ended(self._name, self._status.note.state.value, code, "")
         return code
 
     def _take_up(self, place: FolderRecord, cluster: str = "") -> None:
         """Use a record of the folder, and its last status note."""
         self._place = place
-        self._noter = StatusWriter(place, self._folder, cluster, is_real=not self._how.dry_run)
+        self._status = StatusWriter(place, self._folder, cluster, is_real=not self._how.dry_run)
 
     def _node(self) -> Target:
         return target(self._folder.remote.url, self._how.key, profile=self._folder.profile)
@@ -255,7 +255,7 @@ class FolderKeeper:
                     raise
                 reason = f"{hints.shut_out(node)}; after that it goes on by itself"
                 self._report(events.Offline(reason, _LOGIN_S))
-                await self._noter.write()
+                await self._status.write()
                 while self._node().key == node.key:  # noqa: ASYNC110 - another process logs in
                     await asyncio.sleep(_LOGIN_S)
 
@@ -288,11 +288,11 @@ class FolderKeeper:
                 # Before the look at others: of two that begin at once, one sees the other.
                 stack.enter_context(self._place.running())
                 await bridge.run(self._refuse_overlaps)
-                await bridge.run(put_sign, self._folder, self._place, self._noter.note)
-                server = self._noter.note.cluster or self._folder.remote.url
+                await bridge.run(put_sign, self._folder, self._place, self._status.note)
+                server = self._status.note.cluster or self._folder.remote.url
                 lock = await bridge.run(KeeperLock, root, f"{server}\0{self._folder.remote.path}")
                 stack.callback(lock.release)
-                await bridge.run(self._places.tidy, self._place, self._noter.note)
+                await bridge.run(self._places.tidy, self._place, self._status.note)
 
             outputs = [] if is_once else await bridge.run(_own_output, root)
 
@@ -313,7 +313,7 @@ class FolderKeeper:
         """Return the private folder that is synced; None for a plain one."""
         folder, place = self._folder, self._place
         notes = [note for _, note in self._places.of(folder.local, folder.remote.path)]
-        was_private = any(note.is_private for note in (self._noter.note, *notes))
+        was_private = any(note.is_private for note in (self._status.note, *notes))
         is_plain = not (folder.private or was_private or read_key(place.folder))
         find = partial(find_root, client, folder.remote.path)
         if is_plain and (
@@ -332,11 +332,11 @@ class FolderKeeper:
             dry_run=self._how.dry_run,
         )
         private = await patiently(opening, self._wait, waits=waits)
-        self._noter.set(is_private=private is not None)
+        self._status.set(is_private=private is not None)
         return private
 
     async def _passes(self, sync: FolderSync, *, is_once: bool) -> int:
-        async with sync, self._noter.writing(sync.status):
+        async with sync, self._status.writing(sync.status):
             if not is_once:
                 await first_of(sync.watch(self._report), self._beware())
             outcome = await sync.run_once(self._report)
@@ -350,12 +350,12 @@ class FolderKeeper:
             await bridge.run(self._refuse_others)
 
     def _refuse_overlaps(self) -> None:
-        refuse_overlaps(self._places, self._folder, self._place, self._noter.note)
+        refuse_overlaps(self._places, self._folder, self._place, self._status.note)
         self._refuse_others()
 
     def _refuse_others(self) -> None:
         own = {record.folder.name for record, _ in self._places.all()}
-        refuse_others(self._folder, self._noter.note, own)
+        refuse_others(self._folder, self._status.note, own)
 
     def _prepare(self) -> None:
         """Create the folder and its record before the first sync."""
@@ -383,11 +383,11 @@ class FolderKeeper:
         self._report(event)
         with suppress(OSError):
             self._place.make()
-            self._place.write(self._noter.note)
+            self._place.write(self._status.note)
 
     def _report(self, event: Event) -> None:
         # The note is updated first, because a program that gets the event may read the status.
-        self._noter.take(event)
+        self._status.take(event)
         self._screen.event(self._name, event)
         match event:
             case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():
@@ -401,7 +401,7 @@ class FolderKeeper:
                 has_news = outcome.changes or not problems.items() <= self._told.items()
                 self._told |= problems
                 if has_news or not self._how.watch:
-                    count = self._noter.note.conflict_count
+                    count = self._status.note.conflict_count
                     self._screen.summary(self._name, outcome, count)
             case _:
                 pass
@@ -415,9 +415,9 @@ class FolderKeeper:
             return await bridge.run(agrees, question)
 
     async def _stopped(self, state: State, reason: str, code: int) -> None:
-        since = self._noter.note.offline_since or SystemClock().now_ms()
+        since = self._status.note.offline_since or SystemClock().now_ms()
         is_offline = state is State.OFFLINE
-        self._noter.set(
+        self._status.set(
             state=state,
             reason=reason,
             exit_code=code,
@@ -426,7 +426,7 @@ class FolderKeeper:
         if not self._how.dry_run:
             with suppress(OSError):
                 await bridge.run(self._place.make)
-        await self._noter.write()
+        await self._status.write()
 
 
 def _own_output(root: Path) -> list[str]:

@@ -95,12 +95,8 @@ def _knows_nothing_of(record: FolderRecord, note: Note, inner: str) -> bool:
     if inner == "." or not note.last_pass:
         return False
     with suppress(AeorError), Ledger(record.ledger) as ledger:
-        return ledger.agreed(inner) is None and next(_below(ledger, inner), None) is None
+        return ledger.agreed(inner) is None and next(ledger.below(inner), None) is None
     return False
-
-
-def _below(ledger: Ledger, folder: str) -> Iterator[str]:
-    return (path for path, _ in ledger.below(folder))
 
 
 def _text(one: Note, other: Note) -> str:

@@ -1,8 +1,8 @@
 """Finds the chunks of files to download: on the disk where it has them, else on the server.
 
-A *larder* says where on the disk chunks may lie, by what the ledger knows: in the old version of
-the same path, and in other files of exactly the same content. None of that is trusted: each chunk
-is hashed when it is read, and one that is gone is fetched.
+The ledger knows where on the disk chunks may lie: in the old version of the same path, and in
+other files of exactly the same content. None of that is trusted: each chunk is hashed when it is
+read, and one that is gone is fetched.
 
 Chunks of edited files come as deltas against the chunks that they replace. Both chunk lists tell
 which these are (`core.chunks.delta_bases`). The server does not say how long the new chunks are:
@@ -43,7 +43,7 @@ class ChunkLocation(NamedTuple):
     place: ChunkRange
 
 
-Larder = dict[bytes, ChunkLocation]
+ChunkLocations = dict[bytes, ChunkLocation]
 
 
 def chunk_ids(chunks: bytes) -> list[bytes]:
@@ -53,10 +53,10 @@ def chunk_ids(chunks: bytes) -> list[bytes]:
     return [chunks[at : at + HASH_SIZE] for at in range(0, len(chunks), HASH_SIZE)]
 
 
-def find_sources(ledger: Ledger, take: Download) -> Larder:
+def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
     """Return where chunks of a file may lie on the disk. Blocking."""
     wanted = take.told
-    found: Larder = {}
+    found: ChunkLocations = {}
     if take.was is not None and take.was.chunks and take.here == take.was.fingerprint:
         found.update(
             (place.id, ChunkLocation(take.path, place)) for place in places(take.was.chunks)
@@ -96,11 +96,11 @@ def unpack(chunk: Chunk, chunking: Chunking) -> bytes:
 class ChunkSources:
     """Chunks at hand: those fetched, and those on the disk. Blocking; for one thread at a time."""
 
-    def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], at_home: Larder) -> None:
+    def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         self._held = Holder(root)
         self._chunking = root.chunking
         self._fetched = {chunk.id: chunk for chunk in chunks}
-        self._at_home = at_home
+        self._on_disk = on_disk
         self._open: dict[str, int] = {}
 
     def __enter__(self) -> Self:
@@ -116,7 +116,7 @@ class ChunkSources:
         chunk = self._fetched.get(wanted)
         if chunk is not None:
             return unpack(chunk, self._chunking)
-        where = self._at_home.get(wanted)
+        where = self._on_disk.get(wanted)
         return None if where is None else self._read(where)
 
     def _read(self, where: ChunkLocation) -> bytes | None:
@@ -142,7 +142,7 @@ class Came(NamedTuple):
     bytes: int
 
 
-def bases_of(take: Download, at_home: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
+def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
     if take.was is None or not take.was.chunks or take.told.size < MIN_SIZE:
         return {}
@@ -155,15 +155,15 @@ def bases_of(take: Download, at_home: Collection[bytes]) -> dict[bytes, tuple[by
     rest = take.told.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(fresh))
     found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(fresh))
-    return {name: bases for name, bases in found.items() if set(bases) <= set(at_home)}
+    return {name: bases for name, bases in found.items() if set(bases) <= set(on_disk)}
 
 
 async def fetch_with_deltas(
-    server: Server, root: SafeRoot, ids: Iterable[bytes], bases: Bases, at_home: Larder
+    server: Server, root: SafeRoot, ids: Iterable[bytes], bases: Bases, on_disk: ChunkLocations
 ) -> Came:
     """Fetch chunks, some as deltas; leave out those that the server does not have.
 
-    ``bases`` are the delta bases by chunk id; ``at_home`` says where on the disk they lie.
+    ``bases`` are the delta bases by chunk id; ``on_disk`` says where on the disk they lie.
     """
     wanted = list(dict.fromkeys(ids))
     known = {name: bases[name] for name in wanted if name in bases}
@@ -172,7 +172,7 @@ async def fetch_with_deltas(
     chunks = [chunk for chunk in came if isinstance(chunk, Chunk)]
     deltas = [chunk for chunk in came if isinstance(chunk, Delta)]
     if deltas:
-        made = await bridge.run(_make, root, deltas, known, at_home)
+        made = await bridge.run(_make, root, deltas, known, on_disk)
         chunks += made
         done = {chunk.id for chunk in made}
         rest = [delta.id for delta in deltas if delta.id not in done]
@@ -188,13 +188,13 @@ def _make(
     root: SafeRoot,
     deltas: Sequence[Delta],
     named: Mapping[bytes, Sequence[bytes]],
-    at_home: Larder,
+    on_disk: ChunkLocations,
 ) -> list[Chunk]:
     """Return the chunks that deltas make; leave out those whose bytes do not match the id."""
     made: list[Chunk] = []
-    with ChunkSources(root, (), at_home) as pantry:
+    with ChunkSources(root, (), on_disk) as sources:
         for delta in deltas:
-            parts = [pantry.get(base) for base in delta.bases if base in named[delta.id]]
+            parts = [sources.get(base) for base in delta.bases if base in named[delta.id]]
             base = b"".join(part for part in parts if part is not None)
             try:
                 plain = apply_delta(delta.stored, base, delta.size)

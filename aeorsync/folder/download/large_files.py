@@ -23,9 +23,9 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory, Staged
 from aeorsync.folder.disk.root import disk_errors
 from aeorsync.folder.download.chunks import (
+    ChunkLocations,
     ChunkSources,
     DamagedError,
-    Larder,
     bases_of,
     chunk_ids,
     fetch,
@@ -65,11 +65,11 @@ class _Writing:
     whole: blake3 = field(default_factory=hasher)
     places: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def take(self, wanted: list[bytes], pantry: ChunkSources, limit: int) -> int:
+    def take(self, wanted: list[bytes], sources: ChunkSources, limit: int) -> int:
         """Append some chunks; return their bytes. The file may have ``limit`` bytes in all."""
         before = self.file.size
         # All are read before the first is written: a damaged one is fetched again.
-        found = [(name, pantry.get(name)) for name in wanted]
+        found = [(name, sources.get(name)) for name in wanted]
         for name, plain in found:
             if plain is None:
                 raise CorruptError("the server does not have all of it (any more)")
@@ -97,7 +97,7 @@ class LargeDownload:
         self.work = work
         self._folders = Folders(work.root)
         self._ids = chunk_ids(take.told.chunks)
-        self._at_home: Larder = {}
+        self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _Writing | None = None
         self._begun = self._written = self._next = 0
@@ -121,7 +121,7 @@ class LargeDownload:
             writing = self._writing
             if writing is None:
                 writing = await bridge.run(self._begin)
-                self._bases = await bridge.run(bases_of, self.take, self._at_home)
+                self._bases = await bridge.run(bases_of, self.take, self._on_disk)
             async with self._order:
                 await self._order.wait_for(self._has_room)
             number, at = self._begun, self._next
@@ -179,16 +179,16 @@ class LargeDownload:
         return self._is_broken or self._begun - self._written < AHEAD
 
     async def _fetch(self, ids: list[bytes]) -> list[Chunk]:
-        work, at_home = self.work, self._at_home
+        work, on_disk = self.work, self._on_disk
         began = work.line.began()
-        missing = [one for one in ids if one not in at_home]
+        missing = [one for one in ids if one not in on_disk]
         chunks, received = await fetch_with_deltas(
-            work.server, work.root, missing, self._bases, at_home
+            work.server, work.root, missing, self._bases, on_disk
         )
         work.line.took(received, began)
         # Fetch the chunks that should be on the disk and are not.
         fetched = {chunk.id for chunk in chunks}
-        hoped = [one for one in ids if one in at_home and one not in fetched]
+        hoped = [one for one in ids if one in on_disk and one not in fetched]
         gone = await bridge.run(self._gone, hoped) if hoped else []
         more = await fetch(work.server, gone)
         work.tally.bytes_received += received + sum(len(one.stored) for one in more)
@@ -220,7 +220,7 @@ class LargeDownload:
 
     def _open(self) -> _Writing:
         work, take = self.work, self.take
-        self._at_home = find_sources(work.ledger, take)
+        self._on_disk = find_sources(work.ledger, take)
         folder = self._folders.of(take.path)
         with disk_errors(take.path):
             found = next((part for part in work.ledger.parts() if part.path == take.path), None)
@@ -256,12 +256,15 @@ class LargeDownload:
         return writing
 
     def _write(self, writing: _Writing, ids: list[bytes], chunks: list[Chunk]) -> int:
-        with ChunkSources(self.work.root, chunks, self._at_home) as pantry, disk_errors(self.path):
-            return writing.take(ids, pantry, self.size)
+        with (
+            ChunkSources(self.work.root, chunks, self._on_disk) as sources,
+            disk_errors(self.path),
+        ):
+            return writing.take(ids, sources, self.size)
 
     def _gone(self, names: list[bytes]) -> list[bytes]:
-        with ChunkSources(self.work.root, (), self._at_home) as pantry:
-            return [name for name in names if pantry.get(name) is None]
+        with ChunkSources(self.work.root, (), self._on_disk) as sources:
+            return [name for name in names if sources.get(name) is None]
 
     def _check(self) -> None:
         if self._writing is None:

@@ -35,7 +35,7 @@ from aeorsync.folder.disk.directory import (
     Staged,
 )
 from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
-from aeorsync.folder.download.chunks import ChunkSources, DamagedError, Larder, chunk_ids
+from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, DamagedError, chunk_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Why
@@ -73,6 +73,7 @@ class Step(Protocol):
 
 
 S = TypeVar("S", bound=Step)
+T = TypeVar("T")
 
 
 class Done(msgspec.Struct):
@@ -339,7 +340,7 @@ class Placer:
         finally:
             folders.close()
 
-    def attempt(self, path: str, act: Callable[[S], None], step: S) -> None:
+    def attempt(self, path: str, act: Callable[[T], None], step: T) -> None:
         """Run ``act`` for one path; report an error, and let the rest go on."""
         try:
             act(step)
@@ -438,12 +439,12 @@ def write(
     placer: Placer,
     takes: Sequence[Download],
     chunks: Sequence[Chunk],
-    at_home: Larder,
+    on_disk: ChunkLocations,
 ) -> Done:
     """Write files from chunks that are at hand, and put them in their places, durably."""
     writing = Writing(work, placer, takes)
     try:
-        writing.stage(chunks, at_home)
+        writing.stage(chunks, on_disk)
         if not writing.are_few:
             work.root.sync()
         writing.place()
@@ -471,10 +472,10 @@ class Writing:
         self._folders = Folders(work.root)
         self._ready: list[Ready] = []
 
-    def stage(self, chunks: Sequence[Chunk], at_home: Larder) -> None:
+    def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are at hand, under temporary names."""
-        with ChunkSources(self._root, chunks, at_home) as pantry:
-            stage = partial(self._stage, pantry)
+        with ChunkSources(self._root, chunks, on_disk) as sources:
+            stage = partial(self._stage, sources)
             for take in self.takes:
                 self._placer.attempt(take.path, stage, take)
 
@@ -494,9 +495,9 @@ class Writing:
         self._ready.clear()
         self._folders.close()
 
-    def _stage(self, pantry: ChunkSources, take: Download) -> None:
+    def _stage(self, sources: ChunkSources, take: Download) -> None:
         try:
-            data, packed = assemble(take, pantry)
+            data, packed = assemble(take, sources)
         except (LackingError, DamagedError):
             self.done.lacking.append(take)
             return
@@ -524,7 +525,7 @@ class Writing:
         self.done.settled[take.path] = self._placer.agreed(here, take.told, ready.chunks)
 
 
-def assemble(take: Download, pantry: ChunkSources) -> tuple[bytes, bytes]:
+def assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     """Return the bytes of a file, checked, and its packed chunk list.
 
     Raises:
@@ -534,7 +535,7 @@ def assemble(take: Download, pantry: ChunkSources) -> tuple[bytes, bytes]:
     parts, sizes = [], []
     size = 0
     for wanted in chunk_ids(take.told.chunks):
-        plain = pantry.get(wanted)
+        plain = sources.get(wanted)
         if plain is None:
             raise LackingError("the server does not have all of it (any more)")
         size += len(plain)

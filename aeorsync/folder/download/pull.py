@@ -28,7 +28,7 @@ from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import (
     MIN_TWIN,
-    Larder,
+    ChunkLocations,
     bases_of,
     chunk_ids,
     fetch,
@@ -67,7 +67,7 @@ class _Pull:
         self._takes = [take for take in plan.take if self._can_hold(take)]
         size = sum(take.told.size for take in self._takes if not take.is_held)
         count = len(self._takes) + len(self._removes)
-        self._gauge = ProgressCount(Phase.PULL, work.report, count, size)
+        self._progress = ProgressCount(Phase.PULL, work.report, count, size)
         self._stages = asyncio.Lock()
         self._writes = asyncio.Lock()
         self._placed: list[Writing] = []
@@ -115,11 +115,8 @@ class _Pull:
     ) -> None:
         for at in range(0, len(takes), MAX_FILES):
             some = takes[at : at + MAX_FILES]
-            await self._record(some, await bridge.run(self._noted, act, some))
-
-    def _noted(self, act: Callable[[Sequence[Download]], Done], takes: Sequence[Download]) -> Done:
-        interrupted.note_placing(self._work.ledger, takes)
-        return act(takes)
+            await bridge.run(interrupted.note_placing, self._work.ledger, some)
+            await self._record(some, await bridge.run(act, some))
 
     # Moves
 
@@ -134,7 +131,7 @@ class _Pull:
             for step in here:
                 self._moved(step)
             if here:
-                self._gauge.add(2 * len(here), sum(step.take.told.size for step in here))
+                self._progress.add(2 * len(here), sum(step.take.told.size for step in here))
         moved = {step.path for step in moves if step.source.path not in self._removes}
         return [take for take in takes if take.path not in moved]
 
@@ -212,7 +209,7 @@ class _Pull:
     async def _take_large(self, take: Download) -> None:
         """Put a large file in its place if it is complete; else have it fetched."""
         work, lane = self._work, self._work.traffic.downloads
-        self._gauge.leave_out(take.told.size)
+        self._progress.leave_out(take.told.size)
         try:
             done: LargeDownload | None = lane.claim(take.path)
         except StaleError:
@@ -247,24 +244,24 @@ class _Pull:
         await self._record([take], done)
 
     async def _bulk(self, batch: list[Download], *, is_again: bool = False) -> None:
-        at_home = {} if is_again else await bridge.run(self._find_local_chunks, batch)
+        on_disk = {} if is_again else await bridge.run(self._find_local_chunks, batch)
         ids = chunk_ids(b"".join([take.told.chunks for take in batch]))
-        bases = {} if not at_home else await bridge.run(_bases, batch, at_home)
-        wanted = [name for name in ids if name not in at_home]
+        bases = {} if not on_disk else await bridge.run(_bases, batch, on_disk)
+        wanted = [name for name in ids if name not in on_disk]
         work = self._work
         began = work.line.began()
         if is_again:
             chunks = await fetch(work.server, wanted, checked=True)
             size = sum(len(chunk.stored) for chunk in chunks)
         else:
-            chunks, size = await fetch_with_deltas(work.server, work.root, wanted, bases, at_home)
+            chunks, size = await fetch_with_deltas(work.server, work.root, wanted, bases, on_disk)
         work.line.took(size, began)
         work.tally.bytes_received += size
         writing = Writing(self._work, self._placer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
-                await bridge.run(writing.stage, chunks, at_home)
+                await bridge.run(writing.stage, chunks, on_disk)
             async with self._writes:
                 await bridge.run(interrupted.note_placing, work.ledger, batch)
                 await self._put(writing)
@@ -320,8 +317,8 @@ class _Pull:
             self._placer.attempt(take.path, fit, take)
         return fitting
 
-    def _find_local_chunks(self, batch: list[Download]) -> Larder:
-        found: Larder = {}
+    def _find_local_chunks(self, batch: list[Download]) -> ChunkLocations:
+        found: ChunkLocations = {}
         for take in batch:
             if take.was is not None or take.told.size >= MIN_TWIN:
                 found.update(find_sources(self._work.ledger, take))
@@ -337,7 +334,7 @@ class _Pull:
             self._work.tally.deleted_local += 1
             self._work.report(Deleted(path, Side.LOCAL))
         if removes:
-            self._gauge.add(len(removes))
+            self._progress.add(len(removes))
 
     # What was done
 
@@ -350,7 +347,7 @@ class _Pull:
                 self._work.tally.downloaded += 1
                 self._work.report(Downloaded(take.path, take.told.size, take.was is None))
         if takes:
-            self._gauge.add(len(takes), size)
+            self._progress.add(len(takes), size)
 
     def _record_done(self, takes: list[Download], done: Done) -> None:
         with self._work.ledger.transaction():
@@ -370,8 +367,8 @@ def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]
     return parts
 
 
-def _bases(batch: list[Download], at_home: Larder) -> dict[bytes, tuple[bytes, ...]]:
+def _bases(batch: list[Download], on_disk: ChunkLocations) -> dict[bytes, tuple[bytes, ...]]:
     found: dict[bytes, tuple[bytes, ...]] = {}
     for take in batch:
-        found.update(bases_of(take, at_home))
+        found.update(bases_of(take, on_disk))
     return found

@@ -140,11 +140,6 @@ class Plan(msgspec.Struct):
     edits: list[EditCopy] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
 
-    @property
-    def is_empty(self) -> bool:
-        """Whether neither side changes."""
-        return not (self.take or self.give or self.remove or self.drop or self.edits)
-
     def moves(self) -> dict[str, DeleteRemote]:
         """Return the deletions whose content is uploaded at another path, by that path."""
         gone: dict[bytes, list[DeleteRemote]] = {}

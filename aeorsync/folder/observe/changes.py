@@ -139,13 +139,13 @@ class Observer:
 
     async def _begins_anew(self, cluster: str, cursor: str | None) -> bool:
         """Find out which cluster answers; return whether the changes read so far are of no use."""
-        standing = await _match_cluster(self._work, cluster)
+        match = await _match_cluster(self._work, cluster)
         self._answers = cluster
-        self._is_sure = self._sends and standing is not ClusterMatch.UNSURE
+        self._is_sure = self._sends and match is not ClusterMatch.UNSURE
         if self._is_sure and await bridge.run(self._end_doubt):
             # The changes that wait may come from another server.
             return cursor is not None
-        return standing is ClusterMatch.RENAMED
+        return match is ClusterMatch.RENAMED
 
     def _note_page(
         self, page: DiffReply, *, is_new: bool, is_doubtful: bool, resumes: bool

@@ -68,14 +68,10 @@ async def ask_about_commits(work: PassContext) -> None:
         try:
             reply = await work.server.committed(op)
         except NotFoundError:
-            await bridge.run(_keep_unknown, work, rows)
+            for row in rows:
+                work.sent.setdefault(row.path, []).append(row)
             continue
         await bridge.run(work.record_commit, op, rows, reply)
-
-
-def _keep_unknown(work: PassContext, rows: Iterable[Sent]) -> None:
-    for row in rows:
-        work.sent.setdefault(row.path, []).append(row)
 
 
 def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> None:
@@ -173,12 +169,8 @@ def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
     if not paths:
         return False
     with ledger.transaction():
-        unknown = [path for path in paths if not _is_as_agreed(ledger, root, path)]
+        known = {path: was for path in paths if (was := ledger.agreed(path)) is not None}
+        unknown = [path for path, was in known.items() if root.look(path) != was.fingerprint]
         ledger.forget(unknown)
         ledger.journal.placing.remove(paths)
     return bool(unknown)
-
-
-def _is_as_agreed(ledger: Ledger, root: SafeRoot, path: str) -> bool:
-    agreed = ledger.agreed(path)
-    return agreed is None or root.look(path) == agreed.fingerprint

@@ -57,7 +57,9 @@ def look(root: SafeRoot, ledger: Ledger) -> dict[str, str]:
         found |= dict.fromkeys(_left_out_before(ledger), DISK)
     note(ledger, {path: what for path, what in found.items() if path not in known})
     journal.knows_places = True
-    back = [path for path, what in known.items() if what == LINK and _is_folder(root, path)]
+    back = [
+        path for path, what in known.items() if what == LINK and root.look(path) == local.FOLDER
+    ]
     if back:
         with ledger.transaction():
             journal.cursor = None
@@ -185,7 +187,3 @@ def _left_out_before(ledger: Ledger) -> list[str]:
     """Return the other file systems that an older version met: they may be away by now."""
     told = ledger.journal.problems or []
     return [path for path, _, text in told if text == path + _OLD_TEXT]
-
-
-def _is_folder(root: SafeRoot, path: str) -> bool:
-    return root.look(path) == local.FOLDER

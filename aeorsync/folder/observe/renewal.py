@@ -174,7 +174,9 @@ async def recall(
     if not files:
         return {}
     # Copies are left of conflicts that were settled, if no record here tells of them.
-    about = {path: _original_of(path) if path in copies else path for path in files}
+    about = {path: path for path in files}
+    for path in copies & files.keys():
+        about[path] = local.join(local.parent(path), original_of(local.name(path)))
     contents, alike = await bridge.run(_compare, work, files, about, shown)
     unlike = {path: contents[path] for path in contents.keys() - alike}
     older = (alike & copies) | await _past(work, unlike, about)
@@ -223,10 +225,6 @@ def _is_in_question(
     # Where the server still has what was agreed, the file was edited since.
     is_news = there is None or there.version != found.was.version
     return is_behind and found.path in shown and is_news
-
-
-def _original_of(path: str) -> str:
-    return local.join(local.parent(path), original_of(local.name(path)))
 
 
 def _read(work: PassContext, files: Mapping[str, Found]) -> dict[str, Content]:

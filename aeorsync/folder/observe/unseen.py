@@ -105,7 +105,7 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     # Folders have no versions: a missing one was deleted, unless the node lags behind.
     folders = {path for path, one in held.items() if not one.version}
     unheard = held.keys() - stands - set(map(relative, reply.past)) - (folders - late)
-    await bridge.run(_forget_known_edits, work, unheard)
+    await bridge.run(work.ledger.journal.made.remove, work.undone - unheard)  # edits that it knows
     for path in sorted(late):
         work.trouble(path, Why.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
@@ -145,11 +145,6 @@ def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
     return (folders & gone) - left
 
 
-def _forget_known_edits(work: PassContext, unheard: AbstractSet[str]) -> None:
-    """Remove the notes of our own edits that the server knows."""
-    work.ledger.journal.made.remove(work.undone - unheard)
-
-
 def _held(
     work: PassContext, rows: Mapping[str, bytes]
 ) -> tuple[dict[str, Held], dict[str, Agreed]]:
@@ -184,13 +179,13 @@ def _has(shown: RemoteState | None, version: str) -> bool:
     return version == shown.version or any(loser.version == version for loser in shown.losers)
 
 
-def as_found(work: PassContext, path: str, agreed: Agreed, verdict: SeenAnswer) -> Found | None:
+def as_found(work: PassContext, path: str, agreed: Agreed, answer: SeenAnswer) -> Found | None:
     """Read an entry again that is as agreed, so that it can be sent. Blocking.
 
     Returns None if it is changing now; the next pass looks at it again.
     """
     look = agreed.fingerprint
-    if path in verdict.ended:
+    if path in answer.ended:
         return Found(path, None, agreed, was_asked_for=True)
     if look.kind is Kind.DIRECTORY:
         return Found(path, look, agreed)

@@ -261,10 +261,7 @@ class _Facts(NamedTuple):
     def _held(self) -> Content | None:
         if self.found is not None:
             return self.found.content
-        agreed = self.agreed
-        if agreed is None or agreed.kind is not Kind.FILE:
-            return None
-        return Content(agreed.content, agreed.fingerprint.size, agreed.chunks)
+        return None if self.agreed is None else self.agreed.held
 
     def give(self, path: str, decision: Decision) -> Upload:
         found, base = self.found, self._base(decision.base)

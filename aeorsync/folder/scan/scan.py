@@ -99,10 +99,8 @@ class Scan:
         self._root = root
         self._rules = rules
         has_copies = bool(ledger.copies())
-        self._desk = Desk(ledger, clock, tell, has_copies=has_copies, defers=defers)
+        self._shared = ScanContext(ledger, clock, tell, has_copies=has_copies, defers=defers)
         self._seen: list[tuple[str, bytes]] = []
-        self.files = 0
-        """Entries looked at so far, folders aside."""
         self.temps: list[str] = []
         """Paths of the temporary files that the scan has met."""
         self.apart: dict[str, str] = {}
@@ -206,7 +204,7 @@ class Scan:
             else:
                 handle = os.open(name, _OPEN, dir_fd=frame.folder.handle)
         except OSError as error:
-            self._desk.refuse(path, error)
+            self._shared.refuse(path, error)
             return None
         folder = Directory(frame.folder.owner, handle, path)
         below = self._begin(frame, folder, name)
@@ -232,9 +230,8 @@ class Scan:
             if not own_files.NAMES.isdisjoint(some) and self._is_own(frame):
                 return
             found = listing.some(frame.folder.handle, some)
-            self.files += len(found.others)
-            since = self._desk.clock.now_ns()
-            comparison = Comparison(self._desk, frame.folder, frame.rules, since)
+            since = self._shared.clock.now_ns()
+            comparison = Comparison(self._shared, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
             self._flush_if_many()
@@ -246,21 +243,20 @@ class Scan:
         folder, rules = frame.folder, frame.rules
         if self._is_locked(frame):
             return
-        since = self._desk.clock.now_ns()
+        since = self._shared.clock.now_ns()
         try:
-            known = None if self._root.keeps_names else self._desk.ledger.names(folder.path)
+            known = None if self._root.keeps_names else self._shared.ledger.names(folder.path)
             found = listing.read(folder.handle, known)
             digest = listing.digest(found, folder.handle, rules.salt)
         except OSError as error:
-            self._desk.refuse(folder.path, error)
+            self._shared.refuse(folder.path, error)
             return
-        self.files += len(found.others)
         if not own_files.NAMES.isdisjoint(found.others) and self._is_own(frame, found):
             return
         below = found.folders
         self.temps += [local.join(folder.path, name) for name in found.temps]
-        if digest != self._desk.ledger.seen(folder.path):
-            comparison = Comparison(self._desk, folder, rules, since)
+        if digest != self._shared.ledger.seen(folder.path):
+            comparison = Comparison(self._shared, folder, rules, since)
             yield from comparison.run(found)
             below = [name for name in below if name not in comparison.closed]
             if comparison.is_settled:
@@ -275,7 +271,7 @@ class Scan:
         if not encryption.is_locked(frame.folder.handle):
             return False
         what = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
-        self._desk.leave(frame.folder.path, Flaw.UNREADABLE, what)
+        self._shared.leave(frame.folder.path, Flaw.UNREADABLE, what)
         return True
 
     def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
@@ -306,20 +302,20 @@ class Scan:
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
     def _flush_if_many(self) -> None:
-        if len(self._seen) + len(self._desk.fresh) >= _BATCH:
+        if len(self._seen) + len(self._shared.fresh) >= _BATCH:
             self._flush()
 
     def _flush(self) -> None:
-        if not self._seen and not self._desk.fresh:
+        if not self._seen and not self._shared.fresh:
             return
-        with self._desk.ledger.transaction(lasts=False):
-            for path, fingerprint, is_racy in self._desk.fresh:
-                self._desk.ledger.refresh(path, fingerprint, is_racy=is_racy)
-            self._desk.ledger.see(self._seen)
-        self._seen, self._desk.fresh = [], []
+        with self._shared.ledger.transaction(lasts=False):
+            for path, fingerprint, is_racy in self._shared.fresh:
+                self._shared.ledger.refresh(path, fingerprint, is_racy=is_racy)
+            self._shared.ledger.see(self._seen)
+        self._seen, self._shared.fresh = [], []
 
 
-class Desk(msgspec.Struct):
+class ScanContext(msgspec.Struct):
     """What the comparisons of one scan share, and what they collect for the ledger.
 
     Attributes:
@@ -361,14 +357,16 @@ class Comparison:
         closed: Names of folders in it that take no part.
     """
 
-    def __init__(self, desk: Desk, folder: Directory, rules: Ignore, since_ns: int) -> None:
+    def __init__(
+        self, shared: ScanContext, folder: Directory, rules: Ignore, since_ns: int
+    ) -> None:
         """Take a folder that is held open; ``since_ns`` is when its listing began to be read."""
-        self._desk = desk
+        self._shared = shared
         self._folder = folder
         self._rules = rules
         self._since = since_ns
-        has_copies = desk.has_copies and not rules.is_closed
-        self._copies = desk.ledger.copies_in(folder.path) if has_copies else {}
+        has_copies = shared.has_copies and not rules.is_closed
+        self._copies = shared.ledger.copies_in(folder.path) if has_copies else {}
         self.is_settled = True
         self.closed: set[str] = set()
 
@@ -381,20 +379,21 @@ class Comparison:
         for some, looks in found.slices(self._folder.handle):
             left -= len(some)
             last = some[-1] if left else None
-            rows = self._desk.ledger.rows(self._folder.path, first, last)
+            rows = self._shared.ledger.rows(self._folder.path, first, last)
             known = {row[0]: row[1:] for row in rows}
             yield from self._others(some, looks, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
             yield from self._folders(found.folders[start:stop], known)
             yield from self._gone(known)
-            if self.is_settled and _are_young(looks, self._since):
+            # What changed so recently may change again, and look the same.
+            if self.is_settled and any(local.is_young(look[3], self._since) for look in looks):
                 self.is_settled = False
             start, first = stop, f"{last}\0"
         yield from self._copies_gone(found)
 
     def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[Found]:
         """Yield which of some entries are not as agreed; ``found`` lists those that exist."""
-        known = {row[0]: row[1:] for row in self._desk.ledger.rows_of(self._folder.path, names)}
+        known = {row[0]: row[1:] for row in self._shared.ledger.rows_of(self._folder.path, names)}
         yield from self._others(found.others, found.looks or [], known)
         yield from self._folders(found.folders, known)
         yield from self._gone(known)
@@ -425,7 +424,7 @@ class Comparison:
             self._leave(name, Flaw.NAME, f"is left out: {flaw}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
-            was = self._desk.ledger.agreed(path) if is_known else None
+            was = self._shared.ledger.agreed(path) if is_known else None
             if was is not None and was.fingerprint == fingerprint and not was.is_racy:
                 return
             if was is not None and was.kind is Kind.DIRECTORY:
@@ -442,7 +441,7 @@ class Comparison:
             return self._reading(path, name, fingerprint, was, copy)
         except OSError as error:
             self.is_settled = False
-            self._desk.refuse(path, error)
+            self._shared.refuse(path, error)
         except (ChangedError, ReadError):
             self._leave(name, Flaw.CHANGING, "is changing; the next scan sees to it")
         return None
@@ -459,7 +458,7 @@ class Comparison:
         if copy is None and not is_link and self._may_wait(name, was, fingerprint):
             racy = fingerprint.is_racy(self._since)
             return Found(path, fingerprint, was, is_racy=racy, is_unread=True)
-        now = self._desk.clock.now_ns()
+        now = self._shared.clock.now_ns()
         if is_link:
             target = self._folder.read_link(name)
             if self._folder.look(name) != fingerprint:
@@ -474,21 +473,21 @@ class Comparison:
             found = Found(path, fingerprint, was, data, "", copy, fingerprint.is_racy(now))
             value = data.hash
         if copy is not None and copy.content == value:
-            self._desk.ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
+            self._shared.ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
             self.is_settled = False
             return None
         if copy is not None and copy.is_announced:
-            self._desk.ledger.drop_copy(path)
+            self._shared.ledger.drop_copy(path)
             found = replace(found, copy=None)
         if was is not None and value == was.content and is_untouched(was, fingerprint):
-            self._desk.fresh.append((path, fingerprint, found.is_racy))
+            self._shared.fresh.append((path, fingerprint, found.is_racy))
             self.is_settled &= not found.is_racy
             return None
         return found
 
     def _may_wait(self, name: str, was: Agreed | None, now: Fingerprint) -> bool:
         """Whether the upload may read a file: it certainly changed, or it is large."""
-        if not self._desk.defers:
+        if not self._shared.defers:
             return False
         is_alike = was is not None and (was.kind, was.fingerprint.size) == (now.kind, now.size)
         if is_alike and now.size <= transfers.MOST:
@@ -512,7 +511,7 @@ class Comparison:
             self.closed.add(name)
             self._leave(name, Flaw.NAME, f"is left out with all that is in it: {flaw}")
             return
-        yield self._found(Found(path, FOLDER, self._desk.ledger.agreed(path)))
+        yield self._found(Found(path, FOLDER, self._shared.ledger.agreed(path)))
 
     def _gone(self, known: Known) -> Iterator[Found]:
         for name, row in known.items():
@@ -526,7 +525,7 @@ class Comparison:
             if is_folder and self._rules.passes(name):
                 self._forget(name, row, below=False)
             else:
-                yield self._missing(path, self._desk.ledger.agreed(path))
+                yield self._missing(path, self._shared.ledger.agreed(path))
             if is_folder:
                 yield from self._gone_below(path)
 
@@ -539,16 +538,16 @@ class Comparison:
                 return True  # ``Docs`` was renamed to ``docs``, which this disk takes for one name
         except OSError as error:
             self.is_settled = False
-            self._desk.refuse(local.join(self._folder.path, name), error)
+            self._shared.refuse(local.join(self._folder.path, name), error)
             return False
         text = "is there, though its folder does not list it; nothing is deleted"
         self._leave(name, Flaw.DISK, text)
         return False
 
     def _gone_below(self, path: str) -> Iterator[Found]:
-        for below, was in self._desk.ledger.below(path):
+        for below, was in self._shared.ledger.below(path):
             yield self._missing(below, was)
-        for below, copy in self._desk.ledger.copies().items():
+        for below, copy in self._shared.ledger.copies().items():
             if local.is_inside(below, path):
                 yield from self._without(below, copy)
 
@@ -567,7 +566,7 @@ class Comparison:
     def _without(self, path: str, copy: Copy) -> Iterator[Found]:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_announced:
-            self._desk.ledger.drop_copy(path)
+            self._shared.ledger.drop_copy(path)
             self.is_settled = False
         else:
             yield self._found(Found(path, None, copy=copy))
@@ -579,9 +578,9 @@ class Comparison:
             return
         path = local.join(self._folder.path, name)
         if row is not None and below:
-            self._desk.ledger.forget_below(path)
+            self._shared.ledger.forget_below(path)
         elif row is not None:
-            self._desk.ledger.forget([path])
+            self._shared.ledger.forget([path])
 
     def _missing(self, path: str, was: Agreed | None) -> Found:
         return self._found(Found(path, None, was, was_asked_for=True))
@@ -592,7 +591,7 @@ class Comparison:
 
     def _leave(self, name: str, flaw: Flaw, what: str) -> None:
         self.is_settled = False
-        self._desk.leave(local.join(self._folder.path, name), flaw, what)
+        self._shared.leave(local.join(self._folder.path, name), flaw, what)
 
 
 def _is_as(row: Row, look: Look) -> bool:
@@ -603,11 +602,6 @@ def _is_as(row: Row, look: Look) -> bool:
     if stat.S_ISREG(mode):
         return (row[0], row[5]) == (Kind.FILE, bool(mode & stat.S_IXUSR))
     return stat.S_ISLNK(mode) and bool(row[0] == Kind.SYMLINK)
-
-
-def _are_young(seen: list[Look], since_ns: int) -> bool:
-    """Whether an entry changed so recently that it may change again and look the same."""
-    return any(local.is_young(look[3], since_ns) for look in seen)
 
 
 def is_untouched(agreed: Agreed, now: Fingerprint) -> bool:

@@ -213,7 +213,7 @@ class NewUpload(LargeUpload):
         is_all = len(some) == len(window)
         window.clear()
         if some:
-            chunks = await bridge.run(_packed, some)
+            chunks = await bridge.run(lambda: [pack(one, view) for one, view in some])
             await self._delivery.send(chunks, coming=coming if is_all else 0)
 
 
@@ -290,10 +290,6 @@ class _Delivery:
         self._work.tally.bytes_sent += size
 
 
-def _packed(some: "Iterable[tuple[bytes, memoryview | bytes]]") -> list[Chunk]:
-    return [pack(one, view) for one, view in some]
-
-
 class LargeUploads:
     """The large files of one push: they travel before they are committed.
 
@@ -302,11 +298,11 @@ class LargeUploads:
         untouched: The agreed state of files that looked different, and have the same content.
     """
 
-    def __init__(self, work: PassContext, gauge: ProgressCount) -> None:
+    def __init__(self, work: PassContext, progress: ProgressCount) -> None:
         self.there: dict[str, LargeUpload] = {}
         self.untouched: dict[str, Agreed | None] = {}
         self._work = work
-        self._gauge = gauge
+        self._progress = progress
 
     def portion(self) -> int:
         """Return how many bytes of files one commit carries."""
@@ -359,7 +355,7 @@ class LargeUploads:
                 lambda running: _goes_on(running.give, give),
                 lambda: upload(work.apart(), give),
             )
-            self._gauge.leave_out(give.here.size)
+            self._progress.leave_out(give.here.size)
         return done
 
 

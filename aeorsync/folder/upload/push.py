@@ -166,12 +166,12 @@ class _Push:
         self._needed: set[str] = set()
         total = len(plan.give) + len(plan.drop)
         self._moves = plan.moves()
-        self._gauge = ProgressCount(Phase.PUSH, work.report, total, plan.unsent(self._moves))
+        self._progress = ProgressCount(Phase.PUSH, work.report, total, plan.unsent(self._moves))
         self._whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._reads = asyncio.Lock()
         self._begun: deque[Batch] = deque()
-        self._large = LargeUploads(work, self._gauge)
+        self._large = LargeUploads(work, self._progress)
         self._since: str | None = None
         self._recording: asyncio.Task[None] | None = None
 
@@ -281,14 +281,11 @@ class _Push:
 
     def _without(self, batch: Batch, spoiled: Mapping[str, AeorError]) -> Batch:
         for path, error in spoiled.items():
-            self._spoil(batch, path, error)
+            if isinstance(error, StaleError):
+                self._look_again(batch, path)
+            else:
+                self._work.trouble(path, Why.UNREADABLE, error.message)
         return batch.without(*spoiled) if spoiled else batch
-
-    def _spoil(self, batch: Batch, path: str, error: AeorError) -> None:
-        if isinstance(error, StaleError):
-            self._look_again(batch, path)
-        else:
-            self._work.trouble(path, Why.UNREADABLE, error.message)
 
     # Committing
 
@@ -296,7 +293,8 @@ class _Push:
         batch, modes = await self._with_modes(self._without_needed(batch))
         while batch.count:
             rows = _sent(batch)
-            op = await self._note(rows)
+            self._work.urgency.touched.update(row.path for row in rows)
+            op = await bridge.run(interrupted.note_commit, self._work, rows)
             whole = [give for give in batch.gives if give.path in self._whole]
             try:
                 began = self._work.line.began()
@@ -381,23 +379,17 @@ class _Push:
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
         return self._without(batch, gone), modes | read
 
-    async def _note(self, rows: list[Sent]) -> str:
-        """Note durably what is about to be sent, and return the name of the commit."""
-        self._work.urgency.touched.update(row.path for row in rows)
-        return await bridge.run(interrupted.note_commit, self._work, rows)
+    async def _record(
+        self, batch: Batch, op: str, rows: list[Sent], reply: CommitReply, since: str | None
+    ) -> None:
+        await bridge.run(self._work.record_commit, op, rows, reply, since, is_racy=False)
+        self._tell(batch)
 
     async def _recorded(self) -> None:
         """Wait until the last commit is recorded."""
         recording, self._recording = self._recording, None
         if recording is not None:
             await recording
-
-    async def _record(
-        self, batch: Batch, op: str, rows: list[Sent], reply: CommitReply, since: str | None
-    ) -> None:
-        """Record what a commit has done, and report it."""
-        await bridge.run(self._work.record_commit, op, rows, reply, since, is_racy=False)
-        self._tell(batch)
 
     def _take_cursor(self, reply: CommitReply) -> None:
         """Take the cursor from the reply, if this commit is all that happened on the server."""
@@ -443,7 +435,8 @@ class _Push:
             source = batch.moves.get(give.path)
             tally.uploaded += 1
             if source is None:
-                work.report(Uploaded(give.path, _size(give), give.was is None))
+                size = give.here.size if give.here.kind is Kind.FILE else 0
+                work.report(Uploaded(give.path, size, give.was is None))
             else:
                 tally.moved += 1
                 moved.add(source)
@@ -455,7 +448,7 @@ class _Push:
             tally.deleted_remote += drop.path not in given
             if drop.path not in moved and drop.path not in given:
                 work.report(Deleted(drop.path, Side.REMOTE))
-        self._gauge.add(batch.count, batch.size)
+        self._progress.add(batch.count, batch.size)
 
     def _take_back(self, paths: Iterable[str]) -> None:
         """Have files come again that were deleted here, and may not be deleted there.
@@ -502,10 +495,6 @@ class _Push:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
         for path in (*(give.path for give in batch.gives), *(drop.path for drop in batch.drops)):
             self._work.trouble(path, Why.REFUSED, text)
-
-
-def _size(give: Upload) -> int:
-    return give.here.size if give.here.kind is Kind.FILE else 0
 
 
 def _batches(
@@ -638,6 +627,11 @@ def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
     )
 
 
+def _link_again(path: str, shown: RemoteState) -> CommitLink:
+    target = shown.content.decode()
+    return CommitLink(path=path, target=target, base=shown.base, mtime_ns=shown.mtime_ns)
+
+
 def _file_again(path: str, shown: RemoteState) -> CommitFile:
     return CommitFile(
         path=path,
@@ -649,11 +643,6 @@ def _file_again(path: str, shown: RemoteState) -> CommitFile:
         executable=shown.executable,
         mode=print_mode(is_executable=False, closed=shown.closed),
     )
-
-
-def _link_again(path: str, shown: RemoteState) -> CommitLink:
-    target = shown.content.decode()
-    return CommitLink(path=path, target=target, base=shown.base, mtime_ns=shown.mtime_ns)
 
 
 @cache

@@ -86,7 +86,7 @@ _REST_MS: Final = 50
 
 @dataclass(frozen=True, slots=True)
 class Changed:
-    """What may have changed: some paths, a folder standing for all that is in it, or anything."""
+    """What may have changed: some paths, a folder found for all that is in it, or anything."""
 
     paths: frozenset[str] = frozenset()
     is_everything: bool = False
@@ -309,7 +309,6 @@ class Watch:
         self._rescan = self._pace.rescan
         self._woken = asyncio.Event()
         self._ready = asyncio.Event()
-        self._failure: Exception | None = None
         self._is_limited = False
         self._scarce = "max_user_watches"
         self._is_everything = False
@@ -438,7 +437,6 @@ class Watch:
         self._paths.add(path)
         if not path or len(self._paths) > MAX_PATHS:
             self._is_everything = True
-            self._paths.clear()
         if self._is_everything:
             self._paths.clear()
 
