@@ -44,6 +44,7 @@ from aeorsync.api.web.replies import LinkReply, Listing
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
+from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRangeError, BadRequestError, NotFoundError, PreconditionError
@@ -268,6 +269,9 @@ def _chosen(
         raise refusal
     entry = view.live_entry(path)
     version = None if entry is None else entry.version(version_id)
+    if entry is not None and version is not None and version.deleted:
+        # The deletion of an earlier file at this path, which holds that file; or one in conflict.
+        version = version if version in visible_versions(entry).losers else None
     if version is None and node.is_present:
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
         if snapshot is not None:
