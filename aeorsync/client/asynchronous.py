@@ -1,7 +1,7 @@
 """The client for programs that are asynchronous themselves."""
 
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from aeorsync.client.call import PATIENCE_S, connect, wish_for
 from aeorsync.client.calls.conflicts import ConflictCalls
@@ -13,7 +13,11 @@ from aeorsync.client.calls.server import NodeCalls
 from aeorsync.client.calls.snapshots import VersionCalls
 from aeorsync.client.calls.trees import TreeCalls
 from aeorsync.client.calls.writing import WriteCalls
+from aeorsync.core.paths import parse
 from aeorsync.remote.connection import Connection
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.folder import AsyncPrivateFolder
 
 
 class AsyncClient(  # one server, so one thing to call
@@ -75,3 +79,41 @@ class AsyncClient(  # one server, so one thing to call
             connection = connect(url, key, authorities)
         connection.ask_for(wish_for(consistency, read))
         super().__init__(connection, patience_s)
+
+    async def private(self, path: str, *, passphrase: str) -> "AsyncPrivateFolder":
+        """Open a private folder; that takes about a second, and 256 MiB for that long.
+
+        Args:
+            path: The folder itself, not a path in it.
+            passphrase: Any that opens it; it is not sent.
+
+        Raises:
+            PassphraseError: It does not open the folder.
+            OtherFolderError: No private folder is there.
+
+        Example:
+            >>> diary = client.private("/diary", passphrase=passphrase)
+            >>> diary.put("/diary/2026/may.txt", b"Dear diary")
+        """
+        from aeorsync.client.private import folder, vault  # noqa: PLC0415  # loads the ciphers
+
+        key, _ = await vault.unlock(self, parse(path), passphrase)
+        return folder.AsyncPrivateFolder(self, parse(path), key)
+
+    async def make_private(self, path: str, *, passphrase: str) -> str:
+        """Make an empty private folder, to be opened by `private`.
+
+        Args:
+            path: Where.
+            passphrase: What opens it.
+
+        Returns:
+            A generated passphrase that opens it, too. Nobody can tell it again, and without one of
+            the two the folder is lost.
+
+        Raises:
+            ConflictError: Something is there.
+        """
+        from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
+
+        return (await vault.create(self, parse(path), passphrase))[1]

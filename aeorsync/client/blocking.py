@@ -33,10 +33,11 @@ T = TypeVar("T")
 
 LONGEST_LINE: Final = 16 * MIB
 _clients: Final = WeakSet["Client"]()
+_folders: Final = WeakSet["PrivateFolder"]()
 
 
 def _begin_anew() -> None:
-    for client in list(_clients):
+    for client in (*_clients, *_folders):
         client._begin_anew()  # noqa: SLF001  # only this module calls it
 
 
@@ -48,17 +49,18 @@ def _waits(
 ) -> Callable[Concatenate["Client", P], T]:
     @wraps(method)
     def waiting(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        inner, portal = client.inner, client.portal
+        own: Callable[..., Coroutine[Any, Any, T]] = getattr(client.inner, method.__name__)
+        portal = client.portal
         progress: Any = kwargs.get("progress")
         if progress is None:
-            return portal.run(method(inner, *args, **kwargs))
+            return portal.run(own(*args, **kwargs))
         calls: Calls = SimpleQueue()
 
         def pass_on(*facts: object) -> None:
             calls.put(partial(progress, *facts))
 
         kwargs["progress"] = pass_on
-        return portal.run(method(inner, *args, **kwargs), calls)
+        return portal.run(own(*args, **kwargs), calls)
 
     return waiting
 
@@ -110,7 +112,7 @@ def _iterates(
     def iterating(
         client: "Client", /, *args: P.args, **kwargs: P.kwargs
     ) -> Generator[T, None, None]:
-        source = method(client.inner, *args, **kwargs)
+        source = getattr(client.inner, method.__name__)(*args, **kwargs)
         if not isinstance(source, Flow):
             raise TypeError(method.__name__)
         return _Iteration(client.portal, source)
@@ -265,7 +267,7 @@ def _reads(
 ) -> Callable[Concatenate["Client", P], Reader]:
     @wraps(method)
     def reading(client: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Reader:
-        return Reader(client.portal, method(client.inner, *args, **kwargs))
+        return Reader(client.portal, getattr(client.inner, method.__name__)(*args, **kwargs))
 
     return reading
 
@@ -335,6 +337,12 @@ class Client:
     ) -> None:
         self.close()
 
+    def private(self, path: str, *, passphrase: str) -> "PrivateFolder":
+        """Open a private folder; see `AsyncClient.private`, whose result is for ``await``."""
+        opened = self.portal.run(self.inner.private(path, passphrase=passphrase))
+        return PrivateFolder(self, opened.root, opened.store.key.secret)
+
+    make_private = _waits(AsyncClient.make_private)
     call = _waits(AsyncClient.call)
 
     stat = _waits(AsyncClient.stat)
@@ -404,3 +412,36 @@ class Client:
     commit = _waits(AsyncClient.commit)
     committed = _waits(AsyncClient.committed)
     chunks = _iterates(AsyncClient.chunks)
+
+
+class PrivateFolder(Client):
+    """A private folder, made by `Client.private`; it lasts as long as that client.
+
+    It has the methods of the client, for whole paths in it; see `AsyncPrivateFolder`.
+
+    Attributes:
+        root: The path of the folder.
+    """
+
+    def __init__(self, client: Client, root: str, secret: bytes) -> None:
+        """Take the key of a folder; ``client`` lends its connections and its thread."""
+        self.root = root
+        self._client = client
+        self._secret = secret
+        self._begin_anew()
+        _folders.add(self)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """For pools of processes that were not forked; the key of the folder goes along."""
+        return PrivateFolder, (self._client, self.root, self._secret)
+
+    def _begin_anew(self) -> None:
+        # Imported here: they load the ciphers.
+        from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415
+        from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
+
+        self.inner = AsyncPrivateFolder(self._client.inner, self.root, FolderKey(self._secret))
+        self.portal = self._client.portal
+
+    def close(self) -> None:
+        """Do nothing: the connections are those of the client."""

@@ -1,7 +1,7 @@
 """Everything that a program passes to the library or gets from it; `aeorsync` has these names."""
 
 from aeorsync.client.asynchronous import AsyncClient
-from aeorsync.client.blocking import Client, Reader
+from aeorsync.client.blocking import Client, PrivateFolder, Reader
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.calls.moments import Moment
@@ -42,6 +42,8 @@ from aeorsync.client.model import (
     Written,
     to_json,
 )
+from aeorsync.client.private.folder import AsyncPrivateFolder
+from aeorsync.client.private.store import ForgedEntry
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -50,9 +52,12 @@ from aeorsync.errors import (
     CorruptError,
     DeniedError,
     FailedError,
+    ForgedError,
     FullError,
     NotFoundError,
+    OtherFolderError,
     OverloadedError,
+    PassphraseError,
     PlainError,
     PreconditionError,
     QuorumError,
@@ -61,6 +66,7 @@ from aeorsync.errors import (
     SilentError,
     StaleError,
     StartupError,
+    TooDeepError,
     TooLargeError,
     UnauthorizedError,
     UnavailableError,
@@ -96,6 +102,7 @@ __all__ = [
     "AeorError",
     "Ancestor",
     "AsyncClient",
+    "AsyncPrivateFolder",
     "Author",
     "BadRequestError",
     "BesideCopy",
@@ -131,6 +138,8 @@ __all__ = [
     "FailedError",
     "FileAdded",
     "FolderAdded",
+    "ForgedEntry",
+    "ForgedError",
     "Fork",
     "Found",
     "FullError",
@@ -146,10 +155,13 @@ __all__ = [
     "MomentChange",
     "NotFoundError",
     "OnConflict",
+    "OtherFolderError",
     "OverloadedError",
+    "PassphraseError",
     "PathOnly",
     "PlainError",
     "PreconditionError",
+    "PrivateFolder",
     "Progress",
     "Promoted",
     "PublicLink",
@@ -167,6 +179,7 @@ __all__ = [
     "Source",
     "StaleError",
     "StartupError",
+    "TooDeepError",
     "TooLargeError",
     "Trashed",
     "Unanswered",

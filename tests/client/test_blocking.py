@@ -35,7 +35,7 @@ def public(kind: type) -> set[str]:
 def test_every_method_of_the_one_is_one_of_the_other() -> None:
     plumbing = {"beside", "patiently_open", "rest"}
     assert public(AsyncClient) - plumbing == public(Client)
-    for name in public(Client) - {"address", "close"}:
+    for name in public(Client) - {"address", "close", "private"}:
         ours, theirs = getattr(Client, name), getattr(AsyncClient, name)
         assert ours.__doc__ == theirs.__doc__
         assert inspect.signature(ours) == inspect.signature(theirs)

@@ -181,7 +181,9 @@ def test_all_that_calls_take_and_give_is_imported_from_one_place() -> None:
         one.__name__
         for call in calls
         if call.__name__ not in plumbing
-        for hint in get_type_hints(call).values()
+        for hint in get_type_hints(
+            call, localns={"AsyncPrivateFolder": aeorsync.AsyncPrivateFolder}
+        ).values()
         for one in _types(hint)
     }
     assert used - set(aeorsync.__all__) == set()

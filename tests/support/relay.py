@@ -17,6 +17,7 @@ class Relay:
         url: Where it listens.
         passed: Bytes passed towards the target.
         returned: Bytes passed back.
+        heard: If a test sets it, gets all that passes towards the target.
         rate: Bytes that pass each way in a second, over all connections; 0 for any number.
     """
 
@@ -28,6 +29,7 @@ class Relay:
             rate: See there.
         """
         self.rate = rate
+        self.heard: bytearray | None = None
         self._free_at = {True: 0.0, False: 0.0}
         self.target = target
         self.passed = 0
@@ -155,6 +157,8 @@ class Relay:
                 if is_forgotten.is_set():
                     continue
                 self._hold_back(len(piece), is_forward=is_forward)
+                if is_forward and self.heard is not None:
+                    self.heard += piece
                 sink.sendall(piece)
                 if is_forward:
                     self.passed += len(piece)

@@ -235,6 +235,12 @@ class Partial:
             self.size += len(piece)
         return self.size
 
+    def drop(self) -> None:
+        """Forget all bytes so far."""
+        os.ftruncate(self._file, 0)
+        os.lseek(self._file, 0, os.SEEK_SET)
+        self._hasher, self.size = hasher(), 0
+
     def add(self, pieces: Sequence[bytes]) -> None:
         """Append received bytes.
 

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-from aeorsync.core.chunks.chunking import Chunker
+from aeorsync.core.chunks.chunking import PLAIN, Chunker, Chunking
 from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.runtime import bridge
 from aeorsync.runtime.compression import compress, decompress
@@ -41,16 +41,20 @@ class Cutter:
         size: Bytes read so far.
     """
 
-    def __init__(self, read: Callable[[int], bytes], head: bytes = b"") -> None:
+    def __init__(
+        self, read: Callable[[int], bytes], head: bytes = b"", chunking: Chunking = PLAIN
+    ) -> None:
         """Prepare; reads nothing yet.
 
         Args:
             read: Returns up to the given number of bytes, and none at the end.
             head: Bytes that were read already.
+            chunking: How the file becomes chunks.
         """
         self._read = read
         self._head = head
-        self._chunker = Chunker()
+        self.chunking = chunking
+        self._chunker = Chunker(chunking)
         self._hasher = hasher()
         self._is_done = False
         self.names: list[bytes] = []
@@ -75,7 +79,8 @@ class Cutter:
             else:
                 cut = [last] if (last := self._chunker.finish()) else []
                 self._is_done = True
-            for chunk in cut:
+            for part in cut:
+                chunk = bytes(self.chunking.to_chunk(part))
                 name = chunk_id(chunk)
                 self.names.append(name)
                 found[name] = chunk
@@ -110,13 +115,19 @@ class Upload:
                     size = cutter.size - before
                 if not batch:
                     return
-                await self._send(batch, size, coming)
+                await self._send(batch, size, coming, is_plain=cutter.chunking is PLAIN)
 
         await task_group(*(work() for _ in range(AHEAD)))
 
-    async def _send(self, batch: dict[bytes, bytes], size: int, coming: int) -> None:
+    async def _send(
+        self, batch: dict[bytes, bytes], size: int, coming: int, *, is_plain: bool
+    ) -> None:
         needed = await self._taker.check(list(batch))
-        chunks = await bridge.run(squeezed, [(n, batch[n]) for n in batch if n in needed])
+        some = [(name, chunk) for name, chunk in batch.items() if name in needed]
+        if is_plain:
+            chunks = await bridge.run(squeezed, some)
+        else:  # what is encrypted does not compress
+            chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in some]
         # If the server has some chunks already, it may have more of the file. Then it is not known
         # how many bytes are still to come.
         is_all = len(chunks) == len(batch)

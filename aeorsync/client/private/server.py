@@ -15,13 +15,13 @@ node has dropped or put back a version only a caller can tell that remembers wha
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from aeorsync.client.call import place
+from aeorsync.client.call import Consistency, place
 from aeorsync.client.calls.chunk_frames import Along
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
@@ -29,6 +29,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.notes import Notes
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
+from aeorsync.core.globs import MAX_GLOB
 from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
 from aeorsync.core.paths import MAX_PATH, literal
 from aeorsync.core.paths import parse as parse_path
@@ -162,9 +163,9 @@ class PrivateServer:
             OtherFolderError: The node has no folder with this key there.
         """
         del paths, packed
-        part = literal(self.hide(self._part))
+        part = self.hide(self._part)
         kdf = f"{self._store}/{layout.KDF}"
-        globs = [part, f"{part}/**", literal(kdf), literal(self.root)]
+        globs = [_glob(part), _glob(part, "/**"), literal(kdf), literal(self.root)]
         page = await self._calls.diff(cursor, globs, packed=True)
         told = {
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
@@ -180,15 +181,26 @@ class PrivateServer:
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return what is at some paths now, without the paths at which nothing is."""
         hidden = set(map(self.hide, paths))
-        globs = sorted(map(literal, hidden))
+        globs = sorted(map(_glob, hidden))
         if len(globs) > _GLOBS:
             globs = [literal(self._store), f"{literal(self._store)}/**"]
+        return await self._listed(globs, hidden.__contains__)
+
+    async def below(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
+        """Return what is at a path now, and all that is in it."""
+        top = self.hide(path)
+        globs = [_glob(top), _glob(top, "/**")]
+        return await self._listed(globs, lambda one: f"{one}/".startswith(f"{top}/"))
+
+    async def _listed(
+        self, globs: Sequence[str], wants: Callable[[str], bool]
+    ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         there = await vault.list_changes(self._calls, globs) if globs else Changes()
         found = await self._translate(
             Changes(
-                files_added=[one for one in there.files_added if one.path in hidden],
-                symlinks_added=[one for one in there.symlinks_added if one.path in hidden],
-                directories_added=[one for one in there.directories_added if one.path in hidden],
+                files_added=[one for one in there.files_added if wants(one.path)],
+                symlinks_added=[one for one in there.symlinks_added if wants(one.path)],
+                directories_added=[one for one in there.directories_added if wants(one.path)],
             )
         )
         entries: list[FileAdded | LinkAdded | FolderAdded] = [*found.files_added]
@@ -355,16 +367,22 @@ class PrivateServer:
     # Writing
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: Along | None = None
+        self,
+        request: CommitRequest,
+        chunks: Sequence[Chunk] = (),
+        along: Along | None = None,
+        *,
+        consistency: Consistency | None = None,
     ) -> CommitReply:
         """Seal and commit many changes, all or none; each file names its size and its hash."""
-        return await self._commit(request, chunks, along)
+        return await self._commit(request, chunks, along, consistency)
 
     async def _commit(
         self,
         request: CommitRequest,
         chunks: Sequence[Chunk] = (),
         along: Along | None = None,
+        consistency: Consistency | None = None,
         *,
         is_edit: bool = True,
     ) -> CommitReply:
@@ -395,7 +413,7 @@ class PrivateServer:
             files=[*files, *noting.files],
             links=[],
         )
-        reply = await self._send(hidden, [*heads, *noting.chunks, *chunks], along)
+        reply = await self._send(hidden, [*heads, *noting.chunks, *chunks], along, consistency)
         done = [
             replace(
                 told,
@@ -478,12 +496,16 @@ class PrivateServer:
         return found
 
     async def _send(
-        self, request: CommitRequest, chunks: Sequence[Chunk], along: Along | None
+        self,
+        request: CommitRequest,
+        chunks: Sequence[Chunk],
+        along: Along | None,
+        consistency: Consistency | None,
     ) -> CommitReply:
         """Commit; an error names the plain path."""
         while True:
             try:
-                return await self._calls.commit(request, chunks, along)
+                return await self._calls.commit(request, chunks, along, consistency=consistency)
             except AeorError as error:
                 hidden = error.path or ""
                 rest = [one for one in request.deletes if one.path != hidden]
@@ -531,23 +553,7 @@ class PrivateServer:
         entry = (await self.look_up([path])).get(path)
         if entry is None or isinstance(entry, FolderAdded) or not entry.losers:
             raise NotFoundError(f"{path} is not in conflict")
-        visible = Loser(
-            version=entry.version or "",
-            etag=entry.base or entry.etag or "",
-            kind="symlink" if isinstance(entry, LinkAdded) else "file",
-            mtime_ns=entry.mtime_ns or 0,
-        )
-        if isinstance(entry, LinkAdded):
-            return entry, [replace(visible, target=entry.target), *entry.losers]
-        visible = replace(
-            visible,
-            size=entry.size,
-            content_hash=entry.content_hash,
-            chunk_ids=entry.chunk_ids,
-            executable=entry.executable,
-            mode=entry.mode,
-        )
-        return entry, [visible, *entry.losers]
+        return entry, [visible_of(entry), *entry.losers]
 
     # Pieces pass as they are
 
@@ -584,6 +590,33 @@ class PrivateServer:
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
         """Return all as having to be sent whole; see `knows_deltas`."""
         return {recipe.id for recipe in recipes}
+
+
+def visible_of(entry: FileAdded | LinkAdded) -> Loser:
+    """Return the version that readers see, in the shape of the others."""
+    visible = Loser(
+        version=entry.version or "",
+        etag=entry.base or entry.etag or "",
+        kind="symlink" if isinstance(entry, LinkAdded) else "file",
+        mtime_ns=entry.mtime_ns or 0,
+    )
+    if isinstance(entry, LinkAdded):
+        return replace(visible, target=entry.target)
+    return replace(
+        visible,
+        size=entry.size,
+        content_hash=entry.content_hash,
+        chunk_ids=entry.chunk_ids,
+        executable=entry.executable,
+        mode=entry.mode,
+    )
+
+
+def _glob(hidden: str, tail: str = "") -> str:
+    """Return the glob of a path; if that is too long, of all in a folder above it."""
+    while len(f"{literal(hidden)}/**".encode()) > MAX_GLOB:
+        hidden, tail = hidden.rpartition("/")[0], "/**"
+    return literal(hidden) + tail
 
 
 def _bare(marked: str) -> str:

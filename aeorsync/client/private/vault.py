@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from aeorsync.client.calls.downloading import GetCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import plain_of
 from aeorsync.client.private.roots import find_root as find_root  # noqa: PLC0414
@@ -26,6 +27,7 @@ from aeorsync.core.private.slots import (
     SALT_SIZE,
     Kdf,
     Slot,
+    Stretched,
     generated_passphrase,
 )
 from aeorsync.errors import (
@@ -34,6 +36,7 @@ from aeorsync.errors import (
     ConflictError,
     CorruptError,
     ForgedError,
+    NotFoundError,
     OtherFolderError,
     PassphraseError,
     PreconditionError,
@@ -120,7 +123,13 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
         OtherFolderError: The node has no keys of that folder.
     """
     kdf, members = await read_keys(calls, root)
-    stretched = await bridge.run(kdf.stretch, passphrase)
+    return open_slots(root, kdf, members, await bridge.run(kdf.stretch, passphrase))
+
+
+def open_slots(
+    root: str, kdf: Kdf, members: Iterable[Member], stretched: Stretched
+) -> tuple[FolderKey, Member]:
+    """Return the key in the slot that a passphrase opens, and that slot; see `unlock`."""
     for member in members:
         try:
             key = member.slot.open(stretched)
@@ -129,6 +138,19 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
         if key is not None and key.id == kdf.key:
             return key, member
     raise PassphraseError(f"this passphrase does not open {root}; nothing was changed")
+
+
+def owner(label: str) -> str:
+    """Return whose passphrase is meant by who has opened a slot: recovery stands in for first."""
+    return FIRST if label in {RECOVERY, ""} else label
+
+
+async def read_kdf(calls: GetCalls, root: str) -> Kdf:
+    """Return ``kdf.json`` of a folder by one request."""
+    try:
+        return parse_kdf(root, await calls.read(f"{store_of(root)}/{layout.KDF}"))
+    except NotFoundError:
+        return parse_kdf(root, None)
 
 
 async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[Member]]:

@@ -1,0 +1,211 @@
+"""A private folder, open: the calls of `AsyncClient` for the paths in it. Conflicts stand here."""
+
+from contextlib import suppress
+from typing import Any, NoReturn
+from urllib.parse import parse_qs, urlsplit
+
+from msgspec.structs import replace
+
+from aeorsync.client.call import Consistency
+from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
+from aeorsync.client.private.past import FORGED, PrivatePast
+from aeorsync.client.private.store import ForgedEntry, State, bare, each
+from aeorsync.client.private.writing import Change
+from aeorsync.core import paths
+from aeorsync.core.copy_names import copy_name, numbered
+from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
+from aeorsync.wire.blobs import CommitDelete
+
+
+class AsyncPrivateFolder(PrivatePast):
+    """A private folder, made by `AsyncClient.private`; it lasts as long as that client.
+
+    It has the calls of the client, for whole paths in it, such as ``/diary/may.txt``. Names and
+    contents are encrypted here. What a node has changed raises `ForgedError`, and is listed as a
+    `ForgedEntry`. Calls that a node would have to read for (``search_texts``, ``watch``,
+    ``patch``, ``share``, ...) raise `BadRequestError`, and send nothing.
+
+    It remembers nothing between runs. So unlike a synced folder it cannot notice that a node
+    withholds a file, or shows an older version of it.
+    """
+
+    async def search_texts(self, *_words: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
+        """Refuse; `search` and `query` compare names here."""
+        raise BadRequestError(f"{self.root} is private: nodes cannot search it")
+
+    async def undo_resolve(self, *_which: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
+        """Refuse; `restore` brings back a version that was given up."""
+        raise BadRequestError(
+            f"{self.root} is private: a settled conflict cannot be brought back, but each of its"
+            " versions can, by restore. Nothing was changed"
+        )
+
+    async def conflicts(self, *, consistency: Consistency | None = None) -> list[Conflict]:
+        """Return the conflicts in this folder, in tree order."""
+        found = await self._node.conflicts(consistency=consistency)
+        ours = {path: one for one in found if (path := self._server.show(one.path))}
+        order = sorted(ours, key=lambda path: path.split("/"))
+        return await each(lambda path: self._shown(path, ours[path]), order)
+
+    async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
+        """Return one conflict; a version whose seal does not hold is of the kind ``forged``."""
+        own = self._inside(path)
+        with self.store.plainly():
+            found = await self._node.conflict(self._server.hide(own), consistency=consistency)
+        return await self._shown(own, found)
+
+    async def _shown(self, path: str, conflict: Conflict) -> Conflict:
+        async def opened(version: ConflictVersion) -> ConflictVersion:
+            version = replace(version, href=None, size=0, content_hash="", content_type=None)
+            if version.deleted or version.kind == "directory":
+                return version
+            one = await self._version(path, version.id)
+            if one is None or isinstance(one, ForgedEntry):
+                return replace(version, kind=version.kind if one is None else FORGED, target=None)
+            return replace(
+                version,
+                kind=one.kind,
+                size=one.size,
+                content_hash=one.content_hash or "",
+                content_type=one.content_type,
+                target=one.target,
+                mtime=one.mtime,
+            )
+
+        base = None
+        href = None if conflict.base is None else conflict.base.href
+        for name in parse_qs(urlsplit(href or "").query).get("version", ()):
+            if (one := await self._version(path, name)) and one.content_hash:
+                base = Ancestor(one.content_hash, href)
+        versions = [await opened(one) for one in conflict.versions]
+        return replace(conflict, path=path, versions=versions, base=base)
+
+    async def resolve(
+        self,
+        path: str,
+        pick: str = "winner",
+        if_match: str | None = None,
+        *,
+        consistency: Consistency | None = None,
+    ) -> Resolved:
+        """Settle a conflict: the version that stays gets a seal that is made from all of them."""
+        return await self._settle(path, pick, if_match, None, consistency)
+
+    async def keep_both(
+        self,
+        path: str,
+        name: str = "",
+        pick: str | None = None,
+        if_match: str | None = None,
+        *,
+        consistency: Consistency | None = None,
+    ) -> Resolved:
+        """Settle a conflict, and in the same commit save what does not stay beside it."""
+        if "/" in name:
+            raise BadRequestError("the name of a copy has no slash; nothing was changed")
+        return await self._settle(path, pick, if_match, name, consistency)
+
+    async def give_up(
+        self,
+        path: str,
+        version: str,
+        if_match: str | None = None,
+        *,
+        consistency: Consistency | None = None,
+    ) -> Resolved:
+        """Give up one version that readers do not see."""
+        conflict = await self._unchanged(path, if_match, consistency)
+        given_up = _picked(conflict, version)
+        if given_up.is_winner:
+            raise ConflictError(f"that is the version of {conflict.path} that readers see")
+        with self.store.plainly():
+            await self._server.give_up(conflict.path, given_up.id)
+        there = await self._present(conflict.path)
+        return Resolved(conflict.path, (there and there.version) or "", _kept([given_up]))
+
+    async def _unchanged(
+        self, path: str, etag: str | None, consistency: Consistency | None
+    ) -> Conflict:
+        conflict = await self.conflict(path, consistency=consistency)
+        if etag is not None and bare(etag) != conflict.etag:
+            raise PreconditionError(f"{conflict.path} has changed; nothing was done")
+        return conflict
+
+    async def _settle(
+        self,
+        path: str,
+        pick: str | None,
+        if_match: str | None,
+        name: str | None,
+        consistency: Consistency | None,
+    ) -> Resolved:
+        """Keep one version; with a ``name``, also an empty one, save the others beside it."""
+        conflict = await self._unchanged(path, if_match, consistency)
+        own, versions = conflict.path, conflict.versions
+        folder = next((one for one in versions if one.kind == "directory"), None)
+        stays = folder if folder and name is not None else _picked(conflict, pick or "winner")
+        there = await self._present(own)
+        if there is None or there.is_folder or (folder and stays is not folder):
+            raise ConflictError(
+                f"{own} is a file and a folder. Keep both, then delete one; nothing was changed"
+            )
+        if bare(there.etag) != conflict.etag:
+            raise PreconditionError(f"{own} was changed just now; try again")
+        others = [one for one in versions if one is not stays and not one.deleted]
+        copies = {} if name is None else await self._beside(own, name, others)
+        changes = [await self._rewritten(own, one, to, "") for to, one in copies.items()]
+        if stays.deleted or stays is folder:
+            changes.append(CommitDelete(path=own, base=there.etag))
+        else:
+            changes.append(await self._rewritten(own, stays, own, there.etag or ""))
+        [reply] = await self.apply([changes], consistency=consistency)
+        ids = {one.path: bare(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
+        saved = [BesideCopy(one, ids[one]) for one in copies]
+        return Resolved(own, ids.get(own, ""), _kept(others), saved)
+
+    async def _rewritten(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
+        state = State(version.id)
+        change = await self._again((await self.store.look(path, state)).entry, state, base)
+        return replace(change, path=to)
+
+    async def _beside(
+        self, path: str, name: str, versions: list[ConflictVersion]
+    ) -> dict[str, ConflictVersion]:
+        """Return a free path in the same folder for each of some versions."""
+        folder, _, own = path.rpartition("/")
+        taken: set[str] = set()
+        with suppress(NotFoundError):
+            _, there = await self._listed(folder, State(), None, is_deep=False)
+            taken = {one.rpartition("/")[2] for one in there}
+        if name in taken:
+            raise ConflictError(f"{folder}/{name} exists; nothing was changed")
+        found: dict[str, ConflictVersion] = {}
+        for one in versions:
+            chosen = name or copy_name(own, one.id, one.updated_at, taken)
+            chosen = numbered(chosen, taken) if chosen in taken else chosen
+            taken.add(chosen)
+            found[paths.parse(f"{folder}/{chosen}")] = one
+        return found
+
+
+def _picked(conflict: Conflict, pick: str) -> ConflictVersion:
+    named = {one.id: one for one in conflict.versions}
+    named.update(zip(("winner", "loser"), conflict.versions, strict=False))
+    if pick not in named:
+        raise NotFoundError(f"{conflict.path} has no such version in conflict")
+    return named[pick]
+
+
+def _kept(versions: list[ConflictVersion]) -> list[Kept]:
+    return [
+        Kept(
+            version=one.id,
+            kind=one.kind,
+            size=one.size,
+            content_hash=one.content_hash,
+            mtime=one.mtime,
+            written_at=one.updated_at,
+        )
+        for one in versions
+        if not one.deleted
+    ]

@@ -1,0 +1,256 @@
+"""Looks at entries, lists folders and reads files of a private folder.
+
+The classes of this package replace calls of `AsyncClient`. All calls that they leave as they are
+go to a connection that leads nowhere, so none of them can tell a node a plain name or content.
+"""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final, NoReturn
+
+from msgspec.structs import replace
+
+from aeorsync.client.asynchronous import AsyncClient
+from aeorsync.client.call import Consistency, Query
+from aeorsync.client.calls.reading import Download
+from aeorsync.client.model import Entry
+from aeorsync.client.private.pieces import PrivateDownload
+from aeorsync.client.private.store import SHORT, Sealed, State, Store, bare, each, entry_of
+from aeorsync.core import paths
+from aeorsync.core.globs import Glob
+from aeorsync.core.paths import TreePath
+from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
+from aeorsync.remote.connection import Connection
+from aeorsync.wire.limits import MAX_LINK_HOPS
+from aeorsync.wire.sync import FolderAdded
+
+_MANY: Final = 100
+"""Of more files the seals are not read one by one."""
+
+
+class _Nowhere(Connection):
+    """Refuses all requests."""
+
+    def __init__(self, address: str, root: str) -> None:
+        self.address = address
+        self._root = root
+
+    def ask_for(self, fields: object) -> None:
+        del fields
+
+    async def close(self) -> None:
+        pass
+
+    def exchange(self, *_asked: object, **_how: object) -> NoReturn:
+        raise BadRequestError(
+            f"{self._root} is private: nodes cannot do that with what they cannot read. Nothing"
+            " was sent"
+        )
+
+
+class PrivateReads(AsyncClient):
+    """Look at entries, list, read.
+
+    Attributes:
+        root: The path of the private folder.
+    """
+
+    def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
+        super().__init__(node.address, connection=_Nowhere(node.address, root))
+        self.root = root
+        self.store = Store(node, root, key)
+        self._node = node
+        self._server = self.store.server
+
+    def _inside(self, path: str | None) -> TreePath:
+        """Return the normal form of a path in this folder; ``/`` and None stand for its root."""
+        own = paths.parse(path or "/")
+        if own == paths.ROOT:
+            return TreePath(self.root)
+        if not paths.is_inside(own, TreePath(self.root)):
+            raise BadRequestError(
+                f"{own} is not in the private folder {self.root}; nothing was changed"
+            )
+        return own
+
+    async def _catch_up(self, path: str, consistency: Consistency | None) -> None:
+        """Have the node fetch what a majority has of a path."""
+        if consistency is not None:
+            await self._node.exists(self._server.hide(path), consistency=consistency)
+
+    async def stat(
+        self,
+        path: str,
+        *,
+        follow: bool = False,
+        version: str | None = None,
+        snapshot: str | None = None,
+        fork: str | None = None,
+        consistency: Consistency | None = None,
+    ) -> Entry:
+        """Look at one path; raises `ForgedError` if its seal does not hold."""
+        own, state = self._inside(path), State(version, snapshot, fork)
+        await self._catch_up(own, consistency)
+        found = await (self._follow(own, state) if follow else self.store.look(own, state))
+        return replace(found.genuine().entry, path=own, name=paths.name(own))
+
+    async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
+        """Return where the symlinks at a path lead."""
+        return (await self._follow(self._inside(path), State(None, snapshot, fork))).entry.path
+
+    async def _follow(self, path: TreePath, state: State, *, reads: bool = False) -> Sealed:
+        here = path
+        for _ in range(MAX_LINK_HOPS + 1):
+            looking = self.store.look
+            found = await (looking(here, state, SHORT) if reads else looking(here, state))
+            if found.entry.target is None:
+                return found
+            there = paths.resolve_link(here, found.entry.target)
+            if there is None or not paths.is_inside(there, TreePath(self.root)):
+                raise NotFoundError(f"{here} leads out of the private folder {self.root}")
+            here, state = there, state._replace(version=None)
+        raise BadRequestError(f"{path}: too many symlinks, or they lead in a circle")
+
+    @asynccontextmanager
+    async def open(
+        self,
+        path: str,
+        *,
+        start: int = 0,
+        stop: int | None = None,
+        version: str | None = None,
+        snapshot: str | None = None,
+        fork: str | None = None,
+        if_match: str | None = None,
+        consistency: Consistency | None = None,
+    ) -> AsyncGenerator[Download, None]:
+        """Open a file to read, or a part of it; a jump decrypts its way from the nearer end."""
+        own = self._inside(path)
+        await self._catch_up(own, consistency)
+        found = (await self._follow(own, State(version, snapshot, fork), reads=True)).genuine()
+        if found.entry.is_folder:
+            raise BadRequestError(f"{own} is a directory, not a file")
+        require_match(found.entry, if_match)
+        entry = replace(found.entry, path=own, name=paths.name(own))
+        pieces = await self.store.pieces(found)
+        download = PrivateDownload(entry, self.store.key, pieces, start, stop)
+        try:
+            yield download
+        finally:
+            await download.close()
+
+    # Listings: `list`, `walk`, `search` and `query` get their pages here
+
+    async def _named(
+        self, path: str, query: Query, start: str, consistency: Consistency | None
+    ) -> AsyncGenerator[Sequence[Entry], None]:
+        state = State(None, _text(query.get("snapshot")), _text(query.get("fork")))
+        name, depth = _text(query.get("name")), int(query.get("depth") or 0)
+        folder, there = await self._listed(path, state, consistency, is_deep=bool(depth or name))
+        names = {one: one[len(folder) + 1 :].split("/") for one in there}
+        behind = start.removeprefix(f"{folder}/").split("/")
+        wanted = [one for one in _globbed(there, query.get("glob")) if names[one] > behind]
+        if name is not None:
+            wanted = [one for one in wanted if paths.fold(name) in paths.fold(names[one][-1])]
+        elif depth:
+            wanted = [one for one in wanted if not there[one].is_folder]
+            wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]
+        yield await self._opened({one: there[one] for one in sorted(wanted, key=names.get)}, state)  # type: ignore[arg-type]  # all are there
+
+    async def _found(
+        self,
+        body: dict[str, Any],
+        state: dict[str, str | None],
+        limit: int | None,
+        consistency: Consistency | None,
+    ) -> AsyncGenerator[list[Entry], None]:
+        tree = State(**state)
+        _, there = await self._listed(body["path"], tree, consistency, is_deep=True)
+        named = {one: there[one] for one in _globbed(there, body.get("glob"))}
+        found = [one for one in await self._opened(named, tree) if _fits(one, body)]
+        found.sort(key=lambda one: one.path.split("/"))
+        if body["sort"] != "name":
+            found.sort(key=lambda one: getattr(one, body["sort"]))
+        yield (found[::-1] if body["order"] == "desc" else found)[:limit]
+
+    async def _listed(
+        self, path: str, state: State, consistency: Consistency | None, *, is_deep: bool
+    ) -> tuple[str, dict[str, Entry]]:
+        """Return the folder that a path leads to, and the node's entries in it by plain paths."""
+        own = self._inside(path)
+        await self._catch_up(own, consistency)
+        folder = (await self._follow(own, state)).entry
+        if not folder.is_folder:
+            raise BadRequestError(f"{own} is a file, not a folder")
+        found: dict[str, Entry] = {}
+        waiting, is_strange = [self._server.hide(folder.path)], False
+
+        async def read(hidden: str) -> list[Entry]:
+            with suppress(NotFoundError), self.store.plainly():  # it was deleted meanwhile
+                some = self._node.list(hidden, after="", snapshot=state.snapshot, fork=state.fork)
+                return [one async for one in some]
+            return []
+
+        while waiting:
+            pages, waiting = await each(read, waiting), []
+            for one in (one for page in pages for one in page):
+                plain = self._server.show(one.path)
+                if plain is not None:
+                    found[plain] = one
+                is_strange |= plain is None and not one.name.startswith(".")
+                if one.is_folder and (one.path.endswith(GOES_ON) or (is_deep and plain)):
+                    waiting.append(one.path)
+        if is_strange or not found:
+            await self.store.require_key(state)
+        return folder.path, found
+
+    async def _opened(self, there: dict[str, Entry], state: State) -> list[Entry]:
+        """Return what the seals say of entries of the node, without those that are gone by now."""
+        files = [path for path, one in there.items() if not one.is_folder]
+        is_many = state == State() and len(files) > _MANY
+        told = await self._server.look_up(files) if is_many else {}
+
+        async def opened(path: str) -> Entry | None:
+            one = told.get(path)
+            if one is not None and not isinstance(one, FolderAdded):
+                return entry_of(one, there[path])
+            with suppress(NotFoundError):
+                return (await self.store.open(path, there[path], state)).entry
+            return None
+
+        return [one for one in await each(opened, there) if one is not None]
+
+
+def require_match(entry: Entry, etag: str | None) -> None:
+    """Raise `PreconditionError` if an ETag is given, and is not that of an entry."""
+    if etag not in {None, "*"} and bare(etag) != bare(entry.etag):
+        raise PreconditionError(f"{entry.path} has changed; nothing was done")
+
+
+def _text(value: object) -> str | None:
+    return None if value is None else str(value)
+
+
+def _globbed(some: dict[str, Entry], text: object) -> list[str]:
+    """Return the paths that a glob matches: as a whole if it has a slash, else by their names."""
+    if text is None:
+        return list(some)
+    glob, is_whole = Glob.parse(str(text)), "/" in str(text)
+    return [one for one in some if glob.matches(one if is_whole else one.rpartition("/")[2])]
+
+
+def _fits(entry: Entry, asked: dict[str, Any]) -> bool:
+    """Whether type, size and times are what a query asks for."""
+    for fact in {"size", "mtime", "created_at", "updated_at"} & asked.keys():
+        least, most, value = asked[fact]["min"], asked[fact]["max"], getattr(entry, fact)
+        if (least is not None and value < least) or (most is not None and value > most):
+            return False
+    if "size" in asked and entry.kind != "file":
+        return False
+    kind = asked.get("type")
+    if kind in {"file", "folder", "symlink", None}:
+        return kind in {None, "folder" if entry.is_folder else entry.kind}
+    if "/" not in kind:
+        raise BadRequestError("type is file, folder, symlink, or a media type like text/*")
+    return entry.content_type is not None and Glob.parse(kind).matches(entry.content_type)

@@ -1,0 +1,291 @@
+"""Gives a private folder a new key: sends all of it again beside the old one, and swaps the two.
+
+    step                                              after an interruption
+    ----                                              ---------------------
+    1  copy into a new store, beside the folder       the folder is as it was
+    2  move the old store aside: writers stop         the folder is closed until it is done again
+    3  copy what was written during 1                 the same
+    4  move the new store into place                  it has the new key and the new passphrase
+    5  copy writes that were on their way during 2    the same
+    6  make the other passphrases, and tell them      the same
+    7  delete the old store
+
+Doing it again begins at 1 as long as 4 was not done, else at 5. Nothing is deleted before all of
+it is in the new store. A write of step 5 that meets another version becomes a conflict.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from aeorsync.client.asynchronous import AsyncClient
+from aeorsync.client.calls.downloading import Progress
+from aeorsync.client.model import Entry
+from aeorsync.client.private import vault
+from aeorsync.client.private.folder import AsyncPrivateFolder
+from aeorsync.client.private.pieces import PrivateDownload
+from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.server import visible_of
+from aeorsync.client.private.store import Store, bare, each, genuine_ids
+from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
+from aeorsync.core import paths
+from aeorsync.core.chunks.chunking import Chunker
+from aeorsync.core.private import layout
+from aeorsync.core.private.keys import FolderKey
+from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PassphraseError
+from aeorsync.runtime import bridge, randomness
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink, CommitRequest
+from aeorsync.wire.framing import Chunk
+from aeorsync.wire.limits import MIB
+from aeorsync.wire.sync import FolderAdded, Loser
+
+_OLD: Final = ".aeorsync-old"
+_NEW: Final = ".aeorsync-new-"
+_SENT: Final = 2 * MIB
+_TRIES: Final = 20
+
+
+class Begun(NamedTuple):
+    """A folder that was opened to be renewed."""
+
+    root: str
+    key: FolderKey
+    label: str  # of the passphrase that opened it
+
+
+class Renewed(NamedTuple):
+    """What went along, and the generated passphrases by their labels."""
+
+    files: int
+    size: int
+    passphrases: dict[str, str]
+
+
+async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
+    """Open a folder by its old passphrase, also after a renewal that was interrupted."""
+    is_aside = await Roots(node).has_keys(root + _OLD)
+    try:
+        key, member = await vault.unlock(node, root + _OLD if is_aside else root, passphrase)
+    except PassphraseError as error:
+        if not is_aside:
+            raise
+        text = f"a renewal of {root} was interrupted; to finish it, give the passphrase of before"
+        raise PassphraseError(text) from error
+    return Begun(root, key, vault.owner(member.label(key)))
+
+
+async def renew(
+    node: AsyncClient,
+    begun: Begun,
+    passphrase: str,
+    progress: Progress,
+    tell: Callable[[Renewed], None],
+) -> None:
+    """Renew a folder, and ``tell`` the result while doing it again would still tell another.
+
+    Raises:
+        ForgedError: A file cannot go along; the message names it.
+        PassphraseError: An interrupted renewal was begun with another new passphrase.
+    """
+    root, roots = begun.root, Roots(node)
+    old, aside = Store(node, root, begun.key), Store(node, root + _OLD, begun.key)
+    is_aside = await roots.has_keys(aside.root)
+    copier = _Copier(progress)
+    if not (is_aside and await roots.has_keys(root)):
+        new = await _make_new(node, root, passphrase)
+        if not is_aside:
+            await copier.mirror(old, new)
+            await old.require_key()
+            await node.move(vault.store_of(root), vault.store_of(aside.root))
+        await copier.mirror(aside, new)
+        await _swap(old, new, copier)
+    key, own = await vault.unlock(node, root, passphrase)
+    if key.id == begun.key.id:
+        raise ConflictError(f"{aside.root} is in the way; move it. Nothing was changed")
+    await copier.take_late(old, AsyncPrivateFolder(node, root, key))
+    await vault.add_slot(node, root, key, passphrase, begun.label, [own])
+    tell(Renewed(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
+    await node.delete(vault.store_of(aside.root), recursive=True)
+
+
+async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPrivateFolder:
+    """Make an empty folder beside one, under a name that no other renewal has."""
+    above, _, name = root.rpartition("/")
+    left = paths.literal(name + _NEW) + "?" * 8
+    for glob in (left, left + layout.SUFFIX):
+        async for one in node.list(above or "/", glob=glob):
+            await node.delete(one.path, recursive=True)
+    beside = f"{root}{_NEW}{randomness.token_hex(4)}"
+    try:
+        key, _ = await vault.create(node, beside, passphrase)
+    except NotFoundError as error:
+        text = f"to renew {root}, the API key has to write beside it. Nothing was changed"
+        raise NotFoundError(text) from error
+    await node.delete(beside)  # its sign
+    return AsyncPrivateFolder(node, beside, key)
+
+
+async def _swap(old: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
+    """Move the new store into place; what a late write has made there goes into it first."""
+    node, store = old.node, vault.store_of(old.root)
+    for _ in range(_TRIES):
+        with suppress(ConflictError):
+            await node.move(vault.store_of(new.root), store)
+            return
+        if await Roots(node).has_keys(old.root):
+            break
+        await copier.take_late(old, new)
+        there = await vault.list_changes(node, [f"{paths.literal(store)}/**"])
+        # Notes go; their files stay, which loses nothing. Files of this moment wait for next time.
+        notes = [one for one in there.files_added if old.server.show(one.path) is None]
+        folders = deepest_first({store, *(one.path for one in there.directories_added)})
+        gone = [CommitDelete(path=one.path, base=one.etag) for one in notes]
+        gone += [CommitDelete(path=one, folder=True) for one in folders]
+        with suppress(ConflictError, BadRequestError):
+            await node.commit(CommitRequest(deletes=gone))
+    raise ConflictError(
+        f"{store} is in the way. The folder is safe in {vault.store_of(old.root + _OLD)}; move"
+        " what is in the way elsewhere, then renew it again"
+    )
+
+
+async def _passphrases(aside: Store, root: str, key: FolderKey, own: str) -> dict[str, str]:
+    """Make a slot for each label of the old folder but our own, and for recovery."""
+    node = aside.node
+    _, before = await vault.read_keys(node, aside.root)
+    _, now = await vault.read_keys(node, root)
+    labels = {vault.RECOVERY, *(one.label(aside.key) for one in before)} - {own, ""}
+    made = {label: vault.generate_passphrase() for label in sorted(labels)}
+    for label, passphrase in made.items():
+        earlier = [one for one in now if one.label(key) == label]
+        await vault.add_slot(node, root, key, passphrase, label, earlier)
+    return made
+
+
+class _Copier:
+    """Writes the versions of one private folder into another; paths are relative here."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._progress = progress
+        self._sent = 0
+        self._copied: dict[str, tuple[object, ...]] = {}
+        self._sizes: dict[str, int] = {}
+
+    @property
+    def files(self) -> int:
+        """How many files and symlinks went along."""
+        return len(self._sizes)
+
+    @property
+    def size(self) -> int:
+        """Their bytes."""
+        return sum(self._sizes.values())
+
+    async def mirror(self, source: Store, target: AsyncPrivateFolder) -> None:
+        """Make the target what the source is now; what was copied before is not sent again."""
+        await source.require_key()
+        now = await _all(source)
+        states = {path: _state(one) for path, one in now.items()}
+        stale = [path for path, was in self._copied.items() if states.get(path) != was]
+        if stale:
+            there = await _all(target.store)
+            await target.apply([deletion(there[path])] for path in deepest_first(stale))
+        for path in stale:
+            del self._copied[path]
+            self._sizes.pop(path, None)
+        await self._copy(
+            source, target, {p: one for p, one in now.items() if p not in self._copied}
+        )
+        self._copied = states
+
+    async def take_late(self, source: Store, target: AsyncPrivateFolder) -> None:
+        """Move what was written with the old key after the old store had gone."""
+        late = await _all(source)
+        await self._copy(source, target, late)
+        for path in deepest_first(late):
+            one = late[path]
+            gone = replace(deletion(one), path=source.server.hide(one.path))
+            gone = replace(gone, base=gone.base and bare(gone.base))
+            with suppress(ConflictError, BadRequestError):  # a folder with more in it by now
+                await source.node.commit(CommitRequest(deletes=[gone]))
+
+    async def _copy(
+        self, source: Store, target: AsyncPrivateFolder, some: dict[str, Told]
+    ) -> None:
+        versions = {path: _versions(some[path]) for path in deepest_first(some)[::-1]}
+        folders = [
+            [CommitFolder(path=target.root + path, mode=one.mode)]
+            for path, one in some.items()
+            if isinstance(one, FolderAdded)
+        ]
+        await target.apply(folders)
+        # A version that is written as if nothing were there is a conflict, and the last one wins.
+        for rank in reversed(range(max(map(len, versions.values()), default=0))):
+            chosen = [(path, all_[rank]) for path, all_ in versions.items() if rank < len(all_)]
+            made = await each(lambda one: self._version(source, target, *one), chosen)
+            await target.apply(([one] for one in made), "keep")
+        self._sizes |= {path: all_[0].size for path, all_ in versions.items() if all_}
+
+    async def _version(
+        self, source: Store, target: AsyncPrivateFolder, path: str, one: Loser
+    ) -> Change:
+        old, new = source.root + path, target.root + path
+        ids = genuine_ids(old, one.version, one.chunk_ids)
+        if one.kind == "symlink":
+            return CommitLink(path=new, target=one.target, base="", mtime_ns=one.mtime_ns)
+        entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
+        download = PrivateDownload(entry, source.key, source.pieces_by_id(old, ids), 0, None)
+        try:
+            names = await self._send(download, target.store)
+        finally:
+            await download.close()
+        return CommitFile(
+            path=new,
+            chunk_ids=b"".join(names),
+            content_hash=one.content_hash,
+            size=one.size,
+            base="",
+            mtime_ns=one.mtime_ns,
+            executable=one.executable,
+            mode=one.mode,
+        )
+
+    async def _send(self, download: PrivateDownload, target: Store) -> list[bytes]:
+        """Send a file in the pieces of the new key, and return their ids."""
+        chunker, names = Chunker(target.key), list[bytes]()
+
+        def cut(data: bytes) -> list[Chunk]:
+            parts = list(chunker.feed(data)) if data else [chunker.finish()]
+            return [vault.as_chunk(target.key.to_chunk(part)) for part in parts if part]
+
+        while True:
+            data = await download.read(_SENT)
+            chunks = await bridge.run(cut, data)
+            await target.server.send_chunks(chunks)
+            names += (chunk.id for chunk in chunks)
+            self._sent += len(data)
+            self._progress(self._sent, None)
+            if not data:
+                return names
+
+
+async def _all(store: Store) -> dict[str, Told]:
+    """Return all that is in a folder, by paths like ``/a/b``."""
+    found = await store.server.below(store.root)
+    return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}
+
+
+def _state(one: Told) -> tuple[object, ...]:
+    """Return what tells whether an entry has changed; a move gives it other ids."""
+    return tuple((x.kind, x.chunk_ids, x.target, x.mtime_ns, x.mode) for x in _versions(one))
+
+
+def _versions(one: Told) -> list[Loser]:
+    """Return the versions of a file or symlink but for deletions, the visible one first."""
+    others = [loser for loser in one.losers if not loser.deleted]
+    is_folder = isinstance(one, FolderAdded)
+    if any((loser.kind == "directory") != is_folder for loser in others):
+        raise ConflictError(f"{one.path} is a file and a folder; settle that, then renew again")
+    return [] if isinstance(one, FolderAdded) else [visible_of(one), *others]

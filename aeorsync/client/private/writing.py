@@ -1,0 +1,354 @@
+"""Stores, deletes, moves and copies in a private folder; all through `PrivateServer.commit`.
+
+A seal names its path, so a move or a copy writes a new seal for each file, and no content travels.
+Many files take several commits. Each file is moved in one of them, so after an interruption it is
+at its old path or at its new one.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from aeorsync.client.call import Consistency
+from aeorsync.client.calls.sources import LocalFile
+from aeorsync.client.calls.uploading import Cutter, Upload
+from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
+from aeorsync.client.model import Copied, Entry, Written
+from aeorsync.client.private.reading import PrivateReads, require_match
+from aeorsync.client.private.store import bare, genuine_ids
+from aeorsync.client.private.vault import as_chunk
+from aeorsync.core import paths
+from aeorsync.core.hashing import HASH_SIZE
+from aeorsync.core.paths import TreePath
+from aeorsync.core.versions import MAX_TARGET, nearest_time
+from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
+from aeorsync.runtime import bridge
+from aeorsync.wire.blobs import (
+    CommitDelete,
+    CommitFile,
+    CommitFolder,
+    CommitLink,
+    CommitReply,
+    CommitRequest,
+)
+from aeorsync.wire.framing import Chunk
+from aeorsync.wire.headers import print_mode
+from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded
+
+Told: TypeAlias = FileAdded | LinkAdded | FolderAdded
+Change: TypeAlias = CommitDelete | CommitFolder | CommitFile | CommitLink
+Step: TypeAlias = Sequence[Change]
+"""Changes that are made in the same commit."""
+
+MAX_CHANGES: Final = 4000
+"""Of one commit; a node takes 10 000, and the deletion of a long name is two."""
+_MAX_PIECES: Final = 200_000
+
+
+class PrivateWrites(PrivateReads):
+    """Change files and paths."""
+
+    def _target(self, path: str, fork: str | None = None) -> TreePath:
+        """Return the normal form of a path that is to be changed."""
+        if fork is not None:
+            raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
+        own = self._inside(path)
+        if own == self.root:
+            raise ConflictError(f"{own} is the private folder itself; name a path in it")
+        return own
+
+    async def _present(self, path: str) -> Entry | None:
+        """Return what is at a path, also if it is forged."""
+        with suppress(NotFoundError):
+            return (await self.store.look(path)).entry
+        return None
+
+    async def _base(self, path: str, base: str | None) -> str:
+        """Return the ETag that a write is made from: its mark has the history for the new seal."""
+        if base is None:
+            there = await self._present(path)
+            if there is not None and there.is_folder:
+                raise ConflictError(f"{path} is a folder; nothing was changed")
+            return "" if there is None else there.etag or ""
+        if base and bare(base) == base:
+            raise BadRequestError(f"base is no ETag of the private folder {self.root}")
+        return base
+
+    async def apply(
+        self,
+        steps: Iterable[Step],
+        on_conflict: OnConflict = "refuse",
+        consistency: Consistency | None = None,
+        chunks: Sequence[Chunk] = (),
+    ) -> list[CommitReply]:
+        """Make changes in as few commits as it takes; in each, deletions come first."""
+        replies = []
+        for some in _batches(steps):
+            request = CommitRequest(
+                deletes=[one for one in some if isinstance(one, CommitDelete)],
+                folders=[one for one in some if isinstance(one, CommitFolder)],
+                files=[one for one in some if isinstance(one, CommitFile)],
+                links=[one for one in some if isinstance(one, CommitLink)],
+                on_conflict=on_conflict,
+            )
+            with self.store.plainly():
+                replies.append(await self._server.commit(request, chunks, consistency=consistency))
+        return replies
+
+    # The three ways of `put`
+
+    async def _put_at_once(self, path: str, body: bytes, wish: WriteOptions) -> Written:
+        own, cutter = self._storable(path, wish), Cutter(lambda _: b"", body, self.store.key)
+        chunks = await bridge.run(lambda: list(map(as_chunk, cutter.batch().values())))
+        return await self._put(own, cutter, wish, chunks)
+
+    async def _put_as_read(
+        self, path: str, local: LocalFile, head: bytes, wish: WriteOptions
+    ) -> Written:
+        return await self._put_chunks(path, local, head, wish, None)
+
+    async def _put_chunks(
+        self,
+        path: str,
+        local: LocalFile,
+        head: bytes,
+        wish: WriteOptions,
+        progress: Progress | None,
+    ) -> Written:
+        own, cutter = self._storable(path, wish), Cutter(local.read, head, self.store.key)
+        await Upload(self._server, local.size, progress).send(cutter)
+        await bridge.run(local.check)
+        return await self._put(own, cutter, wish)
+
+    def _storable(self, path: str, wish: WriteOptions) -> TreePath:
+        if wish.content_type is not None:
+            raise BadRequestError(f"{self.root} is private: it keeps no media types")
+        own = self._target(path, wish.fork)
+        self._server.hide(own)  # it may be too deep
+        return own
+
+    async def _put(
+        self, path: str, cutter: Cutter, wish: WriteOptions, chunks: Sequence[Chunk] = ()
+    ) -> Written:
+        file = CommitFile(
+            path=path,
+            chunk_ids=b"".join(cutter.names),
+            content_hash=cutter.content_hash,
+            size=cutter.size,
+            base=await self._base(path, wish.base),
+            mtime_ns=None if wish.mtime_ns is None else nearest_time(wish.mtime_ns),
+            executable=wish.executable,
+            mode=print_mode(is_executable=False, closed=wish.closed),
+        )
+        [reply] = await self.apply([[file]], wish.on_conflict, wish.consistency, chunks)
+        [done] = reply.files
+        return Written(
+            path=path,
+            size=cutter.size,
+            etag=done.etag or "",
+            content_hash=cutter.content_hash,
+            conflict=done.conflict,
+        )
+
+    # Paths
+
+    async def mkdir(
+        self, path: str, *, fork: str | None = None, consistency: Consistency | None = None
+    ) -> bool:
+        """Make a folder and those above it; returns whether it was not there before."""
+        if fork is None and self._inside(path) == self.root:
+            return False
+        own = self._target(path, fork)
+        there = await self._present(own)
+        if there is not None and not there.is_folder:
+            raise ConflictError(f"{own} is a {there.kind}; nothing was changed")
+        await self.apply([[CommitFolder(path=own)]], consistency=consistency)
+        return there is None
+
+    async def link(
+        self,
+        path: str,
+        target: str,
+        *,
+        base: str | None = None,
+        fork: str | None = None,
+        consistency: Consistency | None = None,
+    ) -> Written:
+        """Make a symbolic link, or point it elsewhere; it is followed only within the folder."""
+        own = self._target(path, fork)
+        if not target.isprintable() or not 0 < len(target.encode()) <= MAX_TARGET:
+            raise BadRequestError(f"a target is printable text of 1 to {MAX_TARGET} bytes")
+        link = CommitLink(path=own, target=target, base=await self._base(own, base))
+        [reply] = await self.apply([[link]], "keep", consistency)
+        [done] = reply.links
+        size = len(target.encode())
+        return Written(path=own, size=size, etag=done.etag or "", conflict=done.conflict)
+
+    async def delete(
+        self,
+        path: str,
+        *,
+        recursive: bool = False,
+        base: str | None = None,
+        if_match: str | None = None,
+        fork: str | None = None,
+        consistency: Consistency | None = None,
+    ) -> None:
+        """Delete a file, a link or a folder, and write the note that vouches for it."""
+        own = self._target(path, fork)
+        entry = (await self.store.look(own)).entry
+        require_match(entry, if_match)
+        if entry.is_folder:
+            inside = await self._server.below(own)
+            if inside.keys() - {own} and not recursive:
+                raise BadRequestError(f"{own} is not empty; to delete all in it, say recursive")
+            gone = [deletion(inside[one]) for one in deepest_first(inside)]
+        else:
+            seen = entry.etag if base is None else await self._base(own, base)
+            gone = [CommitDelete(path=own, base=seen)]
+        await self.apply(([one] for one in gone), "refuse" if if_match else "keep", consistency)
+
+    async def move(
+        self,
+        path: str,
+        to: str,
+        *,
+        replace: bool = False,
+        if_match: str | None = None,
+        fork: str | None = None,
+        consistency: Consistency | None = None,
+    ) -> int:
+        """Move a file, a link or a folder within the private folder; returns 0."""
+        own, goal = self._target(path, fork), self._target(to)
+        if if_match is not None:
+            require_match((await self.store.look(own)).entry, if_match)
+        some = await self._sources(own, goal)
+        for one in some.values():
+            if one.losers:
+                raise ConflictError(f"{one.path} is in conflict; settle that, then move it")
+        made = await self._copies(some, own, goal, await self._room(goal, replace=replace))
+        folders = [one for one in deepest_first(some) if isinstance(some[one], FolderAdded)]
+        steps: list[Step] = [
+            step if isinstance(some[old], FolderAdded) else [*step, deletion(some[old])]
+            for old, step in made.items()
+        ]
+        steps += ([deletion(some[one])] for one in folders)
+        await self.apply(steps, consistency=consistency)
+        return 0
+
+    async def copy(
+        self,
+        paths: Sequence[str],
+        folder: str,
+        *,
+        exact: bool = False,
+        replace: bool = False,
+        fork: str | None = None,
+        consistency: Consistency | None = None,
+    ) -> Copied:
+        """Copy files, links and folders within the private folder."""
+        sources = [
+            self._target(one, fork) for one in ([paths] if isinstance(paths, str) else paths)
+        ]
+        if exact and len(sources) != 1:
+            raise BadRequestError("exact copies one path; nothing was copied")
+        into = self._target(folder) if exact else self._inside(folder)
+        done = Copied([], [])
+        for own in sources:
+            goal = into if exact else f"{into}/{own.rpartition('/')[2]}"
+            try:
+                some = await self._sources(own, goal)
+                there = await (self._room(goal, replace=replace) if exact else self._below(goal))
+                made = await self._copies(some, own, goal, there)
+                await self.apply(made.values(), consistency=consistency)
+            except AeorError as error:
+                if exact or error.retry or not _is_about_a_path(error):
+                    raise
+                done.errors.append(f"{own}: {error.message}")
+            else:
+                done.copied.extend(goal + old[len(own) :] for old in made)
+        return done
+
+    async def _below(self, path: str) -> dict[str, Told]:
+        return {} if await self._present(path) is None else await self._server.below(path)
+
+    async def _sources(self, path: TreePath, goal: str) -> dict[str, Told]:
+        if paths.is_inside(TreePath(goal), path):
+            raise BadRequestError(f"{path} cannot go to itself, or into itself")
+        some = await self._below(path)
+        if not some:
+            raise NotFoundError(f"not found: {path}")
+        return some
+
+    async def _room(self, goal: str, *, replace: bool) -> dict[str, Told]:
+        """Return what is replaced at a path."""
+        there = await self._present(goal)
+        if there is not None and (there.is_folder or not replace):
+            raise ConflictError(f"{goal} exists; nothing was changed")
+        return {} if there is None else await self._server.below(goal)
+
+    async def _copies(
+        self, some: dict[str, Told], path: str, goal: str, there: dict[str, Told]
+    ) -> dict[str, Step]:
+        """Return what writes each of some entries at its new path, by its old one."""
+        steps: dict[str, Step] = {}
+        for old in reversed(deepest_first(some)):
+            one, new = some[old], goal + old[len(path) :]
+            self._server.hide(paths.parse(new))  # before the first commit: it may be too deep
+            over = there.get(new)
+            if isinstance(one, FolderAdded):
+                room = [] if over is None or isinstance(over, FolderAdded) else [deletion(over)]
+                steps[old] = [*room, CommitFolder(path=new, mode=one.mode)]
+            elif isinstance(over, FolderAdded):
+                raise ConflictError(f"{new} is a folder; nothing was changed")
+            else:
+                steps[old] = [written_as(one, new, "" if over is None else over.etag or "")]
+        return steps
+
+
+def written_as(one: FileAdded | LinkAdded, path: str, base: str) -> CommitFile | CommitLink:
+    """Return the change that writes a version of the present at a path."""
+    ids = one.chunk_ids if isinstance(one, FileAdded) else b""
+    genuine_ids(one.path, one.version, ids)
+    if isinstance(one, LinkAdded):
+        return CommitLink(path=path, target=one.target, base=base, mtime_ns=one.mtime_ns)
+    return CommitFile(
+        path=path,
+        chunk_ids=ids,
+        content_hash=one.content_hash,
+        size=one.size,
+        base=base,
+        mtime_ns=one.mtime_ns,
+        executable=one.executable,
+        mode=one.mode,
+    )
+
+
+def deletion(one: Told) -> CommitDelete:
+    """Return the change that deletes what was seen; a folder has to be empty by then."""
+    if isinstance(one, FolderAdded):
+        return CommitDelete(path=one.path, folder=True)
+    return CommitDelete(path=one.path, base=one.etag)
+
+
+def deepest_first(some: Iterable[str]) -> list[str]:
+    """Return paths in an order in which each folder stands behind what is in it."""
+    return sorted(some, key=lambda path: path.split("/"), reverse=True)
+
+
+def _is_about_a_path(error: AeorError) -> bool:
+    return isinstance(error, NotFoundError | ConflictError | BadRequestError)
+
+
+def _batches(steps: Iterable[Step]) -> Iterator[list[Change]]:
+    some: list[Change] = []
+    pieces = 0
+    for step in steps:
+        more = sum(len(one.chunk_ids) for one in step if isinstance(one, CommitFile)) // HASH_SIZE
+        if some and (len(some) + len(step) > MAX_CHANGES or pieces + more > _MAX_PIECES):
+            yield some
+            some, pieces = [], 0
+        some += step
+        pieces += more
+    if some:
+        yield some

@@ -1,0 +1,38 @@
+"""A private folder that no other test uses, and what the operator of its node can do to it."""
+
+import pytest
+
+from aeorsync import Client, CommitFile, CommitRequest, PrivateFolder
+from aeorsync.client.private.vault import ids_of
+from aeorsync.core.paths import literal
+from tests.support.stretching import quick_stretch
+
+__all__ = ["quick_stretch"]
+
+
+@pytest.fixture
+def diary(client: Client, folder: str) -> PrivateFolder:
+    client.make_private(folder, passphrase="sesame")
+    return client.private(folder, passphrase="sesame")
+
+
+def hidden(diary, path):
+    return diary.inner.store.server.hide(path)
+
+
+def chunks_of(client, diary, path):
+    (file,) = client.diff(None, [literal(hidden(diary, path))]).changes.files_added
+    return ids_of(file)
+
+
+def plant(client, diary, path, ids):
+    file = CommitFile(path=hidden(diary, path), chunks=[one.hex() for one in ids])
+    client.commit(CommitRequest(files=[file]))
+
+
+def contents(diary):
+    """All in a folder by relative paths: bytes, the target of a link, None for a folder."""
+    return {
+        one.path[len(diary.root) + 1 :]: diary.read(one.path) if one.kind == "file" else one.target
+        for one in diary.walk()
+    }

@@ -1,0 +1,322 @@
+"""A private folder has the calls of the client, and hands out nothing that it has not checked."""
+
+import io
+import pickle
+import time
+import zipfile
+from random import Random
+
+import pytest
+
+from aeorsync import (
+    BadRequestError,
+    Client,
+    ConflictError,
+    ForgedEntry,
+    ForgedError,
+    NotFoundError,
+    OtherFolderError,
+    PassphraseError,
+    PreconditionError,
+    Restored,
+    TooDeepError,
+)
+from aeorsync.client.private import reading, writing
+from tests.client.conftest import client_of
+from tests.client.private.conftest import chunks_of, contents, hidden, plant
+from tests.support.loops import run
+from tests.support.nodes import wait_until
+from tests.support.relay import Relay
+
+LONG = Random(1).randbytes(6_000_000)
+
+
+def moment():
+    """A moment that lies behind all that was done so far, and before all that follows.
+
+    What follows is over a second later, since nodes keep nothing that is replaced sooner.
+    """
+    now = time.time_ns() // 10**6 + 1
+    wait_until(lambda: time.time_ns() // 10**6 > now + 1100)
+    return now
+
+
+def test_only_its_passphrases_open_a_folder(client, folder):
+    recovery = client.make_private(folder, passphrase="sesame")
+    client.private(folder, passphrase="sesame").put(f"{folder}/a", b"one")
+    opened = client.private(folder, passphrase=recovery)
+    assert opened.read(f"{folder}/a") == b"one"
+    again = pickle.loads(pickle.dumps(opened))  # noqa: S301
+    assert again.read(f"{folder}/a") == b"one"
+    again._client.close()
+    with pytest.raises(PassphraseError):
+        client.private(folder, passphrase="barley")
+    with pytest.raises(OtherFolderError):
+        client.private(f"{folder}-not", passphrase="sesame")
+    with pytest.raises(ConflictError):
+        client.make_private(folder, passphrase="again")
+
+
+def test_every_kind_of_source_comes_back(diary, folder, tmp_path):
+    (tmp_path / "run").write_bytes(LONG)
+    (tmp_path / "run").chmod(0o750)
+    halves = LONG[:2_000_000], LONG[2_000_000:]
+    sources = {"path": tmp_path / "run", "file": io.BytesIO(LONG), "pieces": iter(halves)}
+    for name, source in sources.items():
+        assert diary.put(f"{folder}/{name}", source).size == len(LONG)
+        assert diary.read(f"{folder}/{name}") == LONG
+    got = diary.get(f"{folder}/path", tmp_path / "got")
+    assert (got.mode, got.mtime_ns) == ("750", (tmp_path / "run").stat().st_mtime_ns)
+    assert (tmp_path / "got").read_bytes() == LONG
+
+
+def test_an_asynchronous_program_opens_one_too(node, folder):
+    async def pieces():
+        yield b"one "
+        yield b"two"
+
+    async def work():
+        async with client_of(node) as client:
+            await client.make_private(folder, passphrase="sesame")
+            diary = await client.private(folder, passphrase="sesame")
+            await diary.put(f"{folder}/a", pieces())
+            async with diary.open(f"{folder}/a", start=2) as download:
+                return await download.read(3), [one.name async for one in diary.list()]
+
+    assert run(work()) == (b"e t", ["a"])
+
+
+@pytest.mark.parametrize("is_past", [False, True])
+def test_a_reader_jumps_anywhere(diary, folder, is_past):
+    diary.put(f"{folder}/a", LONG)
+    version = diary.stat(f"{folder}/a").version if is_past else None
+    random = Random(2)
+    with diary.open(f"{folder}/a", version=version) as file:
+        for at in (len(LONG) - 5, 0, *random.sample(range(len(LONG)), 12), len(LONG)):
+            file.seek(at)
+            assert file.read(300_000) == LONG[at : at + 300_000]
+
+
+def test_the_end_of_a_long_file_is_read_without_the_rest(node, diary, folder):
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        archive.writestr("long", LONG)
+        archive.writestr("short", "text")
+    diary.put(f"{folder}/a.zip", packed.getvalue())
+    with Relay(node.port) as wire, Client(wire.url, node.key) as far:
+        with far.private(folder, passphrase="sesame").open(f"{folder}/a.zip") as file:
+            assert zipfile.ZipFile(file).read("short") == b"text"
+        assert wire.returned < len(LONG) / 3
+
+
+@pytest.mark.parametrize("many", [0, 100])
+def test_listings_tell_what_the_seals_say(diary, folder, monkeypatch, many):
+    monkeypatch.setattr(reading, "_MANY", many)
+    long = "é" * 127 + "x"
+    diary.put(f"{folder}/{long}/{long}", b"12345", mtime_ns=7_000_000)
+    diary.put(f"{folder}/b *.txt", b"")
+    diary.link(f"{folder}/link", f"{long}/{long}")
+    assert [diary.mkdir(f"{folder}/empty") for _ in range(2)] == [True, False]
+    kinds = [(one.name, one.kind) for one in diary.list()]
+    assert kinds == [
+        ("empty", "directory"),
+        (long, "directory"),
+        ("b *.txt", "file"),
+        ("link", "symlink"),
+    ]
+    [deep] = diary.list(f"{folder}/{long}")
+    assert (deep.size, deep.mtime) == (5, 7)
+    assert diary.read(f"{folder}/link") == b"12345"
+    assert [one.name for one in diary.list(depth=-1, after="b *.txt")] == ["link", long]
+    assert [one.name for one in diary.query(type="text/*")] == ["b *.txt"]
+    assert [one.path for one in diary.query(size=(1, None))] == [deep.path]
+    assert [one.name for one in diary.search("EMP")] == ["empty"]
+
+
+def test_a_path_too_long_for_a_glob_works_and_one_too_long_for_a_node_is_refused(diary, folder):
+    deep = folder + "/d" * 40
+    diary.put(f"{deep}/a", LONG)
+    diary.move(f"{deep}/a", f"{deep}/b")
+    assert diary.read(f"{deep}/b") == LONG
+    with pytest.raises(TooDeepError):
+        diary.put(folder + "/d" * 100, b"")
+
+
+def test_moves_and_copies_send_no_content_and_take_several_commits(
+    node, diary, folder, monkeypatch
+):
+    monkeypatch.setattr(writing, "MAX_CHANGES", 3)
+    want = {"a": None, "a/e": None, "a/in": None, "a/in/long": LONG, "a/l": "in/long"}
+    want |= {f"a/{n}": b"%d" % n for n in range(5)}
+    for path, what in want.items():
+        if isinstance(what, bytes):
+            diary.put(f"{folder}/{path}", what)
+    diary.mkdir(f"{folder}/a/e")
+    diary.link(f"{folder}/a/l", "in/long")
+    with Relay(node.port) as wire, Client(wire.url, node.key) as far:
+        there = far.private(folder, passphrase="sesame")
+        there.move(f"{folder}/a", f"{folder}/b")
+        assert len(there.copy(f"{folder}/b", f"{folder}/c", exact=True).copied) == len(want)
+        assert wire.passed + wire.returned < 300_000
+    assert contents(diary) == {top + path[1:]: what for top in "bc" for path, what in want.items()}
+
+
+def test_what_is_in_the_way_stays(diary, folder):
+    first = diary.put(f"{folder}/d/a", b"a")
+    diary.put(f"{folder}/d/a", b"aa")
+    diary.put(f"{folder}/b", b"b")
+    refused = [
+        (ConflictError, lambda: diary.move(f"{folder}/b", f"{folder}/d/a")),
+        (ConflictError, lambda: diary.put(f"{folder}/d", b"")),
+        (ConflictError, lambda: diary.put(f"{folder}/b/c", b"")),
+        (ConflictError, lambda: diary.put(folder, b"")),
+        (BadRequestError, lambda: diary.move(f"{folder}/d", f"{folder}/d/e")),
+        (BadRequestError, lambda: diary.delete(f"{folder}/d")),
+        (BadRequestError, lambda: diary.put(f"{folder}/b", b"", base='"plain"')),
+        (PreconditionError, lambda: diary.put(f"{folder}/b", b"", on_conflict="refuse")),
+        (PreconditionError, lambda: diary.delete(f"{folder}/d/a", if_match=first.etag)),
+        (NotFoundError, lambda: diary.read(f"{folder}/nothing")),
+    ]
+    for kind, act in refused:
+        with pytest.raises(kind) as caught:
+            act()
+        assert ".private" not in caught.value.message
+    assert contents(diary) == {"d": None, "d/a": b"aa", "b": b"b"}
+    diary.move(f"{folder}/b", f"{folder}/d/a", replace=True)
+    assert contents(diary) == {"d": None, "d/a": b"b"}
+
+
+def test_what_a_node_cannot_do_is_refused_and_sends_nothing(node, diary, folder):
+    path = f"{diary.root}/a"
+    with Relay(node.port) as wire, Client(wire.url, node.key) as far:
+        there = far.private(folder, passphrase="sesame")
+        before = wire.passed
+        for act in (
+            lambda: there.search_texts("word"),
+            lambda: there.patch(path, {"a": 1}),
+            lambda: there.share(path),
+            lambda: list(there.watch(path)),
+            lambda: list(there.events(prefix=path)),
+            lambda: list(there.chunks([bytes(32)])),
+            lambda: there.diff(None, [path]),
+            lambda: there.call("PUT", f"/files{path}"),
+            lambda: there.put(path, b"x", fork="f"),
+            lambda: there.put(path, LONG, fork="f"),
+            lambda: there.put(path, b"x", content_type="text/plain"),
+            lambda: there.put("/outside", b"x"),
+        ):
+            with pytest.raises(BadRequestError, match="private"):
+                act()
+        assert wire.passed == before
+
+
+@pytest.mark.parametrize("size", [600_000, len(LONG)])
+def test_no_byte_of_mixed_or_swapped_files_is_handed_out(client, diary, folder, size):
+    a, b = f"{folder}/a", f"{folder}/b"
+    diary.put(a, LONG[:size])
+    diary.put(b, LONG[:size][::-1])
+    ours, theirs = chunks_of(client, diary, a), chunks_of(client, diary, b)
+    for ids in ([ours[0], theirs[1], *ours[2:]], ours[:-1], ours[1:], [], theirs):
+        plant(client, diary, a, ids)
+        for version in (None, client.stat(hidden(diary, a)).version):
+            with pytest.raises(ForgedError, match="/a is forged"):
+                diary.open(a, version=version)
+        with pytest.raises(ForgedError):
+            diary.copy(a, f"{folder}/c", exact=True)
+    assert [type(one) is ForgedEntry for one in diary.list()] == [True, False]
+    diary.delete(a)
+    assert contents(diary).keys() == {"b"}
+
+
+def test_a_version_comes_back_with_a_seal_that_is_made_from_the_present_one(diary, folder):
+    path = f"{folder}/a"
+    diary.put(path, LONG)
+    moment()
+    diary.put(path, b"two")
+    moment()
+    now, old = diary.history(path).versions
+    assert (now.size, old.size, old.end) == (3, len(LONG), "replaced")
+    done = diary.restore(path, version=old.id)
+    assert diary.read(path) == LONG
+    assert diary.read(path, version=done.kept[0].version) == b"two"
+    assert diary.restore(path, version=old.id).changed == 0
+
+
+def test_what_was_deleted_comes_back(diary, folder):
+    diary.put(f"{folder}/d/e/a", b"abc")
+    diary.link(f"{folder}/d/l", "e/a")
+    before = contents(diary)
+    diary.delete(f"{folder}/d", recursive=True)
+    sizes = {one.name: one.size for one in diary.trash()}
+    assert (contents(diary), sizes) == ({}, {"d": 0, "e": 0, "a": 3, "l": 3})
+    assert diary.undelete(f"{folder}/d", recursive=True).changed == 4
+    assert contents(diary) == before
+    with pytest.raises(ConflictError):
+        diary.undelete(f"{folder}/d/l")
+
+
+@pytest.mark.parametrize("way", ["at", "snapshot"])
+def test_a_folder_becomes_what_it_was(client, diary, folder, way):
+    for name in ("same", "edited", "deleted", "moved/a", "file", "folder/a"):
+        diary.put(f"{folder}/{name}", name.encode())
+    before = contents(diary)
+    then = {"at": moment()} if way == "at" else {"snapshot": client.snapshot(folder[1:]).name}
+    diary.put(f"{folder}/edited", b"other")
+    diary.delete(f"{folder}/deleted")
+    diary.move(f"{folder}/moved", f"{folder}/elsewhere")
+    diary.delete(f"{folder}/file")
+    diary.put(f"{folder}/file/a", b"in it")
+    diary.delete(f"{folder}/folder", recursive=True)
+    diary.put(f"{folder}/folder", b"a file")
+    after = contents(diary)
+    assert diary.read(f"{folder}/edited", **then) == b"edited"
+    moment()
+    done = diary.restore(**then)
+    assert contents(diary) == before
+    moment()
+    assert diary.restore(**then) == Restored(changed=0, path=folder)
+    diary.restore(at=done.before)
+    # Nodes keep no past of folders: one that was made anew stays.
+    assert {"moved": None} | contents(diary) == {"moved": None} | after
+
+
+def test_a_moment_before_the_folder_was_made_deletes_nothing(client, folder):
+    before = moment()
+    client.make_private(folder, passphrase="sesame")
+    diary = client.private(folder, passphrase="sesame")
+    diary.put(f"{folder}/a", b"a")
+    with pytest.raises(NotFoundError, match="not there then"):
+        diary.restore(at=before)
+    assert contents(diary) == {"a": b"a"}
+
+
+def test_conflicts_are_shown_in_plain_and_settled(diary, folder):
+    for name in "abcd":
+        base = diary.put(f"{folder}/{name}", b"base").etag
+        diary.put(f"{folder}/{name}", b"one", base=base)
+        if name == "d":
+            diary.delete(f"{folder}/d", base=base)
+        else:
+            assert diary.put(f"{folder}/{name}", b"other", base=base).conflict
+    a, b, c, d = diary.conflicts()
+    assert [one.size for one in a.versions] == [5, 3]
+    with pytest.raises(ConflictError, match="in conflict"):
+        diary.move(a.path, f"{folder}/z")
+    with pytest.raises(PreconditionError):
+        diary.resolve(a.path, if_match=b.etag)
+    [kept] = diary.resolve(a.path, "loser", a.etag).kept
+    assert diary.read(a.path, version=kept.version) == b"other"
+    diary.keep_both(b.path, "b2")
+    diary.give_up(c.path, c.versions[1].id)
+    diary.resolve(d.path, next(one.id for one in d.versions if one.deleted))
+    assert diary.conflicts() == []
+    assert contents(diary) == {"a": b"one", "b": b"other", "b2": b"one", "c": b"other"}
+
+
+def test_a_deleted_file_can_be_read_after_a_new_one_was_made_at_its_path(client, diary, folder):
+    for calls, path in ((client, f"{folder}-plain"), (diary, f"{folder}/a")):
+        calls.put(path, b"one")
+        moment()
+        calls.delete(path)
+        calls.put(path, b"two", base="")
+        assert calls.read(path, version=calls.history(path).versions[1].id) == b"one"

@@ -1,0 +1,130 @@
+"""A folder gets a new key, and loses nothing by a crash or by a write that comes meanwhile."""
+
+from itertools import count
+from random import Random
+
+import pytest
+
+from aeorsync import AsyncClient, ForgedError, OtherFolderError, PassphraseError
+from aeorsync.client.private import renewal
+from aeorsync.client.private.notes import Notes
+from tests.client.conftest import client_of
+from tests.client.private.conftest import contents, plant
+from tests.support.loops import run
+
+WRITES = ("commit", "move", "delete")
+
+
+class CrashError(Exception):
+    """The process ends here."""
+
+
+def renew(node, root, before=None):
+    """Renew a folder; ``before`` is awaited before each write, with its name and arguments."""
+    told = []
+
+    def hooked(name, call):
+        async def writing(*args, **kwargs):
+            await before(name, *args)
+            return await call(*args, **kwargs)
+
+        return writing
+
+    async def work():
+        async with client_of(node) as client:
+            for name in WRITES if before else ():
+                setattr(client, name, hooked(name, getattr(client, name)))
+            begun = await renewal.begin(client, root, "sesame")
+            await renewal.renew(client, begun, "barley", lambda *_: None, told.append)
+
+    run(work(), 120)
+    return told[0]
+
+
+def beside(client, root):
+    return sorted(one.path[len(root) :] for one in client.list("/") if one.path.startswith(root))
+
+
+def test_all_goes_along_and_only_new_passphrases_open_it(node, client, diary, folder):
+    diary.put(f"{folder}/d/long", Random(1).randbytes(5_000_000), mtime_ns=5, executable=True)
+    diary.put(f"{folder}/{'n' * 255}", b"")
+    diary.mkdir(f"{folder}/empty")
+    diary.link(f"{folder}/link", "d/long")
+    for text in (b"1", b"22", b"333"):
+        diary.put(f"{folder}/both", text, base="")
+    before = contents(diary)
+    done = renew(node, folder)
+    new = client.private(folder, passphrase=done.passphrases["recovery"])
+    assert contents(new) == contents(client.private(folder, passphrase="barley")) == before
+    assert [one.size for one in new.conflict(f"{folder}/both").versions] == [3, 2, 1]
+    long = new.stat(f"{folder}/d/long")
+    assert (long.mtime_ns, long.executable, done.files) == (5, True, 4)
+    assert beside(client, folder) == ["", ".private"]
+    with pytest.raises(PassphraseError):
+        client.private(folder, passphrase="sesame")
+    for act in (lambda: diary.put(f"{folder}/a", b""), lambda: list(diary.list())):
+        with pytest.raises(OtherFolderError):
+            act()
+
+
+def test_after_a_crash_before_any_write_doing_it_again_finishes_it(node, client, folder):
+    for limit in count():
+        root, writes = f"{folder}-{limit:02}", count()
+        client.make_private(root, passphrase="sesame")
+        client.private(root, passphrase="sesame").put(f"{root}/d/a", b"a")
+
+        async def crash(*_, limit=limit, writes=writes):
+            if next(writes) == limit:
+                raise CrashError
+
+        try:
+            renew(node, root, crash)
+        except CrashError:
+            recovery = renew(node, root).passphrases["recovery"]
+        else:
+            break
+        for passphrase in ("barley", recovery):
+            assert contents(client.private(root, passphrase=passphrase)) == {
+                "d": None,
+                "d/a": b"a",
+            }
+        assert beside(client, root) == ["", ".private"]
+    assert limit > 6
+
+
+def test_writes_that_come_meanwhile_go_along(node, client, diary, folder, monkeypatch):
+    for name in ("edited", "deleted", "late"):
+        diary.put(f"{folder}/{name}", b"old")
+    moves = count()
+
+    async def unchecked(self):
+        return self.known
+
+    async def meanwhile(name, *_):
+        if name != "move":
+            return
+        async with AsyncClient(node.url, node.key) as other:
+            old = type(diary.inner)(other, folder, diary.inner.store.key)
+            number = next(moves)
+            if number == 0:
+                await old.put(f"{folder}/edited", b"new")
+                await old.delete(f"{folder}/deleted")
+            elif number == 1:  # these have made sure of the key before the old store went
+                with monkeypatch.context() as patch:
+                    patch.setattr(Notes, "read", unchecked)
+                    await old.put(f"{folder}/late", b"later", base="")
+                    await old.put(f"{folder}/d/{'n' * 255}", b"n", base="")
+
+    renew(node, folder, meanwhile)
+    new = client.private(folder, passphrase="barley")
+    assert contents(new) == {"edited": b"new", "late": b"later", "d": None, f"d/{'n' * 255}": b"n"}
+    assert [one.path for one in new.conflicts()] == [f"{folder}/late"]
+
+
+def test_a_forged_file_stops_it_and_the_folder_stays_open(node, client, diary, folder):
+    diary.put(f"{folder}/a", b"a")
+    plant(client, diary, f"{folder}/b", [])
+    with pytest.raises(ForgedError, match=f"{folder}/b"):
+        renew(node, folder)
+    diary.delete(f"{folder}/b")
+    assert renew(node, folder).files == 1

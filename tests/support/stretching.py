@@ -1,0 +1,15 @@
+"""Stands in for argon2id, which takes a second and 256 MiB, where it is not the subject."""
+
+import pytest
+from blake3 import blake3
+
+from aeorsync.core.private.slots import Kdf, Stretched
+
+
+@pytest.fixture(autouse=True)
+def quick_stretch(monkeypatch: pytest.MonkeyPatch) -> None:
+    def stretch(kdf: Kdf, passphrase: str) -> Stretched:
+        both = blake3(kdf.salt + passphrase.encode()).digest(64)
+        return Stretched(both[:32], both[32:])
+
+    monkeypatch.setattr(Kdf, "stretch", stretch)
