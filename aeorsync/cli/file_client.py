@@ -11,7 +11,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
@@ -56,6 +56,14 @@ AtOption = Annotated[
 ]
 
 
+@dataclass(slots=True, repr=False)
+class Secrets:
+    """What opens the private folder of a path, so that a command asks for it only once."""
+
+    passphrase: str | None = None
+    key: bytes | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class ServerPath:
     """A path on a server.
@@ -72,6 +80,7 @@ class ServerPath:
     is_folder: bool
     local: Path | None = None
     is_copy: bool = False
+    secrets: Secrets = field(default_factory=Secrets, compare=False)
 
 
 def place(text: str, server: Server) -> ServerPath:

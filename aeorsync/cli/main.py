@@ -44,6 +44,7 @@ _MODULES: Final = {
         "conflicts": "conflicts.command",
         "fork": "admin.forks",
         "snapshots": "admin.snapshots",
+        "private": "private.command",
     },
     "Folders of this machine": {
         "invite": "devices.invite",

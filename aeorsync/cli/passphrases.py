@@ -5,7 +5,7 @@ from typing import Final
 
 import typer
 
-from aeorsync.config.settings import PASSPHRASE_VARIABLE, Exit, secret
+from aeorsync.config.settings import NEW_PASSPHRASE_VARIABLE, PASSPHRASE_VARIABLE, Exit, secret
 from aeorsync.errors import StartupError
 from aeorsync.runtime.redact import printable
 
@@ -18,10 +18,15 @@ def ask_passphrase(root: str, *, is_new: bool = False) -> str:
     Raises:
         StartupError: There is neither a variable nor a terminal, or the user gave none.
     """
-    return secret(PASSPHRASE_VARIABLE) or type_passphrase(root, PASSPHRASE_VARIABLE, is_new=is_new)
+    return secret(PASSPHRASE_VARIABLE) or _type(root, PASSPHRASE_VARIABLE, is_new=is_new)
 
 
-def type_passphrase(root: str, variable: str, *, is_new: bool) -> str:
+def ask_new_passphrase(root: str) -> str:
+    """Return the passphrase that is to replace that of `ask_passphrase`, in the same way."""
+    return secret(NEW_PASSPHRASE_VARIABLE) or _type(root, NEW_PASSPHRASE_VARIABLE, is_new=True)
+
+
+def _type(root: str, variable: str, *, is_new: bool) -> str:
     """Ask at the terminal, without echo; ``variable`` is where programs give it. Blocking.
 
     Raises:

@@ -23,6 +23,7 @@ from aeorsync.cli.file_client import place
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask
 from aeorsync.cli.output.text import count, listed
+from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.clock import SystemClock
@@ -113,6 +114,7 @@ def share(
         caller.show({"items": items}, _draw_list)
         return
     what = place(path, caller)
+    require_plain(what, "nodes cannot show it to anybody; see aeorsync private invite")
     made = ask(what.node, "POST", "/auth/keys", wish.request(what.path))
     caller.show({name: made[name] for name in _MADE}, _draw_made)
 

@@ -1,5 +1,7 @@
 """Does the work of the commands in `cli.conflicts.command`."""
 
+import shlex
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -9,16 +11,19 @@ from msgspec.structs import astuple
 from rich.text import Text
 
 from aeorsync.cli.conflicts.local_paths import version_shown
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.text import author_name, count, listed, name, say, say_json, size, when
+from aeorsync.cli.private.opening import as_private, on_paths
 from aeorsync.cli.undo_commands import undo_command, undo_resolving_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
+from aeorsync.client.private.roots import Roots
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
@@ -37,10 +42,10 @@ def tell_all(where: ServerPath, *, as_json: bool) -> None:
     """List the conflicts at and below a path."""
 
     async def look(client: AsyncClient) -> list[Conflict]:
-        found = await client.conflicts()
+        found = await _conflicts(client, where)
         return [one for one in found if _is_below(one.path, where)]
 
-    conflicts = on(where.node, look)
+    conflicts = on_paths([where], look)
     if as_json:
         say_json({"items": to_json(conflicts), "count": len(conflicts)})
         return
@@ -54,9 +59,31 @@ def tell_all(where: ServerPath, *, as_json: bool) -> None:
     )
 
 
+async def _conflicts(client: AsyncClient, where: ServerPath) -> list[Conflict]:
+    """Return all conflicts but those in private folders that were not opened; of these it says."""
+    found, roots, shut = [], Roots(client), Counter[str]()
+    for one in await client.conflicts():
+        root, mark, _ = one.path.partition(f"{SUFFIX}/")
+        if mark and not as_private(client) and await roots.has_keys(root):
+            shut[root] += 1
+        else:
+            found.append(one)
+    for root, number in shut.items():
+        if is_inside(TreePath(root), TreePath(where.path.partition("*")[0].rstrip("/") or "/")):
+            command = shlex.join(["aeorsync", "conflicts", "list", root])
+            text = f"{count(number, 'conflict')} in a private folder: {command}"
+            say(Text(f"note: {printable(text)}", "yellow"), err=True)
+    return found
+
+
+def _is_private(wanted: Sequence[ServerPath]) -> bool:
+    """Whether the work on some paths has opened a private folder."""
+    return wanted[0].secrets.key is not None
+
+
 def tell(where: ServerPath, *, as_json: bool) -> None:
     """Show one conflict."""
-    conflict = on(where.node, lambda client: client.conflict(where.path))
+    conflict = on_paths([where], lambda client: client.conflict(where.path))
     if as_json:
         say_json(to_json(conflict))
         return
@@ -70,7 +97,7 @@ def compare(where: ServerPath, old: str, new: str) -> None:
         conflict = await client.conflict(where.path)
         return [await _content(client, conflict, word, where) for word in (old, new)], conflict
 
-    [old_content, new_content], conflict = on(where.node, look)
+    [old_content, new_content], conflict = on_paths([where], look)
     say_difference(conflict.path, old_content, new_content)
 
 
@@ -87,8 +114,8 @@ def resolve(
 ) -> None:
     """Settle conflicts."""
     node = wanted[0].node
-    done, failed = on(
-        node, lambda client: _resolve(client, wanted, pick, are_globs=are_globs, dry_run=dry_run)
+    done, failed = on_paths(
+        wanted, lambda client: _resolve(client, wanted, pick, are_globs=are_globs, dry_run=dry_run)
     )
     if as_json:
         resolved = [
@@ -100,7 +127,7 @@ def resolve(
         for one in done:
             say(*_result_lines(node, one, dry_run=dry_run))
         back = [one.conflict.path for one in done if not one.chosen.deleted]
-        if back and not dry_run:
+        if back and not dry_run and not _is_private(wanted):
             say(Text("To undo it:"), Text(f"  {undo_resolving_command(node, back)}", "cyan"))
         if not done and not failed:
             say(Text("no conflicts there", "green"))
@@ -111,8 +138,8 @@ def keep_both(
     wanted: Sequence[ServerPath], name: str, pick: str | None, *, are_globs: bool, as_json: bool
 ) -> None:
     """Settle conflicts, and save the versions that do not stay beside their paths."""
-    done, failed = on(
-        wanted[0].node, lambda client: _keep(client, wanted, name, pick, are_globs=are_globs)
+    done, failed = on_paths(
+        wanted, lambda client: _keep(client, wanted, name, pick, are_globs=are_globs)
     )
     if as_json:
         say_json({"resolved": to_json(done), "errors": failed})
@@ -123,10 +150,10 @@ def keep_both(
             for copy in one.copies:
                 text = f"the other version is now {printable(copy.path)}"
                 say(Text(f"{printable(one.path)}: {text}"))
-        if done:
+        if done and not _is_private(wanted):
             undo = undo_resolving_command(wanted[0].node, [one.path for one in done])
             say(Text("To undo it:"), Text(f"  {undo}", "cyan"))
-        elif not failed:
+        elif not (done or failed):
             say(Text("no conflicts there", "green"))
     _tell_failed(failed)
 
@@ -154,7 +181,7 @@ async def _keep(
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
     """Bring back the conflicts that were settled last at some paths."""
-    done, failed = on(wanted[0].node, lambda client: _undo(client, wanted, version))
+    done, failed = on_paths(wanted, lambda client: _undo(client, wanted, version))
     if as_json:
         say_json({"undone": to_json(done), "errors": failed})
     else:
@@ -271,7 +298,7 @@ async def _meant(
         raise CommandError(error.message, Exit.USAGE) from error
     return [
         (conflict, None)
-        for conflict in await client.conflicts()
+        for conflict in await _conflicts(client, wanted[0])
         if any(glob.matches(conflict.path) for glob in globs)
         or any(_is_below(conflict.path, one) for one in wanted)
     ]

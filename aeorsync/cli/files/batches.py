@@ -19,9 +19,11 @@ from typing import Final, TypeAlias
 from aeorsync.cli.files.transfer_report import Bar, Report
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count
+from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import PATIENCE_S, Backoff
 from aeorsync.config.settings import Exit
+from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, UnavailableError
 from aeorsync.folder.context import PassContext, PassStats, Rest
@@ -30,6 +32,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
 from aeorsync.folder.model.local import parent
 from aeorsync.folder.model.remote import RemoteState, Scope, read_page
+from aeorsync.folder.model.server import Server
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import ProgressMeter
@@ -47,14 +50,17 @@ NO_FILE: Final = Path(":memory:")
 
 
 @asynccontextmanager
-async def held(folder: Path, tag: str) -> AsyncIterator[SafeRoot]:
-    """Hold a folder open.
+async def held(folder: Path, tag: str, client: AsyncClient) -> AsyncIterator[SafeRoot]:
+    """Hold a folder open, whose files become chunks as a client needs them.
 
     Raises:
         CommandError: It cannot be opened.
     """
+    private = as_private(client)
     try:
-        root = await bridge.run(SafeRoot, folder, tag)
+        root = await bridge.run(
+            SafeRoot, folder, tag, None, private.store.key if private else PLAIN
+        )
     except RootGoneError as error:
         raise CommandError(error.message, Exit.FAILED) from error
     try:
@@ -88,10 +94,11 @@ class BatchTransfer:
             CommandError: The disk failed.
         """
         traffic, tally = self._traffic, PassStats()
+        server = _server(self._client, self._scope)
         with Ledger(NO_FILE) as ledger:
             now = self._clock.now_ns()
             work = PassContext(
-                self._root, ledger, self._client, self._scope, self._hear, now, traffic, tally
+                self._root, ledger, server, self._scope, self._hear, now, traffic, tally
             )
             try:
                 async with ProgressMeter(traffic, self._hear).running():
@@ -160,6 +167,12 @@ class BatchTransfer:
                 pass
 
 
+def _server(client: AsyncClient, scope: Scope) -> Server:
+    """Return what has the calls of the folder client for a folder, be it plain or private."""
+    private = as_private(client)
+    return client if private is None else private.store.part(scope.prefix)
+
+
 def _paths(plan: Plan) -> set[str]:
     return {give.path for give in plan.give} | {take.path for take in plan.take}
 
@@ -180,9 +193,9 @@ async def listed(client: AsyncClient, scope: Scope) -> dict[str, RemoteState]:
         AeorError: The server cannot be reached, or its answer is invalid.
     """
     found: dict[str, RemoteState] = {}
-    cursor = None
+    cursor, server = None, _server(client, scope)
     while True:
-        page = await client.diff(cursor, scope.globs, packed=True)
+        page = await server.diff(cursor, scope.globs, packed=True)
         if page.begins:
             found.clear()
         if page.more and page.root_hash == cursor:

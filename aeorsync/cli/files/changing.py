@@ -1,5 +1,6 @@
 """``aeorsync mkdir``, ``mv``, ``cp``, ``ln`` and ``rm``: changes to paths."""
 
+import dataclasses
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Annotated, Final
@@ -7,12 +8,13 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, on, place, places
+from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, place, places
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
+from aeorsync.cli.private.opening import Look, on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.errors import AeorError, ConflictError
 
@@ -77,7 +79,7 @@ def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
     async def make(client: "AsyncClient") -> list[dict[str, object]]:
         return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
 
-    made = on(wanted[0].node, make)
+    made = on_paths([dataclasses.replace(one, is_folder=False) for one in wanted], make, Look.KEYS)
     if caller.as_json:
         say_json({"items": made})
 
@@ -100,6 +102,8 @@ def mv(
     *sources, to = _several(paths, caller)
 
     async def move(client: "AsyncClient") -> list[dict[str, str | int]]:
+        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+
         into = await _is_folder(client, to) or len(sources) > 1
         names = [source.path.rpartition("/")[2] for source in sources]
         goals = [f"{to.path.rstrip('/')}/{name}" if into else to.path for name in names]
@@ -107,13 +111,16 @@ def mv(
             await _require_files(client, goals)
         moved: list[dict[str, str | int]] = []
         for source, goal in zip(sources, goals, strict=True):
-            with _naming_replace(replace):
-                links = await client.move(source.path, goal, replace=replace)
+            if await wholes.is_whole(client, source.path):
+                links = await wholes.move(client, source.path, goal)
+            else:
+                with _naming_replace(replace):
+                    links = await client.move(source.path, goal, replace=replace)
             told: dict[str, str | int] = {"public_links": links} if links else {}
             moved.append({"from": source.path, "to": goal, **told})
         return moved
 
-    moved = on(to.node, move)
+    moved = on_paths(sources, move, Look.ABOVE, goal=to)
     if caller.as_json:
         say_json({"items": moved})
         return
@@ -152,16 +159,27 @@ def cp(
     *sources, to = _several(paths, caller)
 
     async def copy(client: "AsyncClient") -> "Copied":
+        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+        from aeorsync.client.model import Copied  # noqa: PLC0415
+
+        roots = [one.path for one in sources if await wholes.is_whole(client, one.path)]
         if len(sources) > 1 or await _is_folder(client, to):
-            return await client.copy([one.path for one in sources], to.path)
+            rest = [one.path for one in sources if one.path not in roots]
+            done = await client.copy(rest, to.path) if rest else Copied([], [])
+            for root in roots:
+                goal = f"{to.path.rstrip('/')}/{root.rpartition('/')[2]}"
+                done.copied.extend((await wholes.copy(client, root, goal)).copied)
+            return done
+        if roots:
+            return await wholes.copy(client, roots[0], to.path)
         with _naming_replace(replace):
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
-    done = on(to.node, copy)
+    done = on_paths(sources, copy, Look.ABOVE, goal=to)
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
-        is_there = on(to.node, lambda client: _are_there(client, sources))
+        is_there = on_paths(sources, lambda client: _are_there(client, sources), Look.ABOVE)
         code = Exit.FAILED if is_there else Exit.NOT_FOUND
         raise CommandError(f"not copied: {joined(done.errors)}", code, is_told=True)
 
@@ -182,7 +200,7 @@ def ln(
 ) -> None:
     """Make a symbolic link: relative to its folder, or absolute in the tree."""
     where = place(path, caller)
-    made = on(where.node, lambda client: client.link(where.path, target))
+    made = on_paths([where], lambda client: client.link(where.path, target), Look.KEYS)
     if caller.as_json:
         say_json({"path": made.path, "target": target, "etag": made.etag})
 
@@ -209,9 +227,10 @@ def rm(
             f"Delete {shown} with all that is in there, on {wanted[0].node.url}?", is_agreed=yes
         )
 
-    gone, failed = on(
-        wanted[0].node,
+    gone, failed = on_paths(
+        wanted,
         lambda client: _delete(client, wanted, fork, recursive=recursive),
+        Look.ABOVE,
     )
     if caller.as_json:
         say_json({"deleted": gone, "errors": failed})
@@ -228,11 +247,16 @@ async def _delete(
     recursive: bool,
 ) -> tuple[list[str], list[str]]:
     """Delete each path; returns the deleted ones, and why others were not deleted."""
+    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+
     gone: list[str] = []
     failed: list[str] = []
     for one in wanted:
         try:
-            await client.delete(one.path, recursive=recursive, fork=fork)
+            if fork is None and await wholes.is_whole(client, one.path):
+                await wholes.delete(client, one.path, recursive=recursive)
+            else:
+                await client.delete(one.path, recursive=recursive, fork=fork)
         except AeorError as error:
             if len(wanted) == 1 or error.retry:
                 raise

@@ -11,6 +11,7 @@ from aeorsync.cli.file_client import on, place
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, missed
 from aeorsync.cli.output.text import joined, say, say_json, when
+from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import no_such
 from aeorsync.runtime.redact import printable
@@ -71,6 +72,7 @@ def events(
     node, folder = caller.node, None
     if prefix is not None:
         where = place(prefix, caller)
+        require_plain(where, "nodes tell events by encrypted paths; see aeorsync private path")
         node, folder = where.node, where.path
 
     async def listen(client: "AsyncClient") -> None:

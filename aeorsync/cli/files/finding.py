@@ -8,17 +8,19 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption, on, place
+from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption, place
 from aeorsync.cli.files.listing import (
     FolderArgument,
     entry_name,
     first_entries,
+    require_genuine,
     say_entries,
     say_entries_json,
     sort_word,
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say, say_json, when
+from aeorsync.cli.private.opening import on_paths, on_plain
 from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
@@ -119,11 +121,12 @@ def find(  # noqa: PLR0913  # one parameter a flag
         )
         return await first_entries(found, limit)
 
-    entries, is_more = on(where.node, look)
+    entries, is_more = on_paths([where], look)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
         say_entries(entries, whole=True, long=long)
+    require_genuine(entries)
 
 
 def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
@@ -144,7 +147,7 @@ def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
             sys.stdout.flush()  # a pipe gets each line at once
 
     try:
-        on(where.node, listen)
+        on_plain(where, listen, "nodes cannot watch its names")
     except CommandError as error:
         # Ctrl-C is the normal end of this command.
         if error.exit_code != Exit.INTERRUPTED:

@@ -11,13 +11,14 @@ from typing import BinaryIO
 from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, held, listed
 from aeorsync.cli.files.folder_then import FolderThen, folder_at
 from aeorsync.cli.files.target_folder import TargetFolder, made
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
+from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import place
 from aeorsync.client.model import Entry
@@ -59,7 +60,7 @@ def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> No
             async for piece in download:
                 await bridge.run(_write, sys.stdout.buffer, piece)
 
-    on(where.node, work)
+    on_paths([where], work, Look.ABOVE)
     sys.stdout.buffer.flush()
 
 
@@ -79,7 +80,7 @@ def get(  # one parameter a flag
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
         run = _Run(state, report, shown, force=force)
-        on(wanted[0].node, lambda client: run.all(client, wanted, output, at))
+        on_paths(wanted, lambda client: run.all(client, wanted, output, at))
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
 
@@ -127,11 +128,13 @@ class _Run:
         found, scope = await self._found(client, path), Scope.of(path)
         if then is not None:
             await then.apply(client, scope, found, self._report)
+        if as_private(client):
+            self._leave_forged(scope, found)
         places = then.places if then else {}
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
             self._report.note_beside(own, str(to))
-        async with held(to, await bridge.run(made, to, path)) as root:
+        async with held(to, await bridge.run(made, to, path), client) as root:
             landing = await bridge.run(
                 TargetFolder, root, scope, found, self._report, force=self._force
             )
@@ -151,9 +154,20 @@ class _Run:
                 jobs.append((path, partial(self._inner, client, root, place, state, inside, to)))
             await each(jobs, self._report, alone=False)
 
+    def _leave_forged(self, scope: Scope, found: dict[str, RemoteState]) -> None:
+        """Take the files out whose seals do not hold: they are listed as empty ones."""
+        from aeorsync.core.private.seals import Marked  # noqa: PLC0415  # loads the ciphers
+
+        for inside, state in list(found.items()):
+            if flaw := Marked.parse(state.version).flaw:
+                del found[inside]
+                self._report.note_forged(scope.absolute(inside), f"forged: {flaw}")
+
     async def _real(self, client: AsyncClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
         state = {"snapshot": self._state.snapshot, "fork": self._state.fork}
+        if private := as_private(client):
+            return await private.real_path(path, **state)
         url = place("/files", path) + "/" * bool(path.strip("/"))
         page = await client.call("GET", url, query={**state, "after": "", "limit": 1})
         return parent(page["items"][0]["path"]) or "/" if page["items"] else path

@@ -15,12 +15,14 @@ from aeorsync.cli.file_client import (
     ServerPath,
     SnapshotOption,
     VersionOption,
-    on,
     place,
 )
 from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count, listed, name, say, say_json, size, when
+from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -131,11 +133,21 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         )
         return await first_entries(listing, limit)
 
-    entries, is_more = on(where.node, look)
+    entries, is_more = on_paths([where], look)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
         say_entries(entries, whole=recursive, long=long)
+    require_genuine(entries)
+
+
+def require_genuine(entries: "Sequence[Entry]") -> None:
+    """Raise `CommandError` if entries of a private folder that were shown are forged."""
+    forged = [(one.path, flaw) for one in entries if (flaw := getattr(one, "flaw", ""))]
+    if forged:
+        more = f"; so are {len(forged) - 1:,} more" if len(forged) > 1 else ""
+        text = f"{forged[0][0]} is forged: {forged[0][1]}{more}"
+        raise CommandError(text, Exit.PROBLEMS, is_told=True)
 
 
 def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:
@@ -168,11 +180,12 @@ def tree(
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
         return [entry async for entry in listing]
 
-    entries = on(where.node, look)
+    entries = on_paths([where], look)
     if caller.as_json:
         say_json({"path": where.path, "items": [plain(entry) for entry in entries]})
-        return
-    say(*_drawn(where, entries))
+    else:
+        say(*_drawn(where, entries))
+    require_genuine(entries)
 
 
 @commands.command("stat", epilog=STAT_EPILOG)
@@ -189,8 +202,8 @@ def stat(
 ) -> None:
     """Show all that is known of one path."""
     where = place(path, caller)
-    entry = on(
-        where.node,
+    entry = on_paths(
+        [where],
         lambda client: client.stat(
             where.path, follow=follow, version=version, snapshot=snapshot, fork=fork
         ),
@@ -232,7 +245,7 @@ async def first_entries(
 
 
 def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
-    found = on(where.node, lambda client: client.trash(where.path, limit=None))
+    found = on_paths([where], lambda client: client.trash(where.path, limit=None))
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
@@ -289,6 +302,8 @@ def entry_name(entry: "Entry", *, whole: bool) -> Text:
         shown.append(f" -> {printable(entry.target)}", "dim")
     if entry.conflict:
         shown.append("  in conflict", "yellow")
+    if hasattr(entry, "flaw"):
+        shown.append("  forged", "red")
     return shown
 
 

@@ -4,6 +4,7 @@ import shlex
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import quote
 
@@ -19,11 +20,10 @@ from aeorsync.cli.file_client import (
     VersionOption,
     is_folder,
     moment_of,
-    on,
     place,
 )
 from aeorsync.cli.files.listing import PathArgument
-from aeorsync.cli.node_call import CommandError, Reply, ask, show
+from aeorsync.cli.node_call import CommandError, Reply, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     author_name,
@@ -36,6 +36,7 @@ from aeorsync.cli.output.text import (
     size,
     when,
 )
+from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.undo_commands import undo_command, undo_moment_command
 from aeorsync.config.settings import Exit
 from aeorsync.errors import NotFoundError
@@ -43,7 +44,7 @@ from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
-    from aeorsync.client.model import Restored, Version
+    from aeorsync.client.model import Restored, Undeleted, Version
 
 HISTORY_EPILOG: Final = """\
 Examples:
@@ -93,7 +94,7 @@ def history(
     """Show all versions of a file that can be had again, the newest first."""
     where = place(path, caller)
     try:
-        reply = _pages(where, limit)
+        reply = on_paths([where], lambda client: _pages(client, where, limit))
     except CommandError as error:
         hint = _hint(where, path) if error.exit_code == Exit.NOT_FOUND else None
         if hint is None:
@@ -102,12 +103,19 @@ def history(
     show(reply, lambda it: history_lines(it, limit), as_json=caller.as_json)
 
 
-def _pages(where: ServerPath, limit: int) -> Reply:
+async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
     """Return the history of a path, as many pages of it as it takes."""
+    from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
+
+    reply: Reply
+    if as_private(client):
+        reply = to_json(await client.history(where.path, limit))
+        del reply["versions"]
+        return reply
     url = f"/versions/history{quote(where.path)}?limit={min(limit, _PAGE)}"
-    reply = ask(where.node, "GET", url)
+    reply = await client.call("GET", url)
     while reply["next"] and max(len(reply["history"]), len(reply["kept"])) < limit:
-        page = ask(where.node, "GET", f"{url}&after={quote(reply['next'])}")
+        page = await client.call("GET", f"{url}&after={quote(reply['next'])}")
         lists = {name: reply[name] + page[name] for name in ("history", "kept")}
         reply = {**reply, **lists, "next": page["next"]}
     return reply
@@ -117,7 +125,7 @@ def _hint(where: ServerPath, text: str) -> str | None:
     """Return what was probably meant by a path that has no history; None if nobody knows."""
     from aeorsync.cli.conflicts.local_paths import spot  # noqa: PLC0415  # takes a while
 
-    if on(where.node, lambda client: is_folder(client, where.path)):
+    if on_paths([where], lambda client: is_folder(client, where.path)):
         command = shlex.join(["aeorsync", "restore", where.path, "--at", "yesterday", "--dry-run"])
         return f"{where.path} is a folder. To see what was different in it: {command}"
     here = None if "://" in text or not text.isprintable() else spot(text)
@@ -162,6 +170,7 @@ def _row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     became = "is there now" if one.end is None else one.end
     became += f" {name_moment(one.ended_at)}" if one.ended_at else ""
     became += ", in conflict" if one.conflict and one.end is None else ""
+    became += ", forged" if one.kind == "forged" else ""
     is_file = one.kind == "file"
     more = 0 if before is None else one.size - before.size
     change = f"{'-' if more < 0 else '+'}{size(abs(more))}" if is_file and before else ""
@@ -212,7 +221,7 @@ def diff(
             raise CommandError(f"{where.path} is too long to be compared: {sizes}")
         return [(_named(one), await _text(client, where.path, one)) for one in sides]
 
-    old, new = on(where.node, look)
+    old, new = on_paths([where], look)
     if old == new:
         say(Text(f"nothing changed: that is {old[0]}"))
         return
@@ -282,8 +291,8 @@ def restore(
     if snapshot is None and version is None:
         _undelete(where, as_json=caller.as_json)
         return
-    done = on(
-        where.node, lambda client: client.restore(where.path, snapshot=snapshot, version=version)
+    done = on_paths(
+        [where], lambda client: client.restore(where.path, snapshot=snapshot, version=version)
     )
     if caller.as_json:
         kept = [one.version for one in done.kept]
@@ -305,14 +314,14 @@ def _restore_moment(
     where: ServerPath, moment: int, *, is_dry: bool, is_agreed: bool, as_json: bool
 ) -> None:
     """Make a file, or a folder with all below it, what it was; ask before if it is a folder."""
-    then = on(where.node, lambda client: _look(client, where.path, moment))
+    then = on_paths([where], lambda client: _look(client, where.path, moment))
     changed = {one.path for one in then.changes}
     if not is_dry and changed:
         if not (is_agreed or changed == {where.path}) and sys.stdin.isatty():
             say(*_preview(where, moment, then), err=True)
             question = f"Make {printable(where.path)} what it was {name_moment(moment)}?"
             confirm(question, is_agreed=False)
-        then = on(where.node, lambda client: client.restore(where.path, at=moment))
+        then = on_paths([where], lambda client: client.restore(where.path, at=moment))
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
@@ -393,7 +402,14 @@ def _private(roots: list[str]) -> dict[str, list[str]]:
 
 def _undelete(where: ServerPath, *, as_json: bool) -> None:
     """Restore what was deleted at a path; a folder is restored with its contents."""
-    done = on(where.node, lambda client: client.undelete(where.path, recursive=True))
+
+    async def bring_back(client: "AsyncClient") -> "Undeleted":
+        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+
+        whole = await wholes.undelete(client, where.path)
+        return whole or await client.undelete(where.path, recursive=True)
+
+    done = on_paths([replace(where, is_folder=False)], bring_back, Look.KEYS)
     if as_json:
         facts = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
         lists = {"paths": done.paths, "taken": done.taken, **_private(done.private)}

@@ -3,19 +3,25 @@
 import asyncio
 import textwrap
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Final
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import place
+from aeorsync.cli.file_client import ServerPath, on, place
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import console, count, joined, listed, say, when
+from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.config.settings import Exit, Target
+from aeorsync.errors import NotFoundError
 from aeorsync.runtime.redact import printable
+
+if TYPE_CHECKING:
+    from aeorsync.client import AsyncClient
 
 EPILOG: Final = """\
 Examples:
@@ -36,6 +42,9 @@ _STAYS: Final = (
     "Exports, backups, and copies under other names or on other computers stay."
     " If a password leaked, change it first."
 )
+
+_SIGN: Final = "The private folder stays. To purge that: aeorsync purge {}.private"
+_MOVED: Final = "Nodes cannot tell copies of private files, nor the paths that they had before."
 
 commands = Commands()
 
@@ -61,23 +70,71 @@ def purge(
         where = None if path is None else place(path, caller)
         reply = ask(caller.node if where is None else where.node, "GET", _PURGES)
         if where is not None:
-            reply["items"] = [one for one in reply["items"] if one["path"] == where.path]
+            there, _ = _located(where)
+            ours = (one for one in reply["items"] if one["path"] == there)
+            reply["items"] = [{**one, "path": where.path} for one in ours]
         caller.show(reply, _draw_all)
         return
     if path is None:
         raise CommandError("say what to purge, or --status", Exit.USAGE)
     where = place(path, caller)
-    request = {"path": where.path}
-    found = ask(where.node, "POST", _PURGES, {**request, "dry_run": True}, deadline_s=_LONG_S)
+    there, is_root = _located(where)
+    request, is_inside = {"path": there}, there != where.path
+    found = _look(where, there)
     if not caller.as_json:
-        say(*_drawn(found), err=True)
-    question = f"Remove {printable(where.path)} for good from all nodes of {where.node.url}?"
-    confirm(question, is_agreed=yes)
+        say(*_drawn({**found, "copies": []} if is_root else found), err=True)
+        if is_root or is_inside:
+            say(Text(printable(_SIGN.format(where.path)) if is_root else _MOVED), err=True)
+    what = f"{'the past of the sign ' * is_root}{printable(where.path)}"
+    confirm(f"Remove {what} for good from all nodes of {where.node.url}?", is_agreed=yes)
+    if is_inside:
+        on_paths([where], lambda client: _delete(client, where.path), Look.ABOVE)
+        before, found = found, _look(where, there)
+        if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
+            raise CommandError(f"{where.path} has changed; it is deleted, and was not purged")
     # Who was asked has agreed to what was there then, and to nothing else.
     seen = {} if yes else {"seen": found["seen"]}
     done = ask(where.node, "POST", _PURGES, {**request, **seen}, deadline_s=_LONG_S)
+    if is_root:
+        on(where.node, lambda client: _put_sign(client, where.path))
     state = _follow(where.node, str(done["id"]))
-    show({**done, "nodes": state["nodes"]}, _draw_done, as_json=caller.as_json)
+    reply = {**done, "path": where.path, "nodes": state["nodes"]}
+    show(reply, lambda it: _draw_done(it, is_root=is_root), as_json=caller.as_json)
+
+
+def _located(where: ServerPath) -> tuple[str, bool]:
+    """Return a path as nodes have it, and whether it is that of the sign of a private folder."""
+    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+
+    async def locate(client: "AsyncClient") -> tuple[str, bool]:
+        private = as_private(client)
+        there = where.path if private is None else private.store.server.hide(where.path)
+        return there, await wholes.is_whole(client, where.path)
+
+    return on_paths([where], locate, Look.ABOVE)
+
+
+def _look(where: ServerPath, there: str) -> Reply:
+    """Return what a purge would concern."""
+    try:
+        found = ask(
+            where.node, "POST", _PURGES, {"path": there, "dry_run": True}, deadline_s=_LONG_S
+        )
+    except CommandError as error:
+        raise CommandError(error.message.replace(there, where.path), error.exit_code) from error
+    return {**found, "path": where.path}
+
+
+async def _delete(client: "AsyncClient", path: str) -> None:
+    """Delete in a private folder: its homes take nothing for deleted that no note vouches for."""
+    with suppress(NotFoundError):
+        await client.delete(path, recursive=True)
+
+
+async def _put_sign(client: "AsyncClient", root: str) -> None:
+    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+
+    await wholes.put_sign(client, root)
 
 
 def _drawn(found: Reply) -> Iterable[Text]:
@@ -124,8 +181,8 @@ def _words(one: Reply) -> str:
     )
 
 
-def _draw_done(reply: Reply) -> Iterable[Text]:
-    path = printable(str(reply["path"]))
+def _draw_done(reply: Reply, *, is_root: bool) -> Iterable[Text]:
+    path = "the past of the sign " * is_root + printable(str(reply["path"]))
     waiting = _waiting(reply)
     if not waiting:
         return [Text(f"{path} is gone from all nodes")]

@@ -9,17 +9,20 @@ import os
 import sys
 from collections import defaultdict
 from collections.abc import Container, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, held, listed
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.client import AsyncClient
 from aeorsync.client.calls.writing import WriteOptions
+from aeorsync.client.private.roots import Roots, roots_in
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind
@@ -30,6 +33,7 @@ from aeorsync.runtime import bridge
 __all__ = ["WriteOptions", "put"]
 
 _STDIN: Final = Path("-")
+_PRIVATE: Final = "it is a private folder there; name it as the goal of a put of its own"
 _FEW: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
 _UNUSED_TAG: Final = "0" * 8
@@ -52,7 +56,13 @@ def put(  # one parameter a flag
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
         run = _Run(wish, report, shown)
-        on(to.node, lambda client: run.all(client, sources, to), consistency)
+        is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
+        on_paths(
+            [replace(to, is_folder=is_into)],
+            lambda client: run.all(client, sources, to),
+            Look.KEYS,
+            consistency=consistency,
+        )
     report.end("stored", as_json=as_json, is_quiet=is_quiet)
 
 
@@ -66,6 +76,10 @@ class _Run:
 
     async def all(self, client: AsyncClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Store each source at its place on the server."""
+        private = as_private(client)
+        if private and (self._wish.fork or self._wish.content_type):
+            text = "--fork and --type cannot be used in it; nothing was changed"
+            raise CommandError(f"{private.root} is private: {text}", Exit.USAGE)
         kind = await self._kind(client, to.path)
         if len(sources) > 1:
             self._require_folder(to.path, kind)
@@ -76,6 +90,8 @@ class _Run:
         else:
             is_into = to.is_folder or kind == "directory"
             goal = _in(to.path, sources[0]) if is_into else to.path
+            if is_into and not private and await Roots(client).is_root(goal):
+                raise ConflictError(f"{goal}: {_PRIVATE}")
             await each([self._job(client, sources[0], goal)], self._report, alone=True)
 
     async def _kind(self, client: AsyncClient, path: str) -> str | None:
@@ -98,6 +114,8 @@ class _Run:
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
             if is_plain and (source.is_dir() or source.is_file()):
                 beside[source.parent].append(source.name)
+            elif not as_private(client) and await Roots(client).is_root(_in(path, source)):
+                self._report.problems.append((_in(path, source), _PRIVATE))
             elif source != _STDIN and source.is_dir():
                 await self._folder(client, source, _in(path, source))
             else:
@@ -124,6 +142,8 @@ class _Run:
 
     async def _load(self, client: AsyncClient, load: SourceFolder) -> None:
         """Store the contents of a local folder, as far as possible."""
+        if not as_private(client):
+            await self._leave_private(client, load)
         if self._wish.fork is not None:
             # A batch can only be committed to the present state, not to a fork.
             jobs = []
@@ -137,10 +157,21 @@ class _Run:
         elif load.gives:
             if self._wish.base is not None:
                 load.taken = await self._taken(client, load)
-            async with held(load.folder, _UNUSED_TAG) as root:
+            async with held(load.folder, _UNUSED_TAG, client) as root:
                 carrier = BatchTransfer(client, root, load.scope, self._report, self._shown)
                 await carrier.carry(push, load.plan)
         self._report.problems += load.problems.items()
+
+    async def _leave_private(self, client: AsyncClient, load: SourceFolder) -> None:
+        """Leave out what would go to a private folder below the plain one, or over its sign."""
+        absolute, roots = load.scope.absolute, Roots(client)
+        if len(load.gives) > _FEW or any(one.here.kind is Kind.DIRECTORY for one in load.gives):
+            found = await roots_in(client, absolute(""))
+        else:
+            paths = [absolute(one.path) for one in load.gives]
+            found = [path for path in paths if await roots.is_sign(path)]
+        for root in found:
+            load.leave_out(load.scope.relative(root) or "", _PRIVATE)
 
     async def _taken(self, client: AsyncClient, load: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""

@@ -6,9 +6,10 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import on, place
+from aeorsync.cli.file_client import place
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.output.text import name, say, say_json
+from aeorsync.cli.private.opening import on_plain
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -57,8 +58,8 @@ def search(
 ) -> None:
     """Find files by their names and by what is in them."""
     where = place(folder, caller)
-    found = on(
-        where.node,
+    found = on_plain(
+        where,
         lambda client: client.search_texts(
             " ".join(words),
             where.path,
@@ -67,6 +68,7 @@ def search(
             after=after,
             all_nodes=all_nodes,
         ),
+        "nodes cannot search it",
     )
     if caller.as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now

@@ -7,10 +7,11 @@ import typer
 from rich.console import RenderableType
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ForkOption, SnapshotOption, on, place
+from aeorsync.cli.file_client import ForkOption, SnapshotOption, place
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.text import listed, name, size
+from aeorsync.cli.private.opening import on_paths
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
@@ -58,7 +59,7 @@ def du(
         total = [sum(column) for column in zip(*sums.values(), strict=True)] or [0, 0]
         return {"path": where.path, "size": total[0], "files": total[1], "items": items}
 
-    caller.show(on(where.node, add_up), _draw)
+    caller.show(on_paths([where], add_up), _draw)
 
 
 def _draw(reply: Reply) -> list[RenderableType]:

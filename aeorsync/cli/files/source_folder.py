@@ -35,6 +35,13 @@ class SourceFolder:
         self._some = some
         self.gives = list(self._look())
 
+    def leave_out(self, path: str, why: str) -> None:
+        """Take a path out of the uploads, with all that is in it."""
+        rest = [one for one in self.gives if not f"{one.path}/".startswith(f"{path}/")]
+        if len(rest) < len(self.gives):
+            self.gives = rest
+            self._leave(path, why)
+
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the uploads: all as they were found, or those in ``only`` as they are now."""
         gives = self.gives if only is None else [one for one in self._look() if one.path in only]

@@ -23,13 +23,20 @@ from rich.text import Text
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.text import console, count, say, say_json, size
 from aeorsync.config.settings import Exit
-from aeorsync.errors import AeorError, DeniedError, UnauthorizedError, UnavailableError
+from aeorsync.errors import (
+    AeorError,
+    DeniedError,
+    ForgedError,
+    UnauthorizedError,
+    UnavailableError,
+)
 from aeorsync.runtime.redact import printable
 
 Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 AT_ONCE: Final = 8
 _SHOWN: Final = 20
+_GOES_ON: Final = "what arrived is kept, and the same command goes on from there"
 
 
 @dataclass
@@ -42,6 +49,7 @@ class Report:
         size: Bytes of the transferred files.
         problems: Why other files were not transferred.
         notes: Further remarks for the user.
+        exit_code: That of the command if there are problems.
     """
 
     moved: list[str] = field(default_factory=list)
@@ -49,6 +57,12 @@ class Report:
     size: int = 0
     problems: list[tuple[str, str]] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    exit_code: int = Exit.FAILED
+
+    def note_forged(self, path: str, why: str) -> None:
+        """Note a file of a private folder that was left out, since its seal does not hold."""
+        self.problems.append((path, why))
+        self.exit_code = Exit.PROBLEMS
 
     def note_beside(self, own: str, goal: str) -> None:
         """Note that a folder's contents went to ``goal``, not to the folder of that name in it."""
@@ -75,11 +89,15 @@ class Report:
         if self.problems:
             for path, why in self.problems[:_SHOWN]:
                 say(Text(f"{printable(path)}: {printable(why)}", "yellow"), err=True)
-            raise CommandError(f"{count(len(self.problems), 'file')} not {verb}", is_told=True)
+            text = f"{count(len(self.problems), 'file')} not {verb}"
+            raise CommandError(text, self.exit_code, is_told=True)
 
 
 class Bar:
-    """Shows the progress in bytes of all files together."""
+    """Shows the progress in bytes of all files together, from the first news on.
+
+    Until then a passphrase may be asked for.
+    """
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress
@@ -90,11 +108,13 @@ class Bar:
 
     def expect(self, more: int) -> None:
         """Add bytes to the expected total."""
+        self._progress.start()
         self._total += more
         self._progress.update(self._task, total=self._total)
 
     def at(self, text: str, done: int) -> None:
         """Show that ``done`` bytes of a batch of files are transferred."""
+        self._progress.start()
         self._progress.update(self._task, advance=done - self._bulk, description=text)
         self._bulk = done
 
@@ -102,15 +122,21 @@ class Bar:
         """Return a callback for the progress of one file."""
 
         def tell(done: int, _total: int | None) -> None:
+            self._progress.start()
             self._progress.advance(self._task, done - self._done.get(name, 0))
             self._done[name] = done
             self._progress.update(self._task, description=printable(name)[-40:])
 
         return tell
 
+    def end(self) -> None:
+        """Take it off the screen."""
+        if self._progress.live.is_started:
+            self._progress.stop()
+
 
 @contextmanager
-def bar(*, is_quiet: bool) -> Iterator[Bar]:
+def bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[Bar]:
     """Show a progress bar on standard error, if it is a terminal; on Ctrl-C say how to go on."""
     out = console(err=True)
     columns = (
@@ -121,14 +147,15 @@ def bar(*, is_quiet: bool) -> Iterator[Bar]:
         TimeRemainingColumn(),
     )
     is_shown = out.is_terminal and not is_quiet
+    shown = Bar(Progress(*columns, console=out, transient=True, disable=not is_shown))
     try:
-        with Progress(*columns, console=out, transient=True, disable=not is_shown) as progress:
-            yield Bar(progress)
+        yield shown
     except CommandError as error:
         if error.exit_code != Exit.INTERRUPTED:
             raise
-        text = "interrupted; what arrived is kept, and the same command goes on from there"
-        raise CommandError(text, Exit.INTERRUPTED) from error
+        raise CommandError(f"interrupted; {again}", Exit.INTERRUPTED) from error
+    finally:
+        shown.end()
 
 
 async def each(jobs: Iterable[Job], report: Report, *, alone: bool) -> None:
@@ -149,7 +176,10 @@ async def each(jobs: Iterable[Job], report: Report, *, alone: bool) -> None:
         except (AeorError, OSError) as error:
             if alone:
                 raise
-            report.problems.append((path, words(error)))
+            if isinstance(error, ForgedError):
+                report.note_forged(path, words(error).removeprefix(f"{path} is "))
+            else:
+                report.problems.append((path, words(error)))
         finally:
             free.release()
 

@@ -1,0 +1,1 @@
+"""`aeorsync private`, and how the other commands open a private folder."""

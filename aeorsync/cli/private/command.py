@@ -1,0 +1,153 @@
+"""``aeorsync private``: the arguments and the help; `work` and `decrypt` take a while to load."""
+
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.file_client import place
+from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.files.listing import PathArgument
+from aeorsync.cli.node_call import JsonOption
+from aeorsync.cli.output.confirm import YesOption
+
+EPILOG: Final = """\
+Examples:
+
+aeorsync sync ~/diary https://files.example:6830/diary --private
+
+aeorsync private invite /diary --name Bob
+
+aeorsync private remove /diary Bob
+
+aeorsync private decrypt diary.private -o diary
+
+Passphrases are asked for at the terminal, or come from AEORSYNC_PASSPHRASE
+and AEORSYNC_NEW_PASSPHRASE.
+"""
+
+RootArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="PATH",
+        help="The private folder: /diary, or http://host:6830/diary.",
+        autocompletion=complete_path,
+    ),
+]
+
+commands = Commands()
+
+
+@commands.group("private", EPILOG)
+def private() -> None:
+    """Say who can open a folder that nodes cannot read, or open it without a node."""
+
+
+@private.command("list")
+def list_passphrases(root: RootArgument, *, caller: Caller) -> None:
+    """List whose passphrases open a private folder."""
+    from aeorsync.cli.private import work  # noqa: PLC0415
+
+    work.tell_names(place(root, caller), as_json=caller.as_json)
+
+
+@private.command("passphrase")
+def passphrase(
+    root: RootArgument,
+    *,
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--name",
+            metavar="NAME",
+            help="Whose. (default the one that you give; for that of recovery, first)",
+        ),
+    ] = None,
+    caller: Caller,
+) -> None:
+    """Replace a passphrase by a new one.
+
+    The key stays: who has the old passphrase and an old copy of the folder's keys, as nodes keep
+    it among deleted files, can still open it. Against that: aeorsync private renew.
+    """
+    from aeorsync.cli.private import work  # noqa: PLC0415
+
+    work.change_passphrase(place(root, caller), name, as_json=caller.as_json)
+
+
+@private.command("invite")
+def invite(
+    root: RootArgument,
+    *,
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Whom it is for.")],
+    caller: Caller,
+) -> None:
+    """Print a generated passphrase for one more person.
+
+    Who has it can read and change everything in the folder, with an API key that reaches it.
+    """
+    from aeorsync.cli.private import work  # noqa: PLC0415
+
+    work.invite(place(root, caller), name, as_json=caller.as_json)
+
+
+@private.command("remove")
+def remove(
+    root: RootArgument,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="See aeorsync private list.")],
+    *,
+    yes: YesOption = False,
+    caller: Caller,
+) -> None:
+    """Take somebody's passphrase back; revoke their API key first.
+
+    They keep what they have, and the key of the folder. If they may get at a node or its disks:
+    aeorsync private renew.
+    """
+    from aeorsync.cli.private import work  # noqa: PLC0415
+
+    work.remove(place(root, caller), name, is_agreed=yes, as_json=caller.as_json)
+
+
+@private.command("renew")
+def renew(root: RootArgument, *, yes: YesOption = False, caller: Caller) -> None:
+    """Encrypt everything with a new key, and give everybody a new passphrase.
+
+    All files travel here and back. Their past stays behind under the old key, for as long as
+    nodes keep deleted files. After an interruption, say the same again.
+    """
+    from aeorsync.cli.private import work  # noqa: PLC0415
+
+    work.renew(place(root, caller), is_agreed=yes, as_json=caller.as_json)
+
+
+@private.command("path")
+def path(path: PathArgument, *, caller: Caller) -> None:
+    """Print a path as nodes have it, for policies and the rules of keys."""
+    from aeorsync.cli.private import work  # noqa: PLC0415
+
+    work.tell_path(place(path, caller), as_json=caller.as_json)
+
+
+@private.command("decrypt")
+def decrypt(
+    folder: Annotated[
+        Path,
+        typer.Argument(
+            metavar="FOLDER", help="A copy of /diary.private: an unpacked ZIP, or by aeorsync get."
+        ),
+    ],
+    *,
+    output: Annotated[
+        Path, typer.Option("--output", "-o", metavar="WHERE", help="The folder for plain files.")
+    ],
+    as_json: JsonOption = False,
+) -> None:
+    """Open a private folder on this machine, without a node.
+
+    Nothing is replaced. It cannot tell whether the copy lacks files, or has older versions.
+    """
+    from aeorsync.cli.private.decrypt import decrypt_folder  # noqa: PLC0415
+
+    decrypt_folder(folder, output, as_json=as_json)

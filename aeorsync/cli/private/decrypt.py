@@ -1,0 +1,218 @@
+"""Does the work of ``aeorsync private decrypt``: writes the plain files of a copy on a disk.
+
+Each folder of the output is opened from the one above it, never through a symlink, so nothing is
+written outside. A file appears under its name only after all of it was held against its seal.
+"""
+
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO, Final
+
+import msgspec
+
+from aeorsync.cli.files.transfer_report import Report
+from aeorsync.cli.node_call import CommandError, exit_code_of, words
+from aeorsync.cli.passphrases import ask_passphrase
+from aeorsync.client.calls.downloading import Partial
+from aeorsync.client.model import Entry
+from aeorsync.client.private import vault
+from aeorsync.client.private.pieces import Splitter
+from aeorsync.config.settings import Exit
+from aeorsync.core.hashing import hasher
+from aeorsync.core.private import layout, seals
+from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.core.private.seals import Seal
+from aeorsync.core.private.slots import Slot
+from aeorsync.errors import UNREADABLE, AeorError, ConflictError, CorruptError, ForgedError
+from aeorsync.folder.disk import names
+from aeorsync.wire.limits import MIB
+
+_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_THERE: Final = "something else is there; it was left alone"
+
+
+def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
+    """Decrypt all that can be; the report names the rest."""
+    store = _store(folder)
+    if output.resolve().is_relative_to(store.resolve()):
+        raise CommandError(f"{output} is in {store}: plain files do not belong there", Exit.USAGE)
+    report = Report()
+    try:
+        key = _unlock(store)
+        output.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with _opened(store) as source, _opened(output) as top:
+            _Run(key, top, report).walk(source, "")
+    except (OSError, AeorError) as error:
+        code = getattr(error, "exit_code", None) or exit_code_of(error)
+        raise CommandError(words(error), code) from error
+    except KeyboardInterrupt as error:
+        text = "interrupted; the same command goes on from there"
+        raise CommandError(text, Exit.INTERRUPTED) from error
+    report.end("decrypted", as_json=as_json, is_quiet=False)
+
+
+def _store(folder: Path) -> Path:
+    """Return the folder that has the keys: that one, the one beside its sign, or the one in it."""
+    with suppress(OSError):
+        inside = list(folder.glob(f"*{layout.SUFFIX}")) if folder.is_dir() else []
+        for one in [folder, Path(f"{folder}{layout.SUFFIX}"), *inside[: len(inside) == 1]]:
+            if (one / layout.KDF).is_file():
+                return one
+    hint = "unpack it first" if folder.suffix == ".zip" else f"it has no {layout.KDF}"
+    raise CommandError(f"{folder} is no copy of a private folder: {hint}", Exit.NOT_FOUND)
+
+
+def _unlock(store: Path) -> FolderKey:
+    name = str(store).removesuffix(layout.SUFFIX)
+    kdf = vault.parse_kdf(name, _small(store / layout.KDF))
+    members = []
+    for file in sorted((store / layout.KEYS).glob("*.json")):
+        with suppress(OSError, ForgedError, *UNREADABLE):
+            members.append(vault.Member("", "", msgspec.json.decode(_small(file), type=Slot)))
+    return vault.open_slots(name, kdf, members, kdf.stretch(ask_passphrase(name)))[0]
+
+
+def _small(file: Path) -> bytes:
+    with _regular(str(file), None) as opened:
+        return opened.read(MIB)
+
+
+@contextmanager
+def _regular(name: str, folder: int | None) -> Iterator[BinaryIO]:
+    """Open a file to read; nodes have only files in a private folder."""
+    if not stat.S_ISREG(os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode):
+        raise ForgedError("it was written without the key")
+    with os.fdopen(os.open(name, _READ, dir_fd=folder), "rb") as file:
+        yield file
+
+
+@contextmanager
+def _opened(name: str | Path, above: int | None = None) -> Iterator[int]:
+    """Open a folder; one in another folder never through a symlink."""
+    handle = os.open(name, _FOLDER if above is None else _FOLDER | os.O_NOFOLLOW, dir_fd=above)
+    try:
+        yield handle
+    finally:
+        os.close(handle)
+
+
+class _Run:
+    """Decrypts one folder. Blocking."""
+
+    def __init__(self, key: FolderKey, top: int, report: Report) -> None:
+        self._key = key
+        self._top = top
+        self._report = report
+
+    def walk(self, source: int, above: str) -> None:
+        """Decrypt what is in an open folder, whose encrypted path is ``above``."""
+        with os.scandir(source) as entries:
+            found = sorted((one.name, one.is_dir(follow_symlinks=False)) for one in entries)
+        for name, is_folder in found:
+            if not above and name in {layout.RECORDS, layout.IGNORE_FILE}:
+                continue
+            path = hidden = above + name
+            try:
+                if not (
+                    is_folder and name.endswith(GOES_ON) and not above.endswith(f"{GOES_ON}/")
+                ):
+                    path = self._key.show(hidden)
+                    self._entry(source, name, path, is_folder=is_folder)
+                if is_folder:
+                    with _opened(name, source) as inner:
+                        self.walk(inner, f"{hidden}/")
+            except ForgedError as error:
+                self._report.note_forged(path, f"forged: {error.message}")
+            except (AeorError, OSError) as error:
+                why = error.strerror if isinstance(error, OSError) else error.message
+                self._report.problems.append((path, why or str(error)))
+
+    def _entry(self, source: int, name: str, path: str, *, is_folder: bool) -> None:
+        if flaw := names.flaw(path):
+            raise ConflictError(flaw)
+        *way, own = path.split("/")
+        with self._made([*way, own] if is_folder else way) as folder:
+            if is_folder:
+                return
+            with _regular(name, source) as file:
+                pieces = _pieces(file)
+                seal = seals.open_seal(self._key, next(pieces, b""), path, None)
+                if _is_there(folder, own, seal):
+                    self._report.skipped += 1
+                    return
+                if seal.kind == "file":
+                    self._write(Path(f"/proc/self/fd/{folder}", own), seal, pieces)
+                elif flaw := names.target_flaw(seal.target):
+                    raise ConflictError(flaw)
+                else:
+                    os.symlink(seal.target, own, dir_fd=folder)
+        self._report.moved.append(path)
+        self._report.size += seal.size
+
+    @contextmanager
+    def _made(self, way: list[str]) -> Iterator[int]:
+        """Open a folder of the output, and make those that are missing."""
+        with ExitStack() as stack:
+            folder = self._top
+            for name in way:
+                with suppress(FileExistsError):
+                    os.mkdir(name, dir_fd=folder)
+                try:
+                    folder = stack.enter_context(_opened(name, folder))
+                except OSError as error:
+                    if error.errno in {errno.ELOOP, errno.ENOTDIR}:
+                        raise ConflictError(_THERE) from error
+                    raise
+            yield folder
+
+    def _write(self, to: Path, seal: Seal, pieces: Iterator[bytes]) -> None:
+        entry = Entry(
+            path=seal.path,
+            size=seal.size,
+            content_hash=seal.content.hex(),
+            executable=bool(seal.mode & 0o100),
+            mtime_ns=seal.mtime_ns,
+            mode=f"{seal.mode & 0o777:03o}",
+        )
+        with Partial(to, entry, overwrite=False) as part:
+            part.drop()
+            try:
+                for piece in pieces:
+                    part.add([self._key.from_chunk(piece)])
+                part.finish()  # which compares the hash of the whole
+            except CorruptError as error:
+                raise ForgedError("its pieces are not those that were written") from error
+            except BaseException:
+                part.drop()
+                raise
+
+
+def _pieces(file: BinaryIO) -> Iterator[bytes]:
+    splitter = Splitter()
+    while data := file.read(MIB):
+        yield from splitter.feed(data)
+    splitter.finish()
+
+
+def _is_there(folder: int, name: str, seal: Seal) -> bool:
+    """Whether the output has that version already; raises `ConflictError` if it has another."""
+    try:
+        mode = os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode
+    except FileNotFoundError:
+        return False
+    if seal.kind == "symlink" and stat.S_ISLNK(mode):
+        if os.readlink(name, dir_fd=folder) == seal.target:
+            return True
+    elif seal.kind == "file" and stat.S_ISREG(mode):
+        seen = hasher()
+        with _regular(name, folder) as file:
+            while data := file.read(MIB):
+                seen.update(data)
+        if seen.digest() == seal.content:
+            return True
+    raise ConflictError(_THERE)

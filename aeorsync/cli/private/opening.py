@@ -1,0 +1,97 @@
+"""Runs the work of a command: with the client, or with the private folder that its paths are in.
+
+    this machine                       the key comes from
+    ------------                       ------------------
+    syncs that private folder          there, if the node's ``kdf.json`` names it
+    does not, or has an older key      the passphrase
+
+A folder that this machine syncs privately is never taken for a plain one, whatever a node shows.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from enum import Enum, auto
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.passphrases import ask_passphrase
+
+if TYPE_CHECKING:
+    from aeorsync.client import AsyncClient
+    from aeorsync.client.private.folder import AsyncPrivateFolder
+
+T = TypeVar("T")
+
+
+class Look(Enum):
+    """Whether a path is asked about itself, besides the folders above it."""
+
+    ABOVE = auto()
+    """No: the root of a private folder is a plain path."""
+    SIGN = auto()
+    """Yes, for a sign."""
+    KEYS = auto()
+    """Also for the keys, if no sign is there: nothing plain may be written in its place."""
+
+
+class LockedOutError(Exception):
+    """Ends the work before it has begun: nobody can be asked while the event loop runs."""
+
+    def __init__(self, root: str) -> None:
+        self.root = root
+
+
+def on_paths(
+    wanted: Sequence[ServerPath],
+    work: "Callable[[AsyncClient], Awaitable[T]]",
+    look: Look = Look.SIGN,
+    *,
+    goal: ServerPath | None = None,
+    consistency: str | None = None,
+) -> T:
+    """Run work on some paths, and on the ``goal`` that they are moved or copied to; see `on`.
+
+    Raises:
+        CommandError: Some are in a private folder, and others are not in that one.
+    """
+    first = wanted[0]
+
+    async def routed(client: "AsyncClient") -> T:
+        from aeorsync.cli.private.routing import route  # noqa: PLC0415  # loads HTTP
+
+        return await work(await route(client, wanted, look, goal))
+
+    try:
+        return on(first.node, routed, consistency)
+    except LockedOutError as locked:
+        root = locked.root
+    first.secrets.passphrase = ask_passphrase(root)
+    return on(first.node, routed, consistency)
+
+
+def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str) -> T:
+    """Run work that cannot be done in a private folder; there, say ``why`` not."""
+
+    async def checked(client: "AsyncClient") -> T:
+        from aeorsync.cli.private.routing import root_of  # noqa: PLC0415  # loads HTTP
+        from aeorsync.client.private.roots import Roots  # noqa: PLC0415
+
+        if root := await root_of(Roots(client), where, Look.SIGN):
+            raise CommandError(f"{root} is private: {why}")
+        return await work(client)
+
+    return on(where.node, checked)
+
+
+def require_plain(where: ServerPath, why: str) -> None:
+    """Raise `CommandError` if a path is a private folder, or in one."""
+
+    async def nothing(_client: "AsyncClient") -> None:
+        pass
+
+    on_plain(where, nothing, why)
+
+
+def as_private(client: "AsyncClient") -> "AsyncPrivateFolder | None":
+    """Return what some work was given, if that is a private folder; loads no cipher to tell."""
+    return cast("AsyncPrivateFolder", client) if hasattr(client, "store") else None

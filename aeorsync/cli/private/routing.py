@@ -1,0 +1,134 @@
+"""Finds the private folder that the paths of a command are in, and its key; see `opening`."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from rich.text import Text
+
+from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import say
+from aeorsync.cli.private.opening import LockedOutError, Look
+from aeorsync.client import AsyncClient
+from aeorsync.client.call import Caller
+from aeorsync.client.model import Entry
+from aeorsync.client.private.roots import Roots
+from aeorsync.config.settings import Exit
+from aeorsync.config.xdg import home
+from aeorsync.errors import CorruptError, OtherFolderError
+from aeorsync.remote.connection import Connection
+from aeorsync.runtime.redact import printable
+
+if TYPE_CHECKING:
+    from aeorsync.core.private.keys import FolderKey
+    from aeorsync.folder.ledger.private_key import PrivateKey
+    from aeorsync.folder.ledger.registry import Note
+
+
+class _Asked(AsyncClient):
+    """A client that does not ask again what was just asked on the way to a path."""
+
+    def __init__(self, connection: Connection, patience_s: float) -> None:
+        Caller.__init__(self, connection, patience_s)
+        self.known: dict[str, Entry | None] = {}
+
+    async def stat(self, path: str, *, follow: bool = False, **state: Any) -> Entry:  # noqa: ANN401
+        """Look at one path."""
+        known = self.known.pop(path, None)
+        if known is None or known.kind == "symlink" or any(state.values()):
+            return await super().stat(path, follow=follow, **state)
+        return known
+
+
+async def route(
+    client: AsyncClient, wanted: Sequence[ServerPath], look: Look, goal: ServerPath | None
+) -> AsyncClient:
+    """Return what has the calls for some paths.
+
+    Raises:
+        LockedOutError: That takes a passphrase.
+    """
+    roots = Roots(client)
+    found = {await root_of(roots, one, look) for one in wanted}
+    if goal is not None:
+        found.add(await root_of(roots, goal, Look.KEYS))
+    if len(found) > 1:
+        raise _mixed(min(filter(None, found)), has_goal=goal is not None)
+    root = found.pop()
+    if root is None:
+        plain = client.beside(_Asked)
+        first = (goal or wanted[0]).path
+        plain.known = {first: roots.seen.get(first)}
+        return plain
+    from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415  # the ciphers
+
+    folder = AsyncPrivateFolder(client, root, await _key(client, root, wanted[0]))
+    if not await roots.is_sign(root):
+        for remark in await folder.store.server.remarks(mends=True):
+            say(Text(f"note: {printable(remark)}", "yellow"), err=True)
+    return folder
+
+
+async def root_of(roots: Roots, where: ServerPath, look: Look) -> str | None:
+    """Return the root of the private folder that a path is in, or as ``look`` says, is."""
+    path, is_folder = where.path, where.is_folder and look is not Look.ABOVE
+    for note, kept in _homes():
+        if not note.is_at(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
+            continue
+        if (
+            path != kept.root
+            or is_folder
+            or (look is not Look.ABOVE and await roots.is_folder(path))
+        ):
+            if await roots.has_keys(kept.root):
+                return kept.root
+            raise OtherFolderError(
+                f"{kept.root} is private, and the node shows no private folder there. Nothing was"
+                f" sent. If it is gone for good: aeorsync sync forget {note.local}"
+            )
+    root = await roots.above(path, is_folder=is_folder)
+    if root is not None or look is Look.ABOVE or path == "/":
+        return root
+    return path if await (roots.is_root if look is Look.KEYS else roots.is_sign)(path) else None
+
+
+async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey":
+    from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
+    from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
+
+    secrets = where.secrets
+    if secrets.key is None and secrets.passphrase is not None:
+        secrets.key = (await vault.unlock(client, root, secrets.passphrase))[0].secret
+    if secrets.key is None:
+        kdf = await vault.read_kdf(client, root)
+        kept = (one.secret for _, one in _homes() if one.root == root)
+        secrets.key = next((one for one in kept if FolderKey(one).id == kdf.key), None)
+    if secrets.key is None:
+        raise LockedOutError(root)
+    return FolderKey(secrets.key)
+
+
+def _homes() -> "Iterator[tuple[Note, PrivateKey]]":
+    """Yield the private folders that this machine syncs."""
+    state = home("XDG_STATE_HOME")
+    if not any(state.glob("folders/*/private.key")):
+        return
+    # Imported here: they take a while to load.
+    from aeorsync.folder.ledger.private_key import read_key  # noqa: PLC0415
+    from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
+
+    for record, note in FolderRegistry(state).all():
+        with suppress(CorruptError):
+            if kept := read_key(record.folder):
+                yield note, kept
+
+
+def _mixed(root: str, *, has_goal: bool) -> CommandError:
+    advice = "name its paths in a command of their own"
+    if has_goal:
+        advice = "what goes in or out has to pass this machine: aeorsync get, then aeorsync put"
+    text = (
+        f"{root} is private, and not all of these paths are in it. Nothing was changed; {advice}"
+    )
+    return CommandError(text, Exit.USAGE)

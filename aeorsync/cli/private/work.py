@@ -1,0 +1,239 @@
+"""Does the work of the commands in `cli.private.command` that need a node."""
+
+import shlex
+import shutil
+import textwrap
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from rich.text import Text
+
+from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.files.transfer_report import bar
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.confirm import confirm
+from aeorsync.cli.output.text import count, joined, listed, say, say_json, size
+from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
+from aeorsync.cli.private.opening import Look, as_private, on_paths
+from aeorsync.cli.private.routing import root_of
+from aeorsync.client import AsyncClient
+from aeorsync.client.private import renewal, vault
+from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.store import Store
+from aeorsync.client.private.vault import Member
+from aeorsync.config.settings import Exit
+from aeorsync.core.paths import literal
+from aeorsync.errors import NotFoundError
+from aeorsync.runtime.redact import printable
+
+T = TypeVar("T")
+
+_MAX_NAME: Final = 100
+
+
+def tell_names(where: ServerPath, *, as_json: bool) -> None:
+    """List the slots of a folder."""
+    names = _opened(where, _names)
+    if as_json:
+        say_json({"path": where.path, "items": [{"name": name} for name in names]})
+        return
+    rows = [(printable(name) or Text("(not made with this key)", "yellow"),) for name in names]
+    say(*listed(("NAME",), rows))
+
+
+def tell_path(where: ServerPath, *, as_json: bool) -> None:
+    """Print the path that nodes have for one in a private folder."""
+
+    async def hide(store: Store) -> str:
+        return store.server.hide(where.path)
+
+    hidden = _opened(where, hide, is_root=False)
+    if as_json:
+        say_json({"path": where.path, "encrypted": hidden})
+    else:
+        say(Text(printable(hidden)))
+
+
+def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
+    """Add a slot with a generated passphrase."""
+    if not (name.strip() and name.isprintable() and len(name) <= _MAX_NAME):
+        raise CommandError(f"--name: 1 to {_MAX_NAME} printable characters", Exit.USAGE)
+    generated = vault.generate_passphrase()
+
+    async def add(store: Store) -> None:
+        if name in await _names(store):
+            raise CommandError(f"{name} has a passphrase of {store.root}; nothing was changed")
+        await vault.add_slot(store.node, store.root, store.key, generated, name)
+
+    _opened(where, add)
+    store = _glob(vault.store_of(where.path))
+    rules = [f"{_glob(where.path)}=-r--l---", f"{store}=crudl---", f"{store}/**=crudl---"]
+    if as_json:
+        say_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
+        return
+    _tell(
+        f"This passphrase opens {where.path}. It is shown only now; give it to {name} by a safe"
+        " way:"
+    )
+    say(Text(f"\n    {generated}\n", "bold"))
+    _tell("It is of no use without an API key. To make one for just this folder:")
+    lines = [shlex.join(["aeorsync", "keys", "create", name])]
+    lines += [f"    --rule {shlex.quote(rule)}" for rule in rules]
+    say(Text(""), *(Text(f"    {printable(line)} \\", "cyan") for line in lines))
+    say(Text(f"        --url {shlex.quote(where.node.url)}", "cyan"))
+
+
+def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
+    """Delete the slots of a name."""
+
+    async def chosen(store: Store) -> list[Member]:
+        named, others = await _members(store, name)
+        if not any(one.label(store.key) for one in others):
+            raise CommandError(f"no other passphrase opens {store.root}; nothing was changed")
+        return named
+
+    async def take_back(store: Store) -> None:
+        await vault.remove_slots(store.node, await chosen(store))
+
+    _opened(where, chosen)
+    confirm(
+        printable(f"Take back the passphrase of {name} for {where.path}?"), is_agreed=is_agreed
+    )
+    _opened(where, take_back)
+    if as_json:
+        say_json({"path": where.path, "removed": name})
+        return
+    _tell(
+        f"The passphrase of {name} opens {where.path} no more. They keep what they have, and the"
+        " key of the folder: revoke their API key (aeorsync keys revoke). If they may get at a"
+        " node or its disks:",
+        ["private", "renew", where.path],
+    )
+
+
+def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> None:
+    """Replace the slots of a name by one with a new passphrase."""
+    if name is None:
+        _require_root(where)
+        old = ask_passphrase(where.path)
+        key, member = on(where.node, lambda client: vault.unlock(client, where.path, old))
+        where.secrets.key = key.secret
+        name = vault.owner(member.label(key))
+    else:
+        _opened(where, lambda store: _members(store, name))
+    new = ask_new_passphrase(where.path)
+
+    async def change(store: Store) -> None:
+        _, members = await vault.read_keys(store.node, store.root)
+        named = [one for one in members if one.label(store.key) == name]
+        await vault.add_slot(store.node, store.root, store.key, new, name, named)
+
+    _opened(where, change)
+    if as_json:
+        say_json({"path": where.path, "name": name})
+        return
+    _tell(
+        f'The passphrase "{name}" of {where.path} is the new one. Who has the old one, and an old'
+        " copy of the keys, as nodes keep it among deleted files, can still open the folder."
+        " Against that:",
+        ["private", "renew", where.path],
+    )
+
+
+def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
+    """Give a folder a new key."""
+    root = where.path
+    _require_root(where)
+    old = ask_passphrase(root)
+    begun = on(where.node, lambda client: renewal.begin(client, root, old))
+    confirm(
+        f"Send all of {printable(root)} again with a new key? All passphrases end, and every"
+        " machine that syncs it has to begin anew.",
+        is_agreed=is_agreed,
+    )
+    new = ask_new_passphrase(root)
+
+    def tell(done: renewal.Renewed) -> None:
+        if as_json:
+            facts = {"files": done.files, "bytes": done.size, "passphrases": done.passphrases}
+            say_json({"path": root, **facts})
+        else:
+            _tell_renewed(where, done)
+
+    with bar(is_quiet=as_json, again="the same command does it again") as shown:
+
+        def finish(done: renewal.Renewed) -> None:
+            shown.end()
+            tell(done)
+
+        on(where.node, lambda client: renewal.renew(client, begun, new, shown.told(root), finish))
+
+
+def _tell_renewed(where: ServerPath, done: renewal.Renewed) -> None:
+    _tell(
+        f"{where.path} has a new key; {count(done.files, 'file')} went along, {size(done.size)}."
+        " Your new passphrase opens it, and so do these. They are shown only now:"
+    )
+    rows = [(generated, printable(name)) for name, generated in done.passphrases.items()]
+    say(Text(""), *listed(("PASSPHRASE", "NAME"), rows), Text(""))
+    _tell("Machines that sync it stop with exit code 33, and keep their files. On each:")
+    url = shlex.quote(f"{where.node.url}{where.path}")
+    for line in ("sync forget FOLDER", f"sync FOLDER {url} --private"):
+        say(Text(f"    aeorsync {printable(line)}", "cyan"))
+    _tell(
+        "Its past did not go along. The old key opens what nodes keep of that among deleted files"
+        " and in snapshots. Policies and rules for paths in it have to be given again."
+    )
+
+
+def _tell(text: str, command: list[str] | None = None) -> None:
+    width = min(shutil.get_terminal_size().columns, 80) - 1
+    lines = textwrap.wrap(printable(text), width, break_long_words=False, break_on_hyphens=False)
+    say(*map(Text, lines))
+    if command is not None:
+        say(Text(f"    {printable(shlex.join(['aeorsync', *command]))}", "cyan"))
+
+
+def _glob(path: str) -> str:
+    """Return the glob of a path, as plain as people would write it."""
+    return literal(path).replace("\\-", "-")
+
+
+async def _names(store: Store) -> list[str]:
+    _, members = await vault.read_keys(store.node, store.root)
+    return sorted(one.label(store.key) for one in members)
+
+
+async def _members(store: Store, name: str) -> tuple[list[Member], list[Member]]:
+    """Return the slots of a name, and the others."""
+    _, members = await vault.read_keys(store.node, store.root)
+    named = [one for one in members if one.label(store.key) == name]
+    if not named:
+        names = joined(sorted(one.label(store.key) for one in members))
+        raise NotFoundError(f"{store.root} has no passphrase of {name}, but of: {names}")
+    return named, [one for one in members if one not in named]
+
+
+def _opened(where: ServerPath, act: Callable[[Store], Awaitable[T]], *, is_root: bool = True) -> T:
+    """Do something with the private folder that a path is, or else is in."""
+
+    async def work(client: AsyncClient) -> T:
+        folder = as_private(client)
+        if folder is None or (is_root and folder.root != where.path):
+            raise _no_root(where, folder and folder.root)
+        return await act(folder.store)
+
+    return on_paths([where], work, Look.KEYS)
+
+
+def _require_root(where: ServerPath) -> None:
+    root = on(where.node, lambda client: root_of(Roots(client), where, Look.KEYS))
+    if root != where.path:
+        raise _no_root(where, root)
+
+
+def _no_root(where: ServerPath, root: object) -> CommandError:
+    if root:
+        return CommandError(f"{where.path} is in the private folder {root}; name that", Exit.USAGE)
+    text = "to make one: aeorsync sync FOLDER URL --private"
+    return CommandError(f"{where.path} is no private folder, and in none; {text}", Exit.NOT_FOUND)

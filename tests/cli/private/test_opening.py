@@ -1,0 +1,175 @@
+"""The commands about files open a private folder by themselves, and tell nodes nothing of it."""
+
+import shutil
+from random import Random
+
+import pytest
+
+from aeorsync.config.settings import Exit
+from aeorsync.core.private.layout import SIGN
+from tests.client.private.conftest import chunks_of, contents, plant
+from tests.nodes.conftest import told
+from tests.support.relay import Relay
+from tests.tools.folders.trees import look
+
+
+@pytest.fixture
+def wire(node, run, monkeypatch):
+    assert run
+    with Relay(node.port) as relay:
+        relay.heard = bytearray()
+        monkeypatch.setenv("AEORSYNC_URL", relay.url)
+        yield relay
+
+
+def fill(folder):
+    (folder / "SECRET dir/SECRET empty").mkdir(parents=True)
+    (folder / "SECRET dir/SECRET.txt").write_text("SECRET text")
+    (folder / "SECRET dir/SECRET long").write_bytes(b"SECRET" + Random(1).randbytes(9_000_000))
+    (folder / ("SECRET" + "n" * 249)).write_bytes(b"")
+    (folder / "SECRET link").symlink_to("SECRET dir/SECRET.txt")
+
+
+def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wire):
+    fill(here / "from")
+    text, copy = f"{root}/SECRET dir/SECRET.txt", f"{root}/SECRET copy"
+    run("put", "from", root)
+    run("get", root, "-o", "back")
+    assert look(here / "back").tree == look(here / "from").tree
+    run("snapshots", "create", "monday")
+    run("put", "-", text, give=b"SECRET new")
+    assert run("cat", f"{root}/SECRET link").stdout == b"SECRET new"
+    assert run("cat", text, "--snapshot", "monday", "--range", "-4").stdout == b"text"
+    assert b"+SECRET new" in run("diff", text).stdout
+    assert told(run("history", text, "--json"))["history"][0]["size"] == 10
+    assert told(run("stat", text, "--json"))["size"] == 10
+    assert told(run("du", root, "--json"))["files"] == 4
+    assert run("find", root, "--glob", "*.txt").stdout.decode() == f"{text}\n"
+    assert b"SECRET empty/" in run("tree", root).stdout
+    run("mkdir", f"{root}/SECRET made")
+    run("ln", "SECRET target", f"{root}/SECRET made/SECRET ln")
+    run("cp", text, copy)
+    run("mv", copy, f"{root}/SECRET made")
+    run("rm", "-ry", f"{root}/SECRET made")
+    assert b"SECRET made/SECRET copy" in run("ls", "--deleted", root).stdout
+    run("restore", f"{root}/SECRET made")
+    assert run("cat", f"{root}/SECRET made/SECRET copy").stdout == b"SECRET new"
+    diary.put(text, b"SECRET other", base="")
+    assert b"SECRET.txt" in run("conflicts", "list", root).stdout
+    assert b"1 conflict in a private folder" in run("conflicts", "list").stderr
+    assert b"-SECRET other" in run("conflicts", "diff", text).stdout
+    assert b"undo" not in run("conflicts", "keep-both", text, "--name", "SECRET both").stdout
+    run("restore", root, "--snapshot", "monday")
+    run("get", root, "-o", "then", "--snapshot", "monday")
+    run("get", root, "-o", "now")
+    assert look(here / "then").tree == look(here / "now").tree == look(here / "from").tree
+    run("purge", text, "-y")
+    run("history", text, code=Exit.NOT_FOUND)
+    for refused in (("search", "SECRET", "--in"), ("share",), ("find", "--watch")):
+        assert f"{root} is private: ".encode() in run(*refused, text, code=1).stderr
+    run("mv", text, "/plain", code=Exit.USAGE)
+    shutil.copytree(here / "from", here / "above/diary", symlinks=True)
+    assert b"a private folder" in run("put", "above", root.removesuffix("/diary"), code=1).stderr
+    assert len(wire.heard) > 9_000_000
+    assert b"SECRET" not in wire.heard
+    assert b"sesame" not in wire.heard
+    files = [node.log_file, *(one for one in node.data.rglob("*") if one.is_file())]
+    assert [one for one in files if b"SECRET" in one.read_bytes()] == []
+    run("put", "-", "/plain", give=b"SECRET")
+    assert b"SECRET" in wire.heard
+
+
+def test_a_plain_path_costs_one_request_for_each_folder_above_it(run, client, wire):
+    client.put("/plain-a/b/c", b"c")
+    for words, requests in ((("stat", "/plain-a"), 1), (("cat", "/plain-a/b/c"), 3)):
+        wire.heard.clear()
+        run(*words)
+        assert wire.heard.count(b" HTTP/1.1\r\n") == requests
+
+
+def test_a_wrong_passphrase_and_none_have_their_exit_codes(run, root):
+    run("ls", root, code=Exit.LOCKED, AEORSYNC_PASSPHRASE="barley")
+    done = run("ls", root, code=Exit.USAGE, AEORSYNC_PASSPHRASE="")
+    assert b"Set AEORSYNC_PASSPHRASE" in done.stderr
+
+
+@pytest.mark.parametrize("harm", ["none", "replaced", "deleted"])
+def test_a_file_that_is_put_to_the_root_goes_into_the_folder(run, client, root, diary, here, harm):
+    if harm == "replaced":
+        client.put(root, b"plain", content_type="text/plain")
+    elif harm == "deleted":
+        client.delete(root)
+    (here / "diary").write_text("text")
+    assert (b"sign" in run("put", "diary", root).stderr) == (harm != "none")
+    run("put", "diary", root.removesuffix("diary"), code=1)
+    assert (client.read(root), contents(diary)) == (SIGN, {"diary": b"text"})
+
+
+def test_sign_and_store_move_and_go_together_without_a_passphrase(run, client, root, diary):
+    diary.put(f"{root}/a", b"a")
+    above, other = root.removesuffix("/diary"), f"{root}2"
+
+    def names_after(*words, code=0):
+        run(*words, code=code, AEORSYNC_PASSPHRASE="")
+        return [one.name for one in client.list(above, after="")]
+
+    assert names_after("mv", root, other) == ["diary2", "diary2.private"]
+    assert names_after("put", "-", f"{root}/a", code=Exit.FOLDER_GONE) == names_after("ls", above)
+    assert len(names_after("cp", other, root)) == len(names_after("rm", other, code=1)) == 4
+    assert names_after("rm", "-ry", other, root) == []
+    assert names_after("restore", other) == ["diary2", "diary2.private"]
+    assert run("cat", f"{other}/a").stdout == b"a"
+
+
+def test_a_purge_of_the_root_takes_only_the_past_of_the_sign(run, client, root, diary):
+    diary.put(f"{root}/a", b"a")
+    client.put(root, b"plain", content_type="text/plain")
+    version = client.stat(root).version
+    client.snapshot("before-the-purge")
+    assert b"the past of the sign" in run("purge", root, "-y").stdout
+    assert version not in {one.id for one in client.history(root).versions}
+    assert (client.read(root), contents(diary)) == (SIGN, {"a": b"a"})
+
+
+def test_a_forged_file_is_named_and_the_rest_goes_on(run, client, root, diary, here):
+    diary.put(f"{root}/a", b"a")
+    plant(client, diary, f"{root}/b", chunks_of(client, diary, f"{root}/a"))
+    assert run("ls", root, code=Exit.PROBLEMS).stdout == b"a\nb  forged\n"
+    assert run("cat", f"{root}/b", code=Exit.PROBLEMS).stdout == b""
+    run("get", root, code=Exit.PROBLEMS)
+    assert [one.name for one in (here / "diary").iterdir()] == ["a"]
+    run("rm", f"{root}/b")
+    run("ls", root)
+
+
+def test_a_home_lends_its_key_and_takes_what_commands_did(run, node, client, root, diary, here):
+    home = here / "home"
+    home.mkdir()
+    for name in ("edited", "moved", "deleted", "purged", "both"):
+        (home / name).write_text(name)
+    run("sync", "home", f"{node.url}{root}")
+
+    def command(*words, **how):
+        return run(*words, **how, AEORSYNC_PASSPHRASE="")
+
+    command("snapshots", "create", "home")
+    command("put", "-", f"{root}/edited", give=b"new")
+    command("mv", f"{root}/moved", f"{root}/there")
+    command("rm", f"{root}/deleted")
+    command("purge", f"{root}/purged", "-y")
+    diary.put(f"{root}/both", b"theirs", base="")
+    command("sync", "home", f"{node.url}{root}", code=Exit.CONFLICTS)
+    (copy,) = home.glob("both (conflict*")
+    stays = copy.read_text()
+    command("conflicts", "resolve", str(copy))
+    command("restore", f"{root}/deleted")
+    command("restore", f"{root}/edited", "--snapshot", "home")
+    command("sync", "home", f"{node.url}{root}")
+    files = {one.name: one.read_text() for one in home.iterdir() if one.name[0] != "."}
+    assert files == {"edited": "edited", "there": "moved", "deleted": "deleted", "both": stays}
+    client.delete(root)
+    client.delete(f"{root}.private", recursive=True)
+    client.mkdir(root)
+    for goal in (root, f"{root}/edited"):
+        command("put", "home/edited", goal, code=Exit.FOLDER_GONE)
+    assert list(client.list(root)) == []
