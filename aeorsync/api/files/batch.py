@@ -1,12 +1,13 @@
 """`POST /files/batch`: deletes, moves and restores many paths, each of which may fail alone.
 
-Each change is checked and made as if it were a request of its own. They are handed to the writer
-thread without waiting, so many share one commit, and others' writes go in between.
+Each change is checked and made as if it were a request of its own. All are prepared first, and
+then handed to the writer thread together, so that many share one commit.
 """
 
+import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Literal
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -20,6 +21,10 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
+
+_Prepared: TypeAlias = Callable[[Draft], list[Kept]] | AeorError
+_AT_ONCE: Final = 4
+"""Changes that are prepared at a time, each in a thread."""
 
 routes = Routes()
 
@@ -86,7 +91,8 @@ async def batch(call: Call) -> Json[BatchResults]:
     _check(list(wanted.values()))
     steps = Steps(call, list[Kept])
     await steps.recall(wanted)
-    begun = [await _begin(call, steps, label, change) for label, change in wanted.items()]
+    prepared = await _prepare(call, {at: it for at, it in wanted.items() if at not in steps.done})
+    begun = [_begin(steps, label, prepared.get(label)) for label in wanted]
     return answer(BatchResults([await _result(one) for one in begun]))
 
 
@@ -99,16 +105,29 @@ def _check(wanted: list[BatchChange]) -> None:
             raise BadRequestError(f"{text}; nothing was changed")
 
 
-async def _begin(
-    call: Call, steps: Steps[list[Kept]], label: str, change: BatchChange
+async def _prepare(call: Call, wanted: dict[str, BatchChange]) -> dict[str, _Prepared]:
+    """Return the operation of each change by its label, or why there is none."""
+    prepared: dict[str, _Prepared] = {}
+    rest = iter(wanted.items())
+
+    async def work() -> None:
+        for label, change in rest:
+            try:
+                prepared[label] = await _operation(call, change)
+            except AeorError as error:
+                prepared[label] = error
+
+    await asyncio.gather(*(work() for _ in range(_AT_ONCE)))
+    return prepared
+
+
+def _begin(
+    steps: Steps[list[Kept]], label: str, prepared: _Prepared | None
 ) -> "Future[list[Kept]] | AeorError":
-    """Hand one change to the writer thread; return why not if that fails."""
-    if label in steps.done:
+    """Hand a change to the writer thread; None for one that was made by an earlier request."""
+    if prepared is None:
         return steps.again(label)
-    try:
-        return steps.commit(label, await _operation(call, change))
-    except AeorError as error:
-        return error
+    return prepared if isinstance(prepared, AeorError) else steps.commit(label, prepared)
 
 
 async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[Kept]]:
