@@ -559,7 +559,14 @@ def finish(folder: Directory, take: Download, file: Staged) -> None:
 
 
 def respell_folders(work: PassContext, plan: Plan) -> bool:
-    """Rename folders of which only the spelling changes; return whether any were. Blocking."""
+    """Rename folders of which only the spelling changes; return whether any were.
+
+    That is for disks that take ``Docs`` and ``docs`` for one name. The server reports such a
+    change as a new folder and the deletion of the old one. Both lead to the same folder here, so
+    it is renamed, and with it what was agreed about all that is in it. Then the next pass looks at
+    everything: what the server has under neither name goes as ever. After a crash in between, the
+    next scan finds the folder under its new name, with equal contents.
+    """
     gone = {
         step.path.casefold(): step.path for step in plan.remove if step.here.kind is Kind.DIRECTORY
     }
