@@ -285,7 +285,7 @@ class _Showing:
         )
         take = Download(path, shown, None, None)
         chunks = await fetch(self._work.server, chunk_ids(loser.chunks))
-        self._work.tally.bytes_received += sum(len(chunk.stored) for chunk in chunks)
+        self._work.stats.bytes_received += sum(len(chunk.stored) for chunk in chunks)
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
         announced = _copy(self._path, loser, NOWHERE)
         await bridge.run(self._work.ledger.add_copy, path, announced)
@@ -417,12 +417,12 @@ async def _give_up(work: PassContext, edit: EditCopy) -> None:
         # No version is visible here, so delete this one directly. To give it up would commit the
         # visible version again, under a new id, and that may be the next one to be deleted.
         await _delete(work, path, edit.copy)
-        work.tally.deleted_remote += 1
+        work.stats.deleted_remote += 1
     elif agreed.version != edit.copy.version:
         # If both are equal, the user has moved the copy over the file, and so has chosen this
         # version: the server may have recognised it by its content.
         await _drop(work, path, edit.copy)
-        work.tally.deleted_remote += 1
+        work.stats.deleted_remote += 1
     await bridge.run(work.ledger.drop_copy, edit.found.path)
     work.rest.has_news = True
 
@@ -465,7 +465,7 @@ async def _edit(work: PassContext, edit: EditCopy) -> None:
     elif winner is not None and winner.kind is Kind.SYMLINK:
         links.append(CommitLink(path=path, target=winner.content.decode(), base=winner.base))
     await work.server.commit(CommitRequest(files=files, links=links))
-    work.tally.uploaded += 1
+    work.stats.uploaded += 1
     work.rest.has_news = True
     work.report(Uploaded(edit.path, here.size, is_new=False))
     # The server reports the new version's id next; until then the copy is known by its content.

@@ -148,7 +148,7 @@ class PassContext(msgspec.Struct):
     report: Report
     began_ns: int
     traffic: Traffic
-    tally: PassStats = msgspec.field(default_factory=PassStats)
+    stats: PassStats = msgspec.field(default_factory=PassStats)
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     rest: Rest = msgspec.field(default_factory=Rest)
@@ -184,8 +184,8 @@ class PassContext(msgspec.Struct):
     def trouble(self, path: str, why: Why, message: str) -> None:
         """Report a path that could not be made equal."""
         problem = Problem(path, why, message)
-        if len(self.tally.problems) < _MAX_PROBLEMS and self.tally.problems.get(path) != problem:
-            self.tally.problems[path] = problem
+        if len(self.stats.problems) < _MAX_PROBLEMS and self.stats.problems.get(path) != problem:
+            self.stats.problems[path] = problem
             self.report(problem)
 
     def seen(self, agreed: Agreed) -> Agreed:
@@ -255,10 +255,10 @@ class PassContext(msgspec.Struct):
         if not settled:
             return
         with self.ledger.transaction(lasts=False):
-            self.tally.solved.update(settled)
-            for path in self.tally.problems.keys() & settled.keys():
-                if not _is_unread_folder(self.tally.problems[path], settled[path]):
-                    del self.tally.problems[path]
+            self.stats.solved.update(settled)
+            for path in self.stats.problems.keys() & settled.keys():
+                if not _is_unread_folder(self.stats.problems[path], settled[path]):
+                    del self.stats.problems[path]
             if self.ledger.has_pending():
                 self.ledger.clear_pending(settled.keys() - self.shows)
             gone = [path for path, agreed in settled.items() if agreed is None]

@@ -273,7 +273,7 @@ class FolderSync:
         report(PassStarted(look.reason, look.paths is None))
         rest = await self._pass(look, report, run)
         # Before the end is reported, so that no report says that nothing is left.
-        is_much = len(run.tally.solved) >= MANY
+        is_much = len(run.stats.solved) >= MANY
         reasons.ended(rest, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
         reasons.refused(look, outcome.problems, _now())
@@ -313,7 +313,7 @@ class FolderSync:
     async def _pass(self, look: LookScope, report: Report, run: "_Run") -> Rest:
         if run.paths is not None:
             run.paths = None if look.paths is None else run.paths | look.paths
-        return await Pass(self._opened, look, report, run.tally, run.urgency).run()
+        return await Pass(self._opened, look, report, run.stats, run.urgency).run()
 
     async def _end(self, run: "_Run", report: Report) -> Outcome:
         """Record and report what came of a run."""
@@ -324,12 +324,12 @@ class FolderSync:
         return outcome
 
     def _record_end(self, run: "_Run") -> Outcome:
-        pair, tally, is_dry = self._opened, run.tally, self.options.dry_run
-        pair.has_grown = pair.has_grown and not tally.solved
+        pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
+        pair.has_grown = pair.has_grown and not stats.solved
         if self._clock.monotonic() >= self._grew_at + _GROWS_S:
             self._grow()
         seconds = self._clock.monotonic() - run.began
-        outcome = tally.outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
+        outcome = stats.outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
         if not is_dry:
             self._store_problems(outcome, run)
         return outcome
@@ -341,7 +341,7 @@ class FolderSync:
         ]
         if run.paths is not None:
             # Keep the earlier problems of paths that were not looked at.
-            looked = {local.printable(path) for path in run.tally.solved | run.paths}
+            looked = {local.printable(path) for path in run.stats.solved | run.paths}
             listed = {path for path, _, _ in problems}
             before = journal.problems or []
             problems += [
@@ -432,17 +432,17 @@ class _Run(msgspec.Struct):
     began: float
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     paths: frozenset[str] | None = frozenset()
-    tally: PassStats = msgspec.field(default_factory=PassStats)
+    stats: PassStats = msgspec.field(default_factory=PassStats)
 
     def mended(self, troubled: set[str]) -> list[str]:
         """Return the paths of problems that are none any more, and keep the others as troubled."""
         mended = []
-        for path in sorted(troubled - self.tally.problems.keys()):
+        for path in sorted(troubled - self.stats.problems.keys()):
             ways = {path, *local.ways(path)}
-            if self.paths is None or ways & self.tally.solved or ways & self.paths:
+            if self.paths is None or ways & self.stats.solved or ways & self.paths:
                 mended.append(path)
         troubled.difference_update(mended)
-        troubled.update(self.tally.problems)
+        troubled.update(self.stats.problems)
         return mended
 
 

@@ -125,7 +125,7 @@ class Pass:
     """One look at both sides, and all that follows from it."""
 
     def __init__(
-        self, pair: Pair, look: LookScope, report: Report, tally: PassStats, urgency: Urgency
+        self, pair: Pair, look: LookScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
         self._pair = pair
         self._look = look
@@ -137,7 +137,7 @@ class Pass:
             report,
             pair.clock.now_ns(),
             pair.traffic,
-            tally,
+            stats,
             urgency,
             pair.tries,
         )
@@ -183,7 +183,7 @@ class Pass:
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
         again, tries = self._work.rest.again, self._pair.tries
-        for path in self._work.tally.solved - again:
+        for path in self._work.stats.solved - again:
             tries.pop(path, None)
         for path in again:
             tries[path] = tries.get(path, 0) + 1
@@ -549,7 +549,7 @@ def _is_folder(state: RemoteState | None, agreed: Agreed | None) -> bool:
 
 def _only_tell(work: PassContext, plan: Plan) -> None:
     """Report and count the steps of a plan, for a dry run."""
-    tally = work.tally
+    stats = work.stats
     for problem in plan.problems:
         work.trouble(problem.path, problem.why, problem.message)
     for take in plan.take:
@@ -561,10 +561,10 @@ def _only_tell(work: PassContext, plan: Plan) -> None:
         work.report(Planned(step.path, Act.DELETE_LOCAL))
     for drop in plan.drop:
         work.report(Planned(drop.path, Act.DELETE_REMOTE))
-    tally.downloaded += len(plan.take)
-    tally.uploaded += len(plan.give)
-    tally.deleted_local += len(plan.remove)
-    tally.deleted_remote += len(plan.drop)
+    stats.downloaded += len(plan.take)
+    stats.uploaded += len(plan.give)
+    stats.deleted_local += len(plan.remove)
+    stats.deleted_remote += len(plan.drop)
 
 
 def read_told(

@@ -92,12 +92,12 @@ class BatchTransfer:
             AeorError: The server could not be reached for too long, or refuses the key.
             CommandError: The disk failed.
         """
-        traffic, tally = self._traffic, PassStats()
+        traffic, stats = self._traffic, PassStats()
         server = _server(self._client, self._scope)
         with Ledger(NO_FILE) as ledger:
             now = self._clock.now_ns()
             work = PassContext(
-                self._root, ledger, server, self._scope, self._hear, now, traffic, tally
+                self._root, ledger, server, self._scope, self._hear, now, traffic, stats
             )
             try:
                 async with ProgressMeter(traffic, self._hear).running():
@@ -107,7 +107,7 @@ class BatchTransfer:
             finally:
                 await traffic.close()
                 await bridge.run(self._tidy, ledger)
-        problems = {problem.path: problem.message for problem in tally.problems.values()}
+        problems = {problem.path: problem.message for problem in stats.problems.values()}
         problems |= dict.fromkeys(left, "it keeps changing; try again when it is left alone")
         self._report.problems += [
             (self._scope.absolute(path), why) for path, why in sorted(problems.items())
@@ -115,7 +115,7 @@ class BatchTransfer:
 
     async def _carry(self, work: PassContext, act: Act, planner: Planner) -> set[str]:
         """Carry out the plan until only files are left that keep changing, and return those."""
-        tally, traffic, patience = work.tally, work.traffic, _Patience(self._clock)
+        stats, traffic, patience = work.stats, work.traffic, _Patience(self._clock)
         plan = await bridge.run(planner, None)
         self._shown.expect(_size(plan))
         arrived = frozenset[str]()
@@ -129,7 +129,7 @@ class BatchTransfer:
                 raise
             except UnavailableError as error:
                 await patience.rest(self._client, error, self._steps)
-                left = _paths(plan) - tally.solved
+                left = _paths(plan) - stats.solved
             else:
                 traffic.forget(arrived)
                 again = work.rest.again - work.shows

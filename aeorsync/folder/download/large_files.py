@@ -88,7 +88,7 @@ class LargeDownload:
 
     Attributes:
         done: Bytes that are here.
-        work: The context of this transfer alone: its tally counts the bytes received.
+        work: The context of this transfer alone: its stats counts the bytes received.
     """
 
     def __init__(self, work: PassContext, take: Download) -> None:
@@ -191,7 +191,7 @@ class LargeDownload:
         hoped = [one for one in ids if one in on_disk and one not in fetched]
         gone = await bridge.run(self._gone, hoped) if hoped else []
         more = await fetch(work.server, gone)
-        work.tally.bytes_received += received + sum(len(one.stored) for one in more)
+        work.stats.bytes_received += received + sum(len(one.stored) for one in more)
         return chunks + more
 
     async def _append(

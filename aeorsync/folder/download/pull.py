@@ -152,10 +152,10 @@ class _Pull:
 
     def _moved(self, step: Move) -> None:
         del self._removes[step.source.path]
-        tally = self._work.tally
-        tally.moved += 1
-        tally.downloaded += 1
-        tally.deleted_local += 1
+        stats = self._work.stats
+        stats.moved += 1
+        stats.downloaded += 1
+        stats.deleted_local += 1
         self._work.report(Moved(step.source.path, step.path, Side.LOCAL))
 
     # Files
@@ -220,7 +220,7 @@ class _Pull:
             work.trouble(take.path, why, error.message)
             return
         if done is not None:
-            work.tally.bytes_received += done.work.tally.bytes_received
+            work.stats.bytes_received += done.work.stats.bytes_received
             if done.take.told.content == take.told.content:
                 await self._place_large(done, take)
                 return
@@ -256,7 +256,7 @@ class _Pull:
         else:
             chunks, size = await fetch_with_deltas(work.server, work.root, wanted, bases, on_disk)
         work.line.took(size, began)
-        work.tally.bytes_received += size
+        work.stats.bytes_received += size
         writing = Writing(self._work, self._placer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
@@ -331,7 +331,7 @@ class _Pull:
         done = await bridge.run(self._placer.remove, removes)
         await bridge.run(self._work.record_agreed, done.settled)
         for path in done.settled:
-            self._work.tally.deleted_local += 1
+            self._work.stats.deleted_local += 1
             self._work.report(Deleted(path, Side.LOCAL))
         if removes:
             self._progress.add(len(removes))
@@ -344,7 +344,7 @@ class _Pull:
         for take in takes:
             size += 0 if take.is_held else take.told.size
             if take.path in done.settled:
-                self._work.tally.downloaded += 1
+                self._work.stats.downloaded += 1
                 self._work.report(Downloaded(take.path, take.told.size, take.was is None))
         if takes:
             self._progress.add(len(takes), size)

@@ -51,8 +51,8 @@ def note_commit(work: PassContext, sent: list[Sent]) -> str:
 
     The names sort in the order of the commits: the later one of a path counts.
     """
-    work.tally.commits += 1
-    op = f"{work.began_ns:016x}{work.tally.commits:06x}{randomness.token_hex(8)}"
+    work.stats.commits += 1
+    op = f"{work.began_ns:016x}{work.stats.commits:06x}{randomness.token_hex(8)}"
     work.ledger.journal.sent.update({op: sent})
     return op
 

@@ -287,7 +287,7 @@ class _Delivery:
         began = self._work.line.began()
         await self._work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
         self._work.line.took(size, began)
-        self._work.tally.bytes_sent += size
+        self._work.stats.bytes_sent += size
 
 
 class LargeUploads:
@@ -318,7 +318,7 @@ class LargeUploads:
         done = self._claim(give)
         if done is None:
             return None
-        self._work.tally.bytes_sent += done.work.tally.bytes_sent
+        self._work.stats.bytes_sent += done.work.stats.bytes_sent
         here, content, was = done.give.here, done.give.content, give.was
         if was and content and content.hash == was.content and is_untouched(was, here):
             # It only looked different, as after its disk was mounted again.

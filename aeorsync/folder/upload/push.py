@@ -199,7 +199,7 @@ class _Push:
             # The same holds for every path, and what others write still comes.
             self._refuse_rest(error)
         except AeorError:
-            self._large.put_back(self._large.there.keys() - self._work.tally.solved)
+            self._large.put_back(self._large.there.keys() - self._work.stats.solved)
             raise
         finally:
             await end(ahead)
@@ -212,7 +212,7 @@ class _Push:
     def _refuse_rest(self, error: ReadOnlyError) -> None:
         """Report all that was not sent, since the server takes changes from nobody."""
         left = {give.path for give in self._plan.give} | {drop.path for drop in self._plan.drop}
-        left -= self._work.tally.solved
+        left -= self._work.stats.solved
         self._large.put_back(left)
         for path in sorted(left):
             tell_refused(self._work, path, error)
@@ -314,7 +314,7 @@ class _Push:
             else:
                 size = sum(len(chunk.stored) for chunk in chunks)
                 self._work.line.took(size, began)
-                self._work.tally.bytes_sent += size
+                self._work.stats.bytes_sent += size
                 self._take_cursor(reply)
                 await self._recorded()
                 recording = self._record(batch, op, rows, reply, self._since)
@@ -429,23 +429,23 @@ class _Push:
                 work.shows.add(path)
 
     def _tell(self, batch: Batch) -> None:
-        work, tally = self._work, self._work.tally
+        work, stats = self._work, self._work.stats
         moved: set[str] = set()
         for give in batch.gives:
             source = batch.moves.get(give.path)
-            tally.uploaded += 1
+            stats.uploaded += 1
             if source is None:
                 size = give.here.size if give.here.kind is Kind.FILE else 0
                 work.report(Uploaded(give.path, size, give.was is None))
             else:
-                tally.moved += 1
+                stats.moved += 1
                 moved.add(source)
                 work.report(Moved(source, give.path, Side.REMOTE))
             if abs(give.here.mtime_ns) == MAX_TIME:
                 work.report(Noted(give.path, _FAR_DATE))
         given = {give.path for give in batch.gives}
         for drop in batch.drops:
-            tally.deleted_remote += drop.path not in given
+            stats.deleted_remote += drop.path not in given
             if drop.path not in moved and drop.path not in given:
                 work.report(Deleted(drop.path, Side.REMOTE))
         self._progress.add(batch.count, batch.size)
@@ -470,11 +470,11 @@ class _Push:
         if is_denied and any(drop.path == path for drop in batch.drops):
             self._denied.add(path)
             self._work.report(Noted(path, _COMES_AGAIN))
-        tally = self._work.tally
+        stats = self._work.stats
         self._work.rest.has_news = True
-        if path not in tally.retried:
+        if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
-            tally.retried.add(path)
+            stats.retried.add(path)
             self._look_again(batch, path)
         tell_refused(self._work, path, error)
 

@@ -43,7 +43,7 @@ class Recipes:
             self._is_vain = True
             return list(chunks)
         refused = await self._work.server.send_recipes(recipes)
-        self._work.tally.bytes_sent += sum(len(recipe.stored) for recipe in recipes)
+        self._work.stats.bytes_sent += sum(len(recipe.stored) for recipe in recipes)
         made = {recipe.id for recipe in recipes} - refused
         return [chunk for chunk in chunks if chunk.id not in made]
 
