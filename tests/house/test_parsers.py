@@ -25,6 +25,8 @@ OWN = {
     "cluster.members.absence:Absence._keep": "a note of our own database",
     "cluster.members.absence:Absence._last": "a note of our own database",
     "storage.records.exposed_keys:ExposedKeys._known": "a note of our own database",
+    "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
+    "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "remote.proxies:_parse": "a variable that who starts the program sets",
     "cli.admin.trusting:parse_code": "hands it to `Code.parse`",
     "cli.amounts:parse_moment": "what who calls the command types",

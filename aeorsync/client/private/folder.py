@@ -89,7 +89,7 @@ class AsyncPrivateFolder(PrivatePast):
         consistency: Consistency | None = None,
     ) -> Resolved:
         """Settle a conflict: the version that stays gets a seal that is made from all of them."""
-        return await self._settle(path, pick, if_match, None, consistency)
+        return await self._resolve(path, pick, if_match, None, consistency)
 
     async def keep_both(
         self,
@@ -103,7 +103,7 @@ class AsyncPrivateFolder(PrivatePast):
         """Settle a conflict, and in the same commit save what does not stay beside it."""
         if "/" in name:
             raise BadRequestError("the name of a copy has no slash; nothing was changed")
-        return await self._settle(path, pick, if_match, name, consistency)
+        return await self._resolve(path, pick, if_match, name, consistency)
 
     async def give_up(
         self,
@@ -131,7 +131,7 @@ class AsyncPrivateFolder(PrivatePast):
             raise PreconditionError(f"{conflict.path} has changed; nothing was done")
         return conflict
 
-    async def _settle(
+    async def _resolve(
         self,
         path: str,
         pick: str | None,

@@ -157,7 +157,8 @@ class PrivatePast(PrivateWrites):
         missing = sorted(one for one, what in found.items() if what is None)
         if own in missing:
             raise NotFoundError(
-                f"the bytes of {own} are no longer on any node that can be reached"
+                f"the bytes of {own} are no longer on any node that can be reached, or the node is"
+                " too old to give deleted files: then upgrade it"
             )
         wanted = {one: what for one, what in found.items() if what is not None}
         await self._make(wanted, {}, consistency)

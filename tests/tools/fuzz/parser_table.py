@@ -27,6 +27,7 @@ from aeorsync.api.dav import documents, gate, resources
 from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.overlaps import parse_sign
+from aeorsync.client.private import pieces, vault
 from aeorsync.cluster import push
 from aeorsync.cluster.peers import records as terms
 from aeorsync.cluster.peers.records import parse_filters, parse_label
@@ -59,6 +60,9 @@ from aeorsync.core.auth import (
     users,
 )
 from aeorsync.core.chunks import manifest, signature
+from aeorsync.core.private import seals as private_seals
+from aeorsync.core.private.keys import FolderKey
+from aeorsync.core.private.slots import Kdf
 from aeorsync.core.replication import cursors
 from aeorsync.core.replication.consistency import parse_level
 from aeorsync.core.text import decode_text
@@ -111,6 +115,7 @@ from tests.tools.fuzz.parsers import Parser
 SECRET: Final = bytes(range(32))
 KEY: Final = tokens.SigningKey(SECRET)
 PRIVATE: Final = Ed25519PrivateKey.from_private_bytes(SECRET)
+FOLDER_KEY: Final = FolderKey(SECRET)
 NAME: Final = UUID(int=1 << 100)
 HASH: Final = hashing.chunk_id(b"x")
 HEX: Final = HASH.hex()
@@ -1575,5 +1580,43 @@ PARSERS: Final[tuple[Parser, ...]] = (
         given(values.parse_auto),
         lines("auto", "OFF", "on"),
         ("config.values:parse_auto",),
+    ),
+    Parser(
+        "pieces of a private file",
+        lambda data: list(map(FOLDER_KEY.from_chunk, pieces.Splitter().feed(data))),
+        [FOLDER_KEY.to_chunk(b"a") + FOLDER_KEY.to_chunk(b"b")],
+        ("client.private.pieces:Splitter.feed",),
+    ),
+    Parser(
+        "kdf.json of a private folder",
+        lambda data: vault.parse_kdf("/diary", data),
+        [JSON(Kdf(1, FOLDER_KEY.id, bytes(16)))],
+        ("client.private.vault:parse_kdf", "core.private.slots:Kdf.parse"),
+    ),
+    Parser(
+        "encrypted path",
+        lambda data: FOLDER_KEY.show(data.decode(errors="replace")),
+        lines(FOLDER_KEY.hide("a/b"), FOLDER_KEY.hide("n" * 255)),
+        ("core.private.keys:FolderKey.show",),
+    ),
+    Parser(
+        "id with a mark",
+        lambda data: private_seals.Marked.parse(text(data)),
+        lines(str(private_seals.Marked("1-2", {3: 4}, 0o644)), "1-2~!flaw"),
+        ("core.private.seals:Marked.parse",),
+    ),
+    Parser(
+        "seal that a member wrote",
+        lambda data: private_seals.open_seal(
+            FOLDER_KEY, FOLDER_KEY.encrypt("seal", data), "a", None
+        ),
+        [PACK(private_seals.Seal("file", "a", [(1, 2)], 1, HASH, HASH, 0, 0o644, ""))],
+        ("core.private.seals:open_seal",),
+    ),
+    Parser(
+        "note that a member wrote",
+        lambda data: private_seals.open_note(FOLDER_KEY, FOLDER_KEY.encrypt("gone", data)),
+        [PACK([(bytes(16), [(1, 2)])])],
+        ("core.private.seals:open_note",),
     ),
 )
