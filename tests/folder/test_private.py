@@ -1,5 +1,6 @@
 """Homes of a private folder, in the situations that differ from those of a plain one."""
 
+import os
 import random
 import shutil
 import sqlite3
@@ -18,7 +19,8 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import release
 from aeorsync.folder.sync_pass import LookScope
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, pair, root_of, wait_until
+from aeorsync.runtime import randomness
 from tests.support.people import tree
 from tests.support.private import YEAR_MS, Diary, Skewed, forged
 
@@ -100,6 +102,28 @@ def test_a_conflict_settled_for_the_side_with_the_earlier_clock_is_no_forgery(di
     in_step(b, a, away, diary.home())
     assert away.names == [name]
     assert away.read(name) == ("of b again" if choice == "copy goes" else "of a")
+
+
+def test_the_side_that_stays_when_the_other_is_deleted_is_not_taken_for_deleted(tmp_path):
+    with pair(tmp_path) as nodes, randomness.drawn_from(random.Random(1)):
+        diary = Diary(nodes[0], "/diary", tmp_path)
+        a, b = diary.home(nodes[0]), diary.home(nodes[1])
+
+        def arrives(home):
+            wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+            assert not home.sync().problems
+
+        b.write("plan", "of b")
+        os.utime(b.path / "plan", (1, 1))  # so b seals both sides, and that of a stays in sight
+        a.write("plan", "of a")
+        arrives(a)
+        arrives(b)
+        arrives(a)
+        (a.path / "plan").unlink()
+        arrives(a)
+        new = diary.home(nodes[1])
+        arrives(new)
+        assert new.read("plan") == "of b"
 
 
 def test_equal_files_that_two_homes_bring_at_once_are_settled_without_anybody(diary):

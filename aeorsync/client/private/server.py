@@ -44,7 +44,7 @@ from aeorsync.errors import (
     NotFoundError,
     TooDeepError,
 )
-from aeorsync.runtime import bridge
+from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.blobs import (
     CommitDelete,
@@ -458,10 +458,12 @@ class PrivateServer:
             error.path = one.path
             raise
         base = Marked.parse(one.base or "")
-        # It has to differ from all that was deleted here, even if a clock was set back.
-        history = seals.joined((base.history, self._notes.known.get(self.key.path_id(inner), {})))
+        history = base.history
         if is_edit:
-            history = seals.edited(history, self._writer, self._next_edit())
+            writer = self._writer if history else 1 + randomness.below(seals.BEGINNERS)
+            # It has to differ from all that was deleted here, even if a clock was set back.
+            deleted = self._notes.known.get(self.key.path_id(inner), {}).get(writer, 0)
+            history = seals.edited(history, writer, max(self._next_edit(), deleted + 1))
         edits = sorted(history.items())
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns
         if isinstance(one, CommitLink):

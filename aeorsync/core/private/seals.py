@@ -26,6 +26,11 @@ Deletions: TypeAlias = dict[bytes, History]
 """What was deleted, by `FolderKey.path_id`."""
 HOMELESS: Final = 0
 """The writer id that commands and programs share, since they keep nothing between runs."""
+BEGINNERS: Final = 1024
+"""A version that is made from none is written under a random id from 1 to this. Else a writer's
+edit of one side of a conflict would cover the other side, if he had begun that. They are few, so
+that the note of a path stays small however often it is made and deleted.
+"""
 
 _MARK: Final = "~"
 _FLAW: Final = "!"
