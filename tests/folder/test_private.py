@@ -19,8 +19,8 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import release
 from aeorsync.folder.sync_pass import LookScope
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from aeorsync.runtime import randomness
+from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import tree
 from tests.support.private import YEAR_MS, Diary, Skewed, forged
 
@@ -30,7 +30,8 @@ LONG = "é" * 127
 @pytest.fixture
 def diary(node, tmp_path, monkeypatch):
     monkeypatch.setattr(forgeries, "PAUSE_S", 0)
-    return Diary(node, f"/{tmp_path.name}", tmp_path)
+    with randomness.drawn_from(random.Random(tmp_path.name)):
+        yield Diary(node, f"/{tmp_path.name}", tmp_path)
 
 
 def in_step(*homes):
@@ -273,6 +274,16 @@ def test_a_plain_file_over_the_sign_is_replaced_by_it_and_purge_is_named(diary):
     assert sign.endswith(f"aeorsync purge {diary.root}")
     assert diary.call(lambda client: client.read(diary.root)) == layout.SIGN
     assert a.names == []
+
+
+def test_the_ignore_file_comes_back_with_a_sign_that_was_deleted(diary):
+    a, ignore_file = diary.home(), f"{diary.store}/{layout.IGNORE_FILE}"
+    a.sync()
+    for path in (diary.root, ignore_file):  # as a plain home of the folder above does
+        diary.call(lambda client, path=path: client.delete(path))
+    a.sync()
+    assert remarks(a) == [f"the sign {diary.root} was deleted, and is back"]
+    assert diary.call(lambda client: client.read(ignore_file)) == b"*\n"
 
 
 @pytest.mark.parametrize("instead", ["nothing", "another key", "a plain folder"])

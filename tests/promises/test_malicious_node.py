@@ -9,6 +9,7 @@ from aeorsync import AsyncClient
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import release
+from aeorsync.runtime import randomness
 from aeorsync.wire.sync import SeenReply
 from tests.support.nodes import pair, root_of, wait_until
 from tests.support.people import Model, tree
@@ -25,8 +26,11 @@ def nodes(tmp_path_factory):
 
 
 @pytest.fixture(autouse=True)
-def _no_pause(monkeypatch):
-    monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+def _seeded(monkeypatch, request):
+    if "honest" not in request.node.name:  # only there one node waits for another
+        monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+    with randomness.drawn_from(random.Random(request.node.name)):
+        yield
 
 
 class Operator:

@@ -35,6 +35,7 @@ from aeorsync.errors import (
     BadRequestError,
     ConflictError,
     CorruptError,
+    DeniedError,
     ForgedError,
     NotFoundError,
     OtherFolderError,
@@ -50,6 +51,7 @@ from aeorsync.wire.sync import Changes, FileAdded, LinkAdded, Loser
 FIRST: Final = "first"
 RECOVERY: Final = "recovery"
 """With `FIRST`, the labels of the slots that a folder is made with."""
+_IGNORE_ALL: Final = b"*\n", "text/plain"
 _JSON: Final = "application/json"
 
 
@@ -80,7 +82,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     kdf = Kdf(FORMAT, key.id, randomness.token_bytes(SALT_SIZE))
     files = {
         root: (layout.SIGN, layout.SIGN_TYPE),
-        f"{store_of(root)}/{layout.IGNORE_FILE}": (b"*\n", "text/plain"),
+        f"{store_of(root)}/{layout.IGNORE_FILE}": _IGNORE_ALL,
         f"{store_of(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
         **await _slot_file(root, key, kdf, passphrase, FIRST),
         **await _slot_file(root, key, kdf, recovery, RECOVERY),
@@ -208,19 +210,24 @@ def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
 
 
 async def mend_sign(calls: SyncCalls, root: str) -> str:
-    """Put back a sign that was replaced or deleted; return what to tell, if anything.
+    """Put back a sign or ignore file that was replaced or deleted; return what to tell of it.
 
     Raises:
         OtherFolderError: A plain folder is in its place.
     """
-    there = await list_changes(calls, [literal(root)])
+    ignore_file = f"{store_of(root)}/{layout.IGNORE_FILE}"
+    there = await list_changes(calls, [literal(root), literal(ignore_file)])
     if any(folder.path == root for folder in there.directories_added):
         raise OtherFolderError(
             f"{root} is private, and the node shows a plain folder there. Nothing was changed."
             f" Move that away (aeorsync mv {root} {root}.plain); then the sign is put back"
         )
     entries: list[FileAdded | LinkAdded] = [*there.files_added, *there.symlinks_added]
-    over = entries[0] if entries else None
+    if not any(one.path == ignore_file for one in entries):
+        # Another home may be quicker, and a key for a part may neither see nor write it.
+        with suppress(PreconditionError, DeniedError, NotFoundError):
+            await _write(calls, {ignore_file: _IGNORE_ALL})
+    over = next((one for one in entries if one.path == root), None)
     if isinstance(over, FileAdded) and layout.is_sign(over.content_type):
         return ""
     base = "" if over is None else over.etag or ""
