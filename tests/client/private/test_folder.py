@@ -320,3 +320,20 @@ def test_a_deleted_file_can_be_read_after_a_new_one_was_made_at_its_path(client,
         calls.delete(path)
         calls.put(path, b"two", base="")
         assert calls.read(path, version=calls.history(path).versions[1].id) == b"one"
+
+
+def test_of_a_file_and_a_folder_of_one_name_both_are_kept(client, diary, folder):
+    path, kdf = f"{folder}/a", diary.inner.store.kdf
+    diary.put(path, b"file")
+    sealed = client.read(hidden(diary, path))
+    diary.delete(path)
+    # A fork stands in for a second node; nodes promote none into a folder that has its keys.
+    fork = client.fork(folder[1:]).name
+    client.put(hidden(diary, path), sealed, fork=fork)
+    diary.put(f"{path}/in", b"in")
+    client.move(kdf, f"{folder}-kdf")
+    client.promote(fork)
+    client.move(f"{folder}-kdf", kdf)
+    assert diary.conflict(path).conflict_type == "FileDirectory"
+    diary.keep_both(path, "b")
+    assert (contents(diary), diary.conflicts()) == ({"a": None, "a/in": b"in", "b": b"file"}, [])
