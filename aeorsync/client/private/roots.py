@@ -113,14 +113,13 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
 
     It asks from the top down, so the node hears no name below the root.
     """
-    way = ""
+    # Not by the list of changes: for a folder it would have all that is in it.
+    way, roots = "", Roots(calls.beside(ReadCalls))
     for name in filter(None, path.split("/")):
         way += f"/{name}"
-        kdf = f"{store_of(way)}/{layout.KDF}"
         # By its keys it is known also if somebody has put a file over its sign.
-        for file in await list_files(calls, [literal(way), literal(kdf)]):
-            if file.path == kdf or (file.path == way and layout.is_sign(file.content_type)):
-                return way
+        if await roots.is_sign(way) or await roots.has_keys(way):
+            return way
     return None
 
 
