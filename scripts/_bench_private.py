@@ -38,7 +38,7 @@ def _home(folder: Path, name: str, node: NodeProcess, way: str, top: str) -> Fol
 def _measure_bytes(folder: Path, node: NodeProcess, way: str, figures: Figures) -> None:
     home = _home(folder, "a", node, way, "bytes")
     with Relay(node.port) as relay:
-        home.url = f"http://127.0.0.1:{relay.port}/bytes-{way}"
+        home.url = f"{relay.url}/bytes-{way}"
 
         def note(what: str) -> None:
             size = counted(relay, lambda: run(home))
