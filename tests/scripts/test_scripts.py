@@ -2,6 +2,7 @@ import os
 import re
 import shutil
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -111,3 +112,13 @@ def test_every_locked_package_has_a_hash() -> None:
     assert len(blocks) > 40
     for block in blocks:
         assert re.search(r"--hash=sha256:[0-9a-f]{64}", block), block
+
+
+def test_check_installs_the_extras_for_the_type_checker_and_nothing_of_the_tests() -> None:
+    script = (ROOT / "scripts/install").read_text()
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
+    wanted = {re.split(r"[\[>]", line)[0] for line in (*extras["search"], *extras["shared"])}
+    assert set(re.findall(r'^optional="(.*)"', script, re.MULTILINE)[0].split()) == wanted
+    groups = re.findall(r"--check\) groups\+=\((.*)\)", script)[0].split()
+    assert not {"test", "generators", "programs"} & set(groups)
