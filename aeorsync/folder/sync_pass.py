@@ -527,6 +527,7 @@ class Pass:
             self._work.rest.is_all = True
         if plan.give:
             withhold_hidden(self._work, plan)
+            places.withhold_at_signs(self._work, plan)
         return plan
 
     def _pending(self, founds: dict[str, Found], newly: set[str]) -> list[tuple[str, bytes]]:

@@ -17,12 +17,13 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Why
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
-from aeorsync.folder.plan.deletion_limit import release
+from aeorsync.folder.plan.deletion_limit import release_forged
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime import randomness
+from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
-from tests.support.people import tree
-from tests.support.private import YEAR_MS, Diary, Skewed, forged
+from tests.support.people import Synced, tree
+from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged
 
 LONG = "é" * 127
 
@@ -149,7 +150,7 @@ def test_a_node_that_drops_one_side_of_a_conflict_is_noticed_and_the_copy_stays(
     assert forged(a.sync()) == {"plan"}
     assert tree(a.path) == before
     with Ledger(a.ledger) as ledger:
-        release(ledger)
+        release_forged(ledger)
     assert not a.sync().problems
     new = diary.home()
     new.sync()
@@ -182,7 +183,7 @@ def test_a_home_that_only_receives_takes_what_the_node_shows_once_it_is_released
     diary.put("plan", old)
     assert forged(reader.sync()) == {"plan"}
     with Ledger(reader.ledger) as ledger:
-        release(ledger)
+        release_forged(ledger)
     assert not reader.sync().problems
     assert reader.read("plan") == "old"
 
@@ -317,3 +318,46 @@ def test_the_ledger_of_a_private_folder_is_none_that_a_plain_client_goes_on_with
     a.private = None
     with pytest.raises(OtherFolderError):
         a.sync()
+
+
+@pytest.mark.parametrize("had_the_sign", [False, True])
+def test_a_plain_home_above_sends_nothing_where_the_private_folder_is(
+    node, tmp_path, had_the_sign
+):
+    Diary(node, f"/{tmp_path.name}/diary", tmp_path)
+    above = Synced(tmp_path / "above", node, f"/{tmp_path.name}", OPTIONS)
+    if had_the_sign:
+        above.sync()
+        (above.path / "diary").unlink()
+    above.write("diary/may.txt", secret := f"the plain text of {tmp_path.name}")
+    above.write("other", "goes on")
+    outcome = above.sync()
+    assert [(one.path, one.why) for one in outcome.problems] == [("diary", Why.CLASH)]
+    assert outcome.uploaded == 1
+    assert not any(secret.encode() in pack.read_bytes() for pack in node.data.rglob("*.pack"))
+
+
+def test_deleted_versions_that_come_back_as_a_conflict_of_their_own_are_noticed(diary):
+    a, old = diary.home(), []
+    for text in ("one", "two"):
+        a.write("plan", text)
+        a.sync()
+        old.append([name.hex() for name in diary.chunks("plan")])
+    (a.path / "plan").unlink()
+    a.sync()
+    for ids in old:
+        asked = CommitRequest(files=[CommitFile(path=diary.hidden("plan"), chunks=ids, base="")])
+        diary.call(lambda client, asked=asked: client.commit(asked))
+    assert forged(a.sync()) == forged(diary.home().sync()) == {"plan"}
+
+
+def test_releasing_a_forged_path_allows_no_deletion_that_waits(diary):
+    a = diary.home()
+    a.write("plan", "text")
+    a.sync()
+    diary.drop("plan")
+    a.sync()
+    with Ledger(a.ledger) as ledger:
+        ledger.journal.held.update({"many": False})
+        assert (release_forged(ledger), release_forged(ledger)) == (1, 0)
+        assert ledger.journal.held.all() == {"many": False}

@@ -8,7 +8,7 @@ import pytest
 from aeorsync import AsyncClient
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.observe import forgeries
-from aeorsync.folder.plan.deletion_limit import release
+from aeorsync.folder.plan.deletion_limit import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import SeenReply
 from tests.support.nodes import pair, root_of, wait_until
@@ -159,7 +159,7 @@ def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(nodes, 
         # One home puts it right for all.
         before = files(a)
         with Ledger(draw.choice((a, b)).ledger) as ledger:
-            assert release(ledger) == len(known)
+            assert release_forged(ledger) == len(known)
         for home in (a, b):
             home.sync()
         for home in (a, b, new):

@@ -47,7 +47,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
 
 
 def release(text: str | None, *, as_json: bool) -> int:
-    """Allow the waiting deletions of one folder; return the exit code.
+    """Mend the forged paths of a folder, or else allow its deletions; return the exit code.
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
@@ -57,14 +57,18 @@ def release(text: str | None, *, as_json: bool) -> int:
         raise StartupError(f"{name} was never synced to its end; nothing waits", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
     with Ledger(place.ledger) as ledger:
-        count = deletion_limit.release(ledger)
+        # One kind at a time: who mends a forgery has not agreed to a mass deletion.
+        forged = deletion_limit.release_forged(ledger)
+        count = forged or deletion_limit.release(ledger)
     if not count:
         raise StartupError(f"no deletion waits in {name}; nothing was changed", Exit.USAGE)
     if as_json:
         print(json.dumps({"released": {"local": note.local, "count": count}}))  # noqa: T201
         return Exit.OK
     when = "now" if place.is_running else "with the next aeorsync sync"
-    what = "what waited happens" if note.is_private else "the deletions that waited happen"
+    what = (
+        "what is here replaces what was forged" if forged else "the deletions that waited happen"
+    )
     print(f"{name}: {what} {when}")  # noqa: T201
     return Exit.OK
 

@@ -12,7 +12,7 @@ import asyncio
 import os
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeAlias
 
 from blake3 import blake3
 
@@ -50,6 +50,8 @@ AHEAD: Final = 4
 _CHUNK: Final = 128 * KIB
 """Average size of a chunk."""
 _PIECE: Final = 4 * MIB
+_Parts: TypeAlias = list[tuple[bytes, bytes | None]]
+"""Ids of chunks, with the bytes of the file in them; None for a chunk that is nowhere."""
 
 
 @dataclass(slots=True)
@@ -65,11 +67,9 @@ class _Writing:
     whole: blake3 = field(default_factory=hasher)
     places: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def take(self, wanted: list[bytes], sources: ChunkSources, limit: int) -> int:
+    def take(self, found: _Parts, limit: int) -> int:
         """Append some chunks; return their bytes. The file may have ``limit`` bytes in all."""
         before = self.file.size
-        # All are read before the first is written: a damaged one is fetched again.
-        found = [(name, sources.get(name)) for name in wanted]
         for name, plain in found:
             if plain is None:
                 raise CorruptError("the server does not have all of it (any more)")
@@ -131,8 +131,7 @@ class LargeDownload:
         if not ids or self._is_broken:
             return False
         try:
-            chunks = await self._fetch(ids)
-            await self._append(writing, number, ids, chunks)
+            await self._append(writing, number, await self._bring(ids))
         except BaseException:
             async with self._order:
                 self._is_broken = True
@@ -178,6 +177,14 @@ class LargeDownload:
     def _has_room(self) -> bool:
         return self._is_broken or self._begun - self._written < AHEAD
 
+    async def _bring(self, ids: list[bytes]) -> _Parts:
+        """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
+        try:
+            return await bridge.run(self._unpack, ids, await self._fetch(ids))
+        except DamagedError:
+            chunks = await fetch(self.work.server, ids, checked=True)
+            return await bridge.run(self._unpack, ids, chunks)
+
     async def _fetch(self, ids: list[bytes]) -> list[Chunk]:
         work, on_disk = self.work, self._on_disk
         began = work.line.began()
@@ -194,19 +201,13 @@ class LargeDownload:
         work.stats.bytes_received += received + sum(len(one.stored) for one in more)
         return chunks + more
 
-    async def _append(
-        self, writing: _Writing, number: int, ids: list[bytes], chunks: list[Chunk]
-    ) -> None:
+    async def _append(self, writing: _Writing, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
         async with self._order:
             await self._order.wait_for(lambda: self._written == number or self._is_broken)
             if self._is_broken:
                 return
-            try:
-                size = await bridge.run(self._write, writing, ids, chunks)
-            except DamagedError:
-                chunks = await fetch(self.work.server, ids, checked=True)
-                size = await bridge.run(self._write, writing, ids, chunks)
+            size = await bridge.run(self._write, writing, found)
             self.done += size
             self._written += 1
             self._order.notify_all()
@@ -255,12 +256,13 @@ class LargeDownload:
             raise
         return writing
 
-    def _write(self, writing: _Writing, ids: list[bytes], chunks: list[Chunk]) -> int:
-        with (
-            ChunkSources(self.work.root, chunks, self._on_disk) as sources,
-            disk_errors(self.path),
-        ):
-            return writing.take(ids, sources, self.size)
+    def _unpack(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
+        with ChunkSources(self.work.root, chunks, self._on_disk) as sources:
+            return [(name, sources.get(name)) for name in ids]
+
+    def _write(self, writing: _Writing, found: _Parts) -> int:
+        with disk_errors(self.path):
+            return writing.take(found, self.size)
 
     def _gone(self, names: list[bytes]) -> list[bytes]:
         with ChunkSources(self.work.root, (), self._on_disk) as sources:

@@ -7,7 +7,7 @@ Of each change that waits, the marks of its versions tell their histories (`core
     a version whose seal does not hold                      forged
     less than a version that is here: no version and no     forged: dropped, or an older one
       note of a deletion was made from it                     was put back
-    a version that was deleted, and no conflict about it    forged: brought back
+    deleted versions, in no conflict with a deletion        forged: brought back
     less than is here, and says it has never seen that      ours is sent again (`observe.unseen`)
 
 A forged path stays as it is here, and all others go on. It is told only if a second pass finds the
@@ -123,7 +123,7 @@ def _judge(
         gone = deleted.get(path, {})
         if not covers(joined((there, gone)), here):
             forged[path] = _OLDER if there else _DROPPED
-        elif there and state is not None and not state.losers and not covers(here, there):
+        elif there and not covers(here, there) and not _is_against_deletion(state):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = joined((gone, Marked.parse(tombstone.version).history))
             if covers(gone, there):
@@ -215,6 +215,10 @@ def _marks(state: RemoteState | None) -> list[Marked]:
     if state is None:
         return []
     return [Marked.parse(text) for text in (state.version, *(x.version for x in state.losers))]
+
+
+def _is_against_deletion(state: RemoteState | None) -> bool:
+    return state is not None and any(loser.deleted for loser in state.losers)
 
 
 def _is_folder(state: RemoteState | None) -> bool:

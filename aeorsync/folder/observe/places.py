@@ -18,12 +18,16 @@ from functools import partial
 from typing import Final
 
 from aeorsync.core import own_files
+from aeorsync.core.hashing import content_hash
+from aeorsync.core.private.layout import SIGN
 from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Problem, Why
 from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import DISK
@@ -45,6 +49,7 @@ _AWAY: Final = (
     " be a plain folder from now on: aeorsync sync forget FOLDER, then sync again; nothing is"
     " deleted for that"
 )
+_SIGN: Final = content_hash(SIGN)
 
 
 def look(root: SafeRoot, ledger: Ledger) -> dict[str, str]:
@@ -187,3 +192,25 @@ def _left_out_before(ledger: Ledger) -> list[str]:
     """Return the other file systems that an older version met: they may be away by now."""
     told = ledger.journal.problems or []
     return [path for path, _, text in told if text == path + _OLD_TEXT]
+
+
+def withhold_at_signs(work: PassContext, plan: Plan) -> None:
+    """Take out of a plan what would go, in plain, where the server has a private folder. Blocking.
+
+    The server would refuse most of it, but only after it has got the names and the bytes.
+    """
+    ledger = work.ledger
+    signs = {path for path, _ in ledger.by_content(_SIGN, limit=-1)}
+    if ledger.has_pending():
+        for folder in local.folders_above(give.path for give in plan.give):
+            state = remote.decode(ledger.change_of(folder) or b"")
+            if state is not None and state.content == _SIGN:
+                signs.add(folder)
+    if not signs:
+        return
+    met = signs.intersection(way for give in plan.give for way in local.ways(give.path))
+    plan.give = [give for give in plan.give if met.isdisjoint(local.ways(give.path))]
+    plan.problems = [problem for problem in plan.problems if problem.path not in met]
+    for path in sorted(met):
+        text = "the server has a private folder of this name, so this is not sent. Rename it"
+        work.trouble(path, Why.CLASH, text)

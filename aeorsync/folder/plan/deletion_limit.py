@@ -41,16 +41,25 @@ class MassDeletionError(ConflictError):
 
 
 def release(ledger: Ledger) -> int:
-    """Release the deletions and forged paths that wait now; return their number. Blocking."""
+    """Release the deletions that wait now; return how many there are. Blocking."""
     with ledger.transaction():
         ledger.hear_others()  # a client may be running
-        count = 0
-        for notes in (ledger.journal.held, ledger.journal.forged):
-            count += len(notes)
-            notes.update(dict.fromkeys(notes.all(), True))
-        if count:
+        held = ledger.journal.held.all()
+        if held:
+            ledger.journal.held.update(dict.fromkeys(held, True))
             ledger.journal.released = True
-    return count
+    return len(held)
+
+
+def release_forged(ledger: Ledger) -> int:
+    """Release the forged paths that are not released yet; return their number. Blocking."""
+    with ledger.transaction():
+        ledger.hear_others()
+        paths = [path for path, is_free in ledger.journal.forged.all().items() if not is_free]
+        if paths:
+            ledger.journal.forged.update(dict.fromkeys(paths, True))
+            ledger.journal.released = True
+    return len(paths)
 
 
 class RecentDeletions:
