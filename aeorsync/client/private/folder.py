@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from aeorsync.client.call import Consistency
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
 from aeorsync.client.private.past import FORGED, PrivatePast
-from aeorsync.client.private.store import ForgedEntry, State, bare, each
+from aeorsync.client.private.pieces import forged
+from aeorsync.client.private.store import BACK, ForgedEntry, State, bare, each
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import copy_name, numbered
@@ -129,6 +130,10 @@ class AsyncPrivateFolder(PrivatePast):
         conflict = await self.conflict(path, consistency=consistency)
         if etag is not None and bare(etag) != conflict.etag:
             raise PreconditionError(f"{conflict.path} has changed; nothing was done")
+        await self._server.notes.read()
+        told = (await self._server.look_up([conflict.path])).get(conflict.path)
+        if told is not None and self.store.is_back(conflict.path, told):
+            raise forged(conflict.path, BACK)
         return conflict
 
     async def _resolve(

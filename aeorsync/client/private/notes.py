@@ -89,10 +89,15 @@ class Notes:
 
     def _take(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # it vouches for nothing, and that is noticed where it counts
-            deletions = seals.open_note(self._key, piece)
-            seals.add_deletions(self.known, deletions)
+            deletions = self.add(piece)
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions
+
+    def add(self, piece: bytes) -> Deletions:
+        """Take in a note, and return its deletions; raises `ForgedError`."""
+        deletions = seals.open_note(self._key, piece)
+        seals.add_deletions(self.known, deletions)
+        return deletions
 
     def write(self, deletions: Deletions) -> Noting:
         """Return what vouches for some deletions."""

@@ -209,12 +209,15 @@ class PrivateReads(AsyncClient):
         """Return what the seals say of entries of the node, without those that are gone by now."""
         files = [path for path, one in there.items() if not one.is_folder]
         is_many = state == State() and len(files) > _MANY
-        told = await self._server.look_up(files) if is_many else {}
+        told = {}
+        if is_many:
+            await self.store.glance_at_notes()
+            told = await self._server.look_up(files)
 
         async def opened(path: str) -> Entry | None:
             one = told.get(path)
             if one is not None and not isinstance(one, FolderAdded):
-                return entry_of(one, there[path])
+                return entry_of(self.store.judged(one), there[path])
             with suppress(NotFoundError):
                 return (await self.store.open(path, there[path], state)).entry
             return None

@@ -112,7 +112,7 @@ class PrivateServer:
         self._part = part or root
         self._clock = SystemClock() if clock is None else clock
         self._last_edit = 0
-        self._notes = Notes(calls, root, key)
+        self.notes = Notes(calls, root, key)
         self._foreign: set[str] = set()
         self._is_sign_sure = False
 
@@ -171,7 +171,7 @@ class PrivateServer:
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
         }
         if page.full or kdf in told:
-            await self._notes.read()  # which makes sure of the key
+            await self.notes.read()  # which makes sure of the key
         if page.full or self.root in told:
             self._is_sign_sure = False
         return replace(page, changes=await self._translate(page.changes))
@@ -209,7 +209,7 @@ class PrivateServer:
 
     async def deleted(self, paths: Iterable[str]) -> dict[str, History]:
         """Return what somebody with the key has deleted at some paths, as far as notes tell."""
-        known = await self._notes.read()
+        known = await self.notes.read()
         names = {path: self.key.path_id(self._inner(path)) for path in paths} if known else {}
         return {path: known[name] for path, name in names.items() if name in known}
 
@@ -386,7 +386,7 @@ class PrivateServer:
         *,
         is_edit: bool = True,
     ) -> CommitReply:
-        _, request = await asyncio.gather(self._notes.read(), self._with_bases(request))
+        _, request = await asyncio.gather(self.notes.read(), self._with_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
         made = await bridge.run(lambda: [self._seal(one, is_edit=is_edit) for one in written])
         heads = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
@@ -403,7 +403,7 @@ class PrivateServer:
         for one in request.deletes:
             if history := Marked.parse(one.base or "").history:
                 seals.add_deletions(gone, {self.key.path_id(self._inner(one.path)): history})
-        noting = self._notes.write(gone)
+        noting = self.notes.write(gone)
         hidden = replace(
             request,
             deletes=[*self._deletes(request.deletes), *noting.deletes],
@@ -462,7 +462,7 @@ class PrivateServer:
         if is_edit:
             writer = self._writer if history else 1 + randomness.below(seals.BEGINNERS)
             # It has to differ from all that was deleted here, even if a clock was set back.
-            deleted = self._notes.known.get(self.key.path_id(inner), {}).get(writer, 0)
+            deleted = self.notes.known.get(self.key.path_id(inner), {}).get(writer, 0)
             history = seals.edited(history, writer, max(self._next_edit(), deleted + 1))
         edits = sorted(history.items())
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns

@@ -4,10 +4,11 @@
 tree, and which knows only the present. Here a seal is the beginning of a file that is read.
 """
 
+import asyncio
 import mimetypes
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeVar
@@ -33,13 +34,15 @@ from aeorsync.errors import (
     PreconditionError,
     UnavailableError,
 )
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MIB
-from aeorsync.wire.sync import FileAdded, LinkAdded
+from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded
 
 A = TypeVar("A")
 T = TypeVar("T")
+_Told = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
 
 SHORT: Final = 4 * MIB
 """A version of so many bytes is read at once."""
@@ -47,6 +50,9 @@ _HEAD: Final = 1024
 """Bytes that hold nearly every seal."""
 _AT_ONCE: Final = 8
 _TRIES: Final = 8
+_FRESH_S: Final = 1.0
+"""For so long, readers go by the notes of deletions that they have."""
+BACK: Final = "it was deleted, and is back on the node without the key"
 
 
 class ForgedEntry(Entry, frozen=True, kw_only=True):
@@ -100,6 +106,9 @@ class Store:
         self.moved: dict[str, str] = {}
         """Where the node has versions that were moved with their whole folder, by their ids."""
         self._hidden = re.compile(rf"{re.escape(vault.store_of(root))}(?:/[\w+-]+)*", re.ASCII)
+        self._glanced: set[str] = set()
+        self._fresh_until = float("-inf")
+        self._turn = asyncio.Lock()
 
     def part(self, folder: str) -> PrivateServer:
         """Return a server whose list of changes has only a folder in this one."""
@@ -136,6 +145,41 @@ class Store:
         """Raise `OtherFolderError` unless this is ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
+    async def glance_at_notes(self) -> None:
+        """Read new notes of deletions as files: for `Notes.read` a node scans its whole tree."""
+
+        async def take(path: str) -> None:
+            with suppress(NotFoundError, ForgedError):
+                self.server.notes.add(await self.node.read(path))
+            self._glanced.add(path)
+
+        async with self._turn:
+            if SystemClock().monotonic() < self._fresh_until:
+                return
+            with suppress(NotFoundError):
+                some = self.node.list(f"{vault.store_of(self.root)}/{layout.GONE}", after="")
+                notes = {
+                    one.path async for one in some if one.kind == "file" and one.size <= MAX_CHUNK
+                }
+                await each(take, notes - self._glanced)
+            self._fresh_until = SystemClock().monotonic() + _FRESH_S
+
+    def is_back(self, path: str, told: FileAdded | LinkAdded | FolderAdded) -> bool:
+        """Whether by the notes that were read, a node has put back what was deleted at a path."""
+        if isinstance(told, FolderAdded) or any(one.deleted for one in told.losers):
+            return False
+        return self._was_deleted(path, Marked.parse(told.etag or "").history)
+
+    def _was_deleted(self, path: str, history: seals.History) -> bool:
+        gone = self.server.notes.known.get(self.key.path_id(path[len(self.root) + 1 :]), {})
+        return bool(history) and seals.covers(gone, history)
+
+    def judged(self, told: _Told) -> _Told:
+        """Return what `PrivateServer` has told of the present; with a flaw if it `is_back`."""
+        if isinstance(told, FolderAdded) or not self.is_back(told.path, told):
+            return told
+        return replace(told, version=str(Marked(bare(told.version), {}, flaw=BACK)))
+
     async def look(self, path: str, state: State = NOW, most: int = _HEAD) -> Sealed:
         """Return what is at a path; a version of at most ``most`` bytes is read whole."""
         try:
@@ -156,11 +200,17 @@ class Store:
         if there.kind == "symlink":  # ours are files on the node
             return Sealed(_forged(there, path, "it was written without the key"), state)
         found = await self.read_seal(path, state, most if there.size <= most else _HEAD)
-        if found.entry.conflict and state == NOW:
-            # Who replaces them all has to know what each was made from.
+        if state != NOW:
+            return found
+        await self.glance_at_notes()
+        history = Marked.parse(found.entry.etag or "").history
+        # Who replaces all sides of a conflict has to know what each was made from.
+        if found.entry.conflict or self._was_deleted(path, history):
             told = (await self.server.look_up([path])).get(path)
-            if isinstance(told, FileAdded | LinkAdded) and told.losers:
-                return found._replace(entry=entry_of(told, found.entry))
+            if isinstance(told, FileAdded | LinkAdded) and (
+                told.losers or self.is_back(path, told)
+            ):
+                return found._replace(entry=entry_of(self.judged(told), found.entry))
         return found
 
     async def read_seal(self, path: str, state: State, most: int = _HEAD) -> Sealed:

@@ -275,10 +275,11 @@ class PrivateWrites(PrivateReads):
     async def _sources(self, path: TreePath, goal: str) -> dict[str, Told]:
         if paths.is_inside(TreePath(goal), path):
             raise BadRequestError(f"{path} cannot go to itself, or into itself")
+        await self._server.notes.read()
         some = await self._below(path)
         if not some:
             raise NotFoundError(f"not found: {path}")
-        return some
+        return {inner: self.store.judged(one) for inner, one in some.items()}
 
     async def _room(self, goal: str, *, replace: bool) -> dict[str, Told]:
         """Return what is replaced at a path."""

@@ -11,6 +11,8 @@ import pytest
 from aeorsync import (
     BadRequestError,
     Client,
+    CommitFile,
+    CommitRequest,
     ConflictError,
     ForgedEntry,
     ForgedError,
@@ -337,3 +339,41 @@ def test_of_a_file_and_a_folder_of_one_name_both_are_kept(client, diary, folder)
     assert diary.conflict(path).conflict_type == "FileDirectory"
     diary.keep_both(path, "b")
     assert (contents(diary), diary.conflicts()) == ({"a": None, "a/in": b"in", "b": b"file"}, [])
+
+
+@pytest.mark.parametrize("many", [0, 100])
+@pytest.mark.parametrize("sides", [1, 2])
+def test_a_deleted_file_that_a_node_puts_back_is_forged(
+    client, diary, folder, monkeypatch, sides, many
+):
+    monkeypatch.setattr(reading, "_MANY", many)
+    path, versions = f"{folder}/d/a", []
+    for side in range(sides):
+        diary.put(path, b"%d" % side)
+        versions.append([one.hex() for one in chunks_of(client, diary, path)])
+    diary.delete(path)
+    for ids in versions:
+        file = CommitFile(path=hidden(diary, path), chunks=ids, base="")
+        client.commit(CommitRequest(files=[file], on_conflict="keep"))
+    other = client.private(folder, passphrase="sesame")
+    assert [type(one) for one in other.list(f"{folder}/d")] == [ForgedEntry]
+    for act in (
+        lambda: other.read(path),
+        lambda: diary.copy([path], f"{folder}/b", exact=True),
+        lambda: diary.move(f"{folder}/d", f"{folder}/e") if sides == 1 else diary.resolve(path),
+    ):
+        with pytest.raises(ForgedError, match="was deleted"):
+            act()
+    other.put(path, b"new")
+    assert contents(other) == {"d": None, "d/a": b"new"}
+
+
+def test_a_file_in_conflict_with_its_deletion_is_not_forged(client, diary, folder):
+    path = f"{folder}/a"
+    seen = diary.put(path, b"a").etag
+    ids = [one.hex() for one in chunks_of(client, diary, path)]
+    client.commit(CommitRequest(files=[CommitFile(path=hidden(diary, path), chunks=ids[:1])]))
+    plant(client, diary, path, list(map(bytes.fromhex, ids)))
+    diary.delete(path, base=seen)
+    assert any(one.deleted for one in diary.conflict(path).versions)
+    assert client.private(folder, passphrase="sesame").read(path) == b"a"
