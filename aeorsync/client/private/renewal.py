@@ -4,7 +4,8 @@
     ----                                              ---------------------
     1  copy into a new store, beside the folder       the folder is as it was
     2  move the old store aside: writers stop         the folder is closed until it is done again
-    3  copy what was written during 1                 the same
+    3  copy what was written during 1, and write      the same
+       the id of the new key into the old store
     4  move the new store into place                  it has the new key and the new passphrase
     5  copy writes that were on their way during 2    the same
     6  make the other passphrases, and tell them      the same
@@ -21,6 +22,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from aeorsync.client.asynchronous import AsyncClient
+from aeorsync.client.call import place
 from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
@@ -34,7 +36,13 @@ from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PassphraseError
+from aeorsync.errors import (
+    BadRequestError,
+    ConflictError,
+    DeniedError,
+    NotFoundError,
+    PassphraseError,
+)
 from aeorsync.runtime import bridge, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -43,6 +51,8 @@ from aeorsync.wire.sync import FolderAdded, Loser
 
 _OLD: Final = ".aeorsync-old"
 _NEW: Final = ".aeorsync-new-"
+_SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
+"""In the old store: the id of the key under which all of it is in the new one."""
 _SENT: Final = 2 * MIB
 _TRIES: Final = 20
 
@@ -64,7 +74,11 @@ class Renewed(NamedTuple):
 
 
 async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
-    """Open a folder by its old passphrase, also after a renewal that was interrupted."""
+    """Open a folder by its old passphrase, also after a renewal that was interrupted.
+
+    Raises:
+        DeniedError: Rules bind the API key.
+    """
     is_aside = await Roots(node).has_keys(root + _OLD)
     try:
         key, member = await vault.unlock(node, root + _OLD if is_aside else root, passphrase)
@@ -73,6 +87,13 @@ async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
             raise
         text = f"a renewal of {root} was interrupted; to finish it, give the passphrase of before"
         raise PassphraseError(text) from error
+    # What rules hide looks as if it were missing, so no request tells whether they hide anything.
+    listing = await node.call("GET", place("/files", member.path.rpartition("/")[0]) + "/")
+    if any("effective_permissions" in one for one in listing["items"]):
+        raise DeniedError(
+            f"this API key or its user has rules, which may hide a part of {root}, and that part"
+            " would be lost. Nothing was changed. It takes an API key without rules"
+        )
     return Begun(root, key, vault.owner(member.label(key)))
 
 
@@ -88,6 +109,7 @@ async def renew(
     Raises:
         ForgedError: A file cannot go along; the message names it.
         PassphraseError: An interrupted renewal was begun with another new passphrase.
+        ConflictError: Another private folder was made in its place since.
     """
     root, roots = begun.root, Roots(node)
     old, aside = Store(node, root, begun.key), Store(node, root + _OLD, begun.key)
@@ -100,14 +122,27 @@ async def renew(
             await old.require_key()
             await node.move(vault.store_of(root), vault.store_of(aside.root))
         await copier.mirror(aside, new)
-        await _swap(old, new, copier)
+        await node.put(f"{vault.store_of(aside.root)}/{_SUCCESSOR}", new.store.key.id.encode())
+        await _swap(old, aside, new, copier)
+    await _require_successor(aside, root)
     key, own = await vault.unlock(node, root, passphrase)
-    if key.id == begun.key.id:
-        raise ConflictError(f"{aside.root} is in the way; move it. Nothing was changed")
-    await copier.take_late(old, AsyncPrivateFolder(node, root, key))
+    await copier.take_late(old, aside, AsyncPrivateFolder(node, root, key))
     await vault.add_slot(node, root, key, passphrase, begun.label, [own])
     tell(Renewed(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
     await node.delete(vault.store_of(aside.root), recursive=True)
+
+
+async def _require_successor(aside: Store, root: str) -> None:
+    """Raise `ConflictError` unless the folder at a root is the one that an old one went into."""
+    with suppress(NotFoundError):
+        successor = await aside.node.read(f"{vault.store_of(aside.root)}/{_SUCCESSOR}")
+        if successor == (await vault.read_kdf(aside.node, root)).key.encode():
+            return
+    raise ConflictError(
+        f"{aside.root} is left from an interrupted renewal, and {root} is not its copy. Nothing"
+        " was changed. The passphrase of before opens it. Give it a name of its own:"
+        f" aeorsync mv {aside.root} {root}.before"
+    )
 
 
 async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPrivateFolder:
@@ -118,16 +153,12 @@ async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPriva
         async for one in node.list(above or "/", glob=glob):
             await node.delete(one.path, recursive=True)
     beside = f"{root}{_NEW}{randomness.token_hex(4)}"
-    try:
-        key, _ = await vault.create(node, beside, passphrase)
-    except NotFoundError as error:
-        text = f"to renew {root}, the API key has to write beside it. Nothing was changed"
-        raise NotFoundError(text) from error
+    key, _ = await vault.create(node, beside, passphrase)
     await node.delete(beside)  # its sign
     return AsyncPrivateFolder(node, beside, key)
 
 
-async def _swap(old: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
+async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
     """Move the new store into place; what a late write has made there goes into it first."""
     node, store = old.node, vault.store_of(old.root)
     for _ in range(_TRIES):
@@ -136,7 +167,7 @@ async def _swap(old: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
             return
         if await Roots(node).has_keys(old.root):
             break
-        await copier.take_late(old, new)
+        await copier.take_late(old, aside, new)
         there = await vault.list_changes(node, [f"{paths.literal(store)}/**"])
         # Notes go; their files stay, which loses nothing. Files of this moment wait for next time.
         notes = [one for one in there.files_added if old.server.show(one.path) is None]
@@ -146,7 +177,7 @@ async def _swap(old: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
         with suppress(ConflictError, BadRequestError):
             await node.commit(CommitRequest(deletes=gone))
     raise ConflictError(
-        f"{store} is in the way. The folder is safe in {vault.store_of(old.root + _OLD)}; move"
+        f"{store} is in the way. The folder is safe in {vault.store_of(aside.root)}; move"
         " what is in the way elsewhere, then renew it again"
     )
 
@@ -186,7 +217,8 @@ class _Copier:
     async def mirror(self, source: Store, target: AsyncPrivateFolder) -> None:
         """Make the target what the source is now; what was copied before is not sent again."""
         await source.require_key()
-        now = await _all(source)
+        await source.server.notes.read()
+        now = {path: source.judged(one) for path, one in (await _all(source)).items()}
         states = {path: _state(one) for path, one in now.items()}
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:
@@ -200,10 +232,14 @@ class _Copier:
         )
         self._copied = states
 
-    async def take_late(self, source: Store, target: AsyncPrivateFolder) -> None:
-        """Move what was written with the old key after the old store had gone."""
+    async def take_late(self, source: Store, aside: Store, target: AsyncPrivateFolder) -> None:
+        """Move what was written with the old key after the old store had gone ``aside``."""
         late = await _all(source)
-        await self._copy(source, target, late)
+        await aside.server.notes.read()
+        new = {
+            path: one for path, one in late.items() if not aside.is_back(aside.root + path, one)
+        }
+        await self._copy(source, target, new)
         for path in deepest_first(late):
             one = late[path]
             gone = replace(deletion(one), path=source.server.hide(one.path))

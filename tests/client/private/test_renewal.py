@@ -1,15 +1,16 @@
 """A folder gets a new key, and loses nothing by a crash or by a write that comes meanwhile."""
 
+import asyncio
 from itertools import count
 from random import Random
 
 import pytest
 
-from aeorsync import AsyncClient, ForgedError, OtherFolderError, PassphraseError
+from aeorsync import AsyncClient, ConflictError, ForgedError, OtherFolderError, PassphraseError
 from aeorsync.client.private import renewal
 from aeorsync.client.private.notes import Notes
 from tests.client.conftest import client_of
-from tests.client.private.conftest import contents, plant
+from tests.client.private.conftest import chunks_of, contents, plant
 from tests.support.loops import run
 
 WRITES = ("commit", "move", "delete")
@@ -128,3 +129,41 @@ def test_a_forged_file_stops_it_and_the_folder_stays_open(node, client, diary, f
         renew(node, folder)
     diary.delete(f"{folder}/b")
     assert renew(node, folder).files == 1
+
+
+def test_another_folder_in_its_place_is_not_taken_for_the_renewed_one(node, client, diary, folder):
+    diary.put(f"{folder}/a", b"a")
+    moves = count()
+
+    async def crash(name, *_):
+        if name == "move" and next(moves):
+            raise CrashError
+
+    with pytest.raises(CrashError):
+        renew(node, folder, crash)
+    client.delete(folder)
+    client.make_private(folder, passphrase="barley")
+    with pytest.raises(ConflictError, match=f"mv {folder}.aeorsync-old "):
+        renew(node, folder)
+    assert contents(client.private(f"{folder}.aeorsync-old", passphrase="sesame")) == {"a": b"a"}
+
+
+@pytest.mark.parametrize("move", [0, 1])
+def test_a_deleted_file_that_a_node_puts_back_does_not_go_along(node, client, folder, move):
+    folder += f"-{move}"
+    client.make_private(folder, passphrase="sesame")
+    diary = client.private(folder, passphrase="sesame")
+    diary.put(f"{folder}/a", b"a")
+    ids, moves = chunks_of(client, diary, f"{folder}/a"), count()
+    diary.delete(f"{folder}/a")
+
+    async def put_back(name, *_):
+        if name == "move" and next(moves) == move:
+            await asyncio.to_thread(plant, client, diary, f"{folder}/a", ids)
+
+    if move == 0:
+        with pytest.raises(ForgedError, match="/a is forged"):
+            renew(node, folder, put_back)
+    else:  # as if it were a write that comes late
+        renew(node, folder, put_back)
+        assert contents(client.private(folder, passphrase="barley")) == {}
