@@ -14,10 +14,11 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.conflicts.local_paths import spot
 from aeorsync.cli.devices.accept import NoServiceOption
-from aeorsync.cli.file_client import is_folder, on, place
+from aeorsync.cli.file_client import ServerPath, is_folder, on, place
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.values import Given
@@ -125,6 +126,8 @@ def _folder(text: str, caller: Caller, *, has_service: bool) -> tuple[Target, Tr
     there = None if text.startswith(_LOCAL) else place(text, caller)
     if found is not None and there is not None and there.path == found.path:
         there = None
+    if there is not None:
+        _require_plain(there.node, there.path)
     has_it = there is not None and (
         there.path == ROOT or on(there.node, lambda client: is_folder(client, there.path))
     )
@@ -143,8 +146,15 @@ def _folder(text: str, caller: Caller, *, has_service: bool) -> tuple[Target, Tr
         from aeorsync.config.settings import target  # noqa: PLC0415
 
         node = target(found.note.url, caller.key, profile=found.note.profile)
+        _require_plain(node, parse(found.path))
         return node, parse(found.path)
     return _synced_first(local or Path(), caller, has_service=has_service)
+
+
+def _require_plain(node: Target, path: TreePath) -> None:
+    """Refuse a private folder: the key of a code would reach only its sign."""
+    why = "a code does not open it. For a passphrase and an API key: aeorsync private invite"
+    require_plain(ServerPath(node, path, is_folder=False), why)
 
 
 def _means_here(text: str) -> bool:
@@ -168,6 +178,7 @@ def _synced_first(local: Path, caller: Caller, *, has_service: bool) -> tuple[Ta
     except BadRequestError as error:
         raise CommandError(f"{local}: {error.message}", Exit.USAGE) from error
     node = caller.node
+    _require_plain(node, path)
     kept = keep(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
     if kept.stays is Stays.NO:
         say(Text(f"{local} is not kept equal after that: run {AGAIN}", "yellow"), err=True)

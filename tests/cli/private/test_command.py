@@ -8,6 +8,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.cli.private.test_opening import fill
+from tests.client.private.conftest import hidden
 from tests.nodes.conftest import told
 from tests.tools.folders.trees import look
 
@@ -31,7 +32,7 @@ def test_who_is_invited_works_with_just_the_printed_rules_until_removed(run, roo
     run("history", f"{root}/SECRET link", **bob)
     run("restore", root, "--at", "0s", "--dry-run", **bob)
     run("rm", "-ry", root, code=Exit.NOT_FOUND, **bob)
-    run("private", "renew", root, "-y", code=Exit.NOT_FOUND, AEORSYNC_NEW_PASSPHRASE="x", **bob)
+    run("private", "renew", root, "-y", code=Exit.NODE_REFUSED, AEORSYNC_NEW_PASSPHRASE="x", **bob)
     run("get", root, "-o", "back", **bob)
     assert look(here / "back").tree == look(here / "from").tree
     assert names(run, root, **bob) == ["Bob", "first", "recovery"]
@@ -124,3 +125,21 @@ def test_what_was_changed_in_a_copy_is_left_out(run, diary, here, copy):
     done = told(run("private", "decrypt", copy.name, "-o", "to", "--json", code=Exit.PROBLEMS))
     assert (len(done["files"]), len(done["problems"])) == (2, 3)
     assert [one.name for one in (here / "to/SECRET dir").iterdir()] == ["SECRET empty"]
+
+
+def test_a_key_that_may_not_see_all_renews_nothing(run, client, root, diary):
+    diary.put(f"{root}/sub/a", b"a")
+    rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
+    key = told(run("keys", "create", "part", *rules, "--json"))["key"]
+    before = list(client.walk(root.removesuffix("/diary")))
+    how = {"AEORSYNC_KEY": key, "AEORSYNC_NEW_PASSPHRASE": "x"}
+    assert b"rules" in run("private", "renew", root, "-y", code=Exit.NODE_REFUSED, **how).stderr
+    assert list(client.walk(root.removesuffix("/diary"))) == before
+
+
+def test_a_code_for_a_device_is_refused_with_what_to_do(run, node, root, diary, here):
+    diary.mkdir(f"{root}/sub")
+    (here / "home").mkdir()
+    run("sync", "home", f"{node.url}{root}")
+    for path in (root, f"{root}/sub", "./home", "./home/sub"):
+        assert b"private invite" in run("invite", path, "--json", code=1).stderr
