@@ -5,12 +5,15 @@ each. A store whose sign is missing after an interruption gets it from whoever o
 """
 
 from contextlib import suppress
+from itertools import groupby
 
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Copied, Undeleted
 from aeorsync.client.private.roots import Roots
-from aeorsync.core.private.layout import SIGN, SIGN_TYPE, SUFFIX
+from aeorsync.core.hlc import TICK_BITS
+from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.core.private.layout import KDF, SIGN, SIGN_TYPE, SUFFIX
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
@@ -44,6 +47,15 @@ async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
     """Delete a private folder."""
     if not recursive:
         raise BadRequestError(f"{root} is a private folder; -r deletes it with all that is in it")
+    inside = f"{root}{SUFFIX}/"
+    paths = (one.path for one in await client.conflicts())
+    # Names with a dot belong to the format.
+    if any(one.startswith(inside) and not one.startswith(f"{inside}.") for one in paths):
+        raise ConflictError(
+            f"{root} has conflicts, of which a restore would bring back only one side. Nothing was"
+            f" changed. Settle them first: aeorsync conflicts list {root}. To delete it all the"
+            f" same: aeorsync rm -r {root}{SUFFIX} {root}"
+        )
     # The sign first: a key that may only write in the folder is refused before anything is gone.
     with suppress(NotFoundError):
         await client.delete(root)
@@ -58,9 +70,56 @@ async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
         return None
     if await client.exists(root):
         return None
-    back = await client.undelete(root + SUFFIX, recursive=True)
+    from aeorsync.client.private.store import each  # noqa: PLC0415  # loads the ciphers
+
+    done = Undeleted(path=root, paths=[root], missing=[], taken=[])
+    steps = await _steps_back(client, root + SUFFIX)
+
+    async def bring(path: str) -> None:
+        try:
+            back = await client.undelete(path, recursive=steps[path])
+        except NotFoundError:
+            if path in {root + SUFFIX, kdf}:
+                raise
+            done.missing.append(path)
+        else:
+            done.missing.extend(back.missing)
+            done.taken.extend(back.taken)
+
+    # ``kdf.json`` last: until then nodes restore in it, and doing it again goes on.
+    kdf = f"{root}{SUFFIX}/{KDF}"
+    for _, some in groupby(sorted(steps.keys() - {kdf}, key=_depth), _depth):
+        await each(bring, some)
+    if kdf in steps:
+        await bring(kdf)
     await put_sign(client, root)
-    return Undeleted(path=root, paths=[root], missing=back.missing, taken=back.taken)
+    return done
+
+
+async def _steps_back(client: AsyncClient, store: str) -> dict[str, bool]:
+    """Return what to restore of a store, and whether with all that was deleted in it.
+
+    With a folder a node also brings back what was deleted in it shortly before: here that would be
+    slots that were removed, and files that notes say are gone. A store goes in one commit.
+    """
+    from aeorsync.client.private.past import PAUSE_MS  # noqa: PLC0415  # loads the ciphers
+
+    kdf = f"{store}/{KDF}"
+    times = {one.path: one.deleted_at for one in await client.trash(store, None)}
+    if kdf not in times:
+        raise NotFoundError(f"nothing was deleted at {store}")
+    # A commit of very many changes takes more than one millisecond of the node's clock.
+    began = times[kdf] - (len(times) >> TICK_BITS)
+    wanted = {path for path, at in times.items() if at >= began}
+    if store in wanted and not any(began - PAUSE_MS <= at < began for at in times.values()):
+        return {store: True}
+    mixed = {up for path in (kdf, *times.keys() - wanted) for up in ancestors(TreePath(path))}
+    whole = wanted - mixed
+    return {path: path in whole for path in wanted if whole.isdisjoint(ancestors(TreePath(path)))}
+
+
+def _depth(path: str) -> int:
+    return path.count("/")
 
 
 async def _require_room(client: AsyncClient, goal: str) -> None:

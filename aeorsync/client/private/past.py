@@ -41,7 +41,7 @@ from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLi
 
 FORGED: Final = "forged"
 """The kind of a past version whose seal does not hold."""
-_PAUSE_MS: Final = 60_000
+PAUSE_MS: Final = 60_000
 """Deletions without so long a pause between them count as one, as on a node."""
 _Wanted = Mapping[str, tuple[Entry, State] | None]
 """What is to be at some paths, and where that is read; None for nothing."""
@@ -368,7 +368,7 @@ def _together(
         deleted = [one for one in deleted if there.is_folder and one.deleted_at < there.created_at]
     first = last = next((one.deleted_at for one in (*own, *deleted)), 0)
     for one in deleted:
-        if first - one.deleted_at > _PAUSE_MS:
+        if first - one.deleted_at > PAUSE_MS:
             break
         first = min(first, one.deleted_at)
     return [one for one in deleted if first <= one.deleted_at <= last]

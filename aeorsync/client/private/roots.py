@@ -42,18 +42,20 @@ class Roots:
             OtherFolderError: It is in one that was deleted or moved away.
         """
         own = [path] if is_folder and path != "/" else []
+        is_there = True
         for way in (*reversed(ancestors(TreePath(path))), *own):
-            if await self.is_root(way):
+            if is_there and await self.is_root(way):
                 return way
-            entry = self.seen[way]
+            entry = self.seen[way] if is_there else None
             if entry is None and await self.was_root(way):
                 raise OtherFolderError(
                     f"the private folder {way} was deleted or moved away. Nothing was changed."
                     f" To bring it back: aeorsync restore {way}. To use its name for plain files:"
                     f" aeorsync mkdir {way}"
                 )
-            if entry is None or not entry.is_folder:
+            if entry is not None and not entry.is_folder:
                 break
+            is_there = entry is not None  # if not, it may have taken a private folder along
         return None
 
     async def is_sign(self, path: str) -> bool:

@@ -173,3 +173,39 @@ def test_a_home_lends_its_key_and_takes_what_commands_did(run, node, client, roo
     for goal in (root, f"{root}/edited"):
         command("put", "home/edited", goal, code=Exit.FOLDER_GONE)
     assert list(client.list(root)) == []
+
+
+@pytest.mark.parametrize("was_begun", [False, True])
+def test_a_deleted_folder_comes_back_as_it_was_at_its_deletion(
+    run, client, root, diary, was_begun
+):
+    eve = told(run("private", "invite", root, "--name", "Eve", "--json"))["passphrase"]
+    for name in ("a", "old", "d/a", "d/old", "whole/e/a", "gone/a"):
+        diary.put(f"{root}/{name}", b"a")
+    diary.mkdir(f"{root}/empty")
+    run("rm", "-ry", f"{root}/old", f"{root}/d/old", f"{root}/gone")
+    run("private", "remove", root, "Eve", "-y")
+    before = [one.path for one in client.walk(f"{root}.private")], contents(diary)
+    run("rm", "-ry", root)
+    if was_begun:  # by a restore that was interrupted
+        client.undelete(f"{root}.private")
+    run("restore", root)
+    assert ([one.path for one in client.walk(f"{root}.private")], contents(diary)) == before
+    run("ls", root, code=Exit.LOCKED, AEORSYNC_PASSPHRASE=eve)
+
+
+def test_a_folder_with_conflicts_is_not_deleted(run, client, root, diary):
+    for text in (b"1", b"2"):
+        diary.put(f"{root}/a", text, base="")
+    assert b"conflicts list" in run("rm", "-ry", root, code=1).stderr
+    assert (client.read(root), len(diary.conflict(f"{root}/a").versions)) == (SIGN, 2)
+    diary.resolve(f"{root}/a")
+    run("rm", "-ry", root)
+
+
+def test_nothing_plain_is_put_where_one_was_before_its_parent_moved(run, client, root):
+    above = root.removesuffix("/diary")
+    run("mv", above, f"{above}2")
+    run("put", "-", f"{root}/x", give=b"x", code=Exit.FOLDER_GONE)
+    assert not client.exists(above)
+    run("put", "-", f"{above}/plain/x", give=b"x")
