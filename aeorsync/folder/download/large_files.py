@@ -180,10 +180,10 @@ class LargeDownload:
     async def _bring(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
         try:
-            return await bridge.run(self._unpack, ids, await self._fetch(ids))
+            return await bridge.run(self._parts_of, ids, await self._fetch(ids))
         except DamagedError:
             chunks = await fetch(self.work.server, ids, checked=True)
-            return await bridge.run(self._unpack, ids, chunks)
+            return await bridge.run(self._parts_of, ids, chunks)
 
     async def _fetch(self, ids: list[bytes]) -> list[Chunk]:
         work, on_disk = self.work, self._on_disk
@@ -256,7 +256,7 @@ class LargeDownload:
             raise
         return writing
 
-    def _unpack(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
+    def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
         with ChunkSources(self.work.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
 
