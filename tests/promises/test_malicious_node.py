@@ -44,6 +44,8 @@ class Operator:
         self.diary, self.random = diary, random.Random(seed)
         self.a, self.b = diary.home(), diary.home(clock=Skewed(-YEAR_MS))
         self.past = {path: [] for path in PATHS}
+        self.began = dict.fromkeys(PATHS, 0)  # where in its past the present file was made
+        self.has_notes = True
         self.written = {path: set() for path in PATHS}
 
     def write(self, path: str) -> None:
@@ -56,12 +58,17 @@ class Operator:
         assert not other.sync().problems
         self.past[path].append(self.diary.chunks(path))
 
-    def delete(self, path: str) -> None:
+    def delete(self, path: str) -> list[list[bytes]]:
+        """Delete a file, and return the versions that a home knows to be deleted now."""
         who, other = self.random.sample((self.a, self.b), 2)
         (who.path / path).unlink()
         assert not who.sync().problems
         assert not other.sync().problems
         assert not (other.path / path).exists()
+        # Of files that were at this path before the last one, only the notes know.
+        known = self.past[path][0 if self.has_notes else self.began[path] :]
+        self.began[path] = len(self.past[path])
+        return known
 
     def drop(self, path, _):
         self.diary.drop(path)
@@ -85,18 +92,18 @@ class Operator:
 
     def roll_back(self, path, _):
         self.write(path)
-        self.diary.put(path, self.random.choice(self.past[path][:-1]))
+        self.diary.put(path, self.random.choice(self.past[path][self.began[path] : -1]))
         return {path}, set()
 
     def bring_back(self, path, _):
-        self.delete(path)
-        self.diary.put(path, self.random.choice(self.past[path]))
+        self.diary.put(path, self.random.choice(self.delete(path)))
         return {path}, {path}
 
     def bring_back_without_notes(self, path, _):
-        self.delete(path)
+        self.has_notes = False
+        versions = self.delete(path)
         self.diary.drop_notes()
-        self.diary.put(path, self.random.choice(self.past[path]))
+        self.diary.put(path, self.random.choice(versions))
         return {path}, set()
 
     def replay_deletion(self, path, _):

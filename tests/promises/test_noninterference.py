@@ -63,6 +63,7 @@ _NOISE = re.compile(
     rb'"(?:etag|root_hash|id|key_id|version|node_id|stamp|timestamp|mtime|mtime_ns|[a-z]+_at)":'
     rb'("(?:[^"\\]|\\.)*"|[0-9]+)'
     rb"|\?version=[0-9a-f]+-[0-9a-f]+"
+    rb'|"snapshot":"[0-9a-f]{32}"'  # its random id, where the name is not told
 )
 _VARYING = re.compile("x-request-id|etag|content-length|x-aeorsync-(version|mtime)|.*ated(-at)?")
 

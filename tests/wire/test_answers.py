@@ -19,7 +19,8 @@ from aeorsync.client.model import Copied, Promoted, Undeleted
         ),
         (
             PromotedReply(promoted=True, name="try", changed=0, conflicts=0),
-            b'{"promoted":true,"name":"try","changed":0,"conflicts":0,"auto_snapshot":null}',
+            b'{"promoted":true,"name":"try","changed":0,"conflicts":0,"auto_snapshot":null,'
+            b'"private":[]}',
             Promoted(name="try", changed=0, conflicts=0),
         ),
     ],

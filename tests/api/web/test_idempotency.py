@@ -183,7 +183,7 @@ def test_an_id_is_known_for_a_day(call: Browser) -> None:
 
 
 def test_many_answers_make_the_oldest_go(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in ("store.tables", "shared.commits"):
+    for module in ("store.tables", "shared.records"):
         monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_ANSWERS", 10_000)
     assert base.MAX_ANSWERS > 10_000
     for number in range(40):
