@@ -19,8 +19,10 @@ from aeorsync.client.model import Copied, Promoted, Undeleted
         ),
         (
             PromotedReply(promoted=True, name="try", changed=0, conflicts=0),
-            b'{"promoted":true,"name":"try","changed":0,"conflicts":0,"auto_snapshot":null,'
-            b'"private":[]}',
+            (
+                b'{"promoted":true,"name":"try","changed":0,"conflicts":0,"auto_snapshot":null,'
+                b'"private":[]}'
+            ),
             Promoted(name="try", changed=0, conflicts=0),
         ),
     ],
