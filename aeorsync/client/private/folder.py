@@ -10,10 +10,12 @@ from aeorsync.client.call import Consistency
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
 from aeorsync.client.private.past import FORGED, PrivatePast
 from aeorsync.client.private.pieces import forged
-from aeorsync.client.private.store import BACK, ForgedEntry, State, bare, each
+from aeorsync.client.private.server import BACK
+from aeorsync.client.private.store import ForgedEntry, State, each
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import copy_name, numbered
+from aeorsync.core.private.seals import bare
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitDelete
 

@@ -10,11 +10,12 @@ from typing import Final, NamedTuple
 
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
+from aeorsync.client.private.roots import pages
 from aeorsync.core.paths import literal
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
 from aeorsync.core.private.seals import Deletions
-from aeorsync.errors import BadRequestError, ForgedError
+from aeorsync.errors import ForgedError
 from aeorsync.wire.blobs import CommitDelete, CommitFile
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import FileAdded
@@ -72,20 +73,16 @@ class Notes:
         """Return what changed (None: it is gone), the next cursor, and whether that is all."""
         globs = [literal(self._kdf), f"{literal(self._folder)}/*"]
         files: dict[str, FileAdded | None] = {}
-        cursor, is_full = self._cursor, False
-        while True:
-            page = await self._calls.diff(cursor, globs, packed=True)
+        cursor, is_full = "", False
+        async for page in pages(self._calls, self._cursor, globs):
             is_full |= page.full
             changes = page.changes
             files.update((one.path, None) for one in changes.files_deleted)
             files.update(
                 (one.path, one) for one in (*changes.files_added, *changes.files_modified)
             )
-            if not page.more:
-                return files, page.root_hash, is_full
-            if page.root_hash == cursor:
-                raise BadRequestError("the server tells the same page again and again")
             cursor = page.root_hash
+        return files, cursor, is_full
 
     def _take(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # it vouches for nothing, and that is noticed where it counts

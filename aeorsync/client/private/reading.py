@@ -15,11 +15,12 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import SHORT, Sealed, State, Store, bare, each, entry_of
+from aeorsync.client.private.store import SHORT, Sealed, State, Store, each, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.core.private.seals import bare
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
 from aeorsync.remote.connection import Connection
 from aeorsync.wire.limits import MAX_LINK_HOPS

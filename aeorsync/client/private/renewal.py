@@ -30,12 +30,13 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.roots import Roots
 from aeorsync.client.private.server import visible_of
-from aeorsync.client.private.store import Store, bare, each, genuine_ids
+from aeorsync.client.private.store import Store, each, genuine_ids
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
+from aeorsync.core.private.seals import bare
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,

@@ -4,7 +4,7 @@ It asks about each folder on the way, from the top down, and stops at the first 
 pay for that with a request for each folder above them, and load nothing of the ciphers.
 """
 
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -14,7 +14,7 @@ from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, literal
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
-from aeorsync.wire.sync import Changes, FileAdded
+from aeorsync.wire.sync import Changes, DiffReply, FileAdded
 
 if TYPE_CHECKING:
     from aeorsync.client.calls.syncing import SyncCalls
@@ -137,16 +137,25 @@ async def list_files(calls: "SyncCalls", globs: Iterable[str]) -> list[FileAdded
 
 async def list_changes(calls: "SyncCalls", globs: Iterable[str]) -> Changes:
     """Return all that is there and matches some globs, as if it were added."""
-    found, cursor, asked = Changes(), None, list(globs)
-    while True:
-        page = await calls.diff(cursor, asked, packed=True)
+    found = Changes()
+    async for page in pages(calls, None, list(globs)):
         if page.begins:
             found = Changes()
         found.files_added.extend((*page.changes.files_added, *page.changes.files_modified))
         found.symlinks_added.extend(page.changes.symlinks_added)
         found.directories_added.extend(page.changes.directories_added)
+    return found
+
+
+async def pages(
+    calls: "SyncCalls", cursor: str | None, globs: Sequence[str]
+) -> AsyncIterator[DiffReply]:
+    """Yield the changes since a cursor that match some globs, up to the present."""
+    while True:
+        page = await calls.diff(cursor, globs, packed=True)
+        yield page
         if not page.more:
-            return found
+            return
         if page.root_hash == cursor:
             raise BadRequestError("the server tells the same page again and again")
         cursor = page.root_hash

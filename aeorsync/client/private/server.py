@@ -35,7 +35,7 @@ from aeorsync.core.paths import MAX_PATH, literal
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import GOES_ON, FolderKey
-from aeorsync.core.private.seals import HOMELESS, History, Marked, Seal
+from aeorsync.core.private.seals import HOMELESS, History, Marked, Seal, bare
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -72,6 +72,8 @@ from aeorsync.wire.sync import (
 
 NO_SEAL: Final = "the node cannot give its seal"
 """The one flaw that may pass: the chunk may be on a node that is away."""
+BACK: Final = "it was deleted, and is back on the node without the key"
+"""The flaw that callers find by the notes of deletions."""
 _GLOBS: Final = 20
 """Paths that one request asks about; of more, their whole folder is listed."""
 _EMPTY: Final = content_hash(b"")
@@ -338,7 +340,7 @@ class PrivateServer:
         """Return what the node says has become of some versions."""
         paths = {self.hide(path): path for path in versions}
         asked = {
-            hidden: replace(one, version=_bare(one.version), etag=_bare(one.etag))
+            hidden: replace(one, version=bare(one.version), etag=bare(one.etag))
             for hidden, one in zip(paths, versions.values(), strict=True)
         }
         reply = await self._calls.seen(asked)
@@ -395,7 +397,7 @@ class PrivateServer:
                 path=self.hide(one.path),
                 chunks=[name.hex() for name in (head.id, *opened.pieces)],
                 content_type=layout.SEALED_TYPE,
-                base=_bare(one.base or ""),
+                base=bare(one.base),
             )
             for one, opened, head in zip(written, made, heads, strict=True)
         ]
@@ -492,7 +494,7 @@ class PrivateServer:
         found = []
         for one in deletes:
             path = self.hide(one.path)
-            found.append(replace(one, path=path, base=one.base and _bare(one.base)))
+            found.append(replace(one, path=path, base=one.base and bare(one.base)))
             if (above := path.rpartition("/")[0]).endswith(GOES_ON):
                 found.append(CommitDelete(path=above, folder=True))
         return found
@@ -548,7 +550,7 @@ class PrivateServer:
         history = seals.joined((base.history, Marked.parse(loser.version).history))
         await self.commit(_again(path, visible, str(base._replace(history=history))))
         where = place("/sync/conflicts", self.hide(path))
-        await self._calls.call("POST", where, {"give_up": _bare(version)})
+        await self._calls.call("POST", where, {"give_up": bare(version)})
 
     async def _versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
         """Return what is at a path, and all its versions, the visible one first."""
@@ -621,10 +623,6 @@ def _glob(hidden: str, tail: str = "") -> str:
     return literal(hidden) + tail
 
 
-def _bare(marked: str) -> str:
-    return Marked.parse(marked).text
-
-
 def _without_chunks(link: LinkAdded) -> FileAdded:
     return FileAdded(
         path=link.path,
@@ -639,7 +637,7 @@ def _without_chunks(link: LinkAdded) -> FileAdded:
 
 def _picked(path: str, versions: Iterable[Loser], version: str) -> Loser:
     for one in versions:
-        if _bare(one.version) == _bare(version):
+        if bare(one.version) == bare(version):
             return one
     raise NotFoundError(f"{path} has no such version in conflict")
 

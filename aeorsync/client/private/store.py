@@ -20,12 +20,12 @@ from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Pieces, Splitter, forged
-from aeorsync.client.private.server import NO_SEAL, PrivateServer
+from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import Marked
+from aeorsync.core.private.seals import Marked, bare
 from aeorsync.errors import (
     AeorError,
     ForgedError,
@@ -52,7 +52,6 @@ _AT_ONCE: Final = 8
 _TRIES: Final = 8
 _FRESH_S: Final = 1.0
 """For so long, readers go by the notes of deletions that they have."""
-BACK: Final = "it was deleted, and is back on the node without the key"
 
 
 class ForgedEntry(Entry, frozen=True, kw_only=True):
@@ -320,11 +319,6 @@ async def _held(whole: bytes) -> Pieces:
         return pieces[some.start : some.stop]
 
     return Pieces(list(map(chunk_id, pieces)), fetch)
-
-
-def bare(marked: str | None) -> str:
-    """Return an id or ETag as the node has it."""
-    return Marked.parse(marked or "").text
 
 
 def flawed(path: str, flaw: str) -> AeorError:

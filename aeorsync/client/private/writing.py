@@ -15,11 +15,12 @@ from aeorsync.client.calls.uploading import Cutter, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
-from aeorsync.client.private.store import bare, genuine_ids
+from aeorsync.client.private.store import genuine_ids
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import TreePath
+from aeorsync.core.private.seals import bare
 from aeorsync.core.versions import MAX_TARGET, nearest_time
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import bridge

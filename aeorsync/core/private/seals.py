@@ -166,3 +166,8 @@ class Marked(NamedTuple):
         except UNREADABLE:
             return cls(marked, {})
         return cls(text, dict(edits), mode)
+
+
+def bare(marked: str | None) -> str:
+    """Return an id or ETag as the node has it."""
+    return Marked.parse(marked or "").text

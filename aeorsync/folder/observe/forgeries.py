@@ -20,8 +20,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.private.server import NO_SEAL, PrivateServer
-from aeorsync.core.private.seals import History, Marked, covers, joined
+from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
+from aeorsync.core.private.seals import History, Marked, bare, covers, joined
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
@@ -39,7 +39,6 @@ _UNLIKE_ALL: Final = b"\0"
 """The content of no file and no symlink."""
 _DROPPED: Final = "it is gone on the node, and nobody with the key deleted it"
 _OLDER: Final = "the node has dropped a version of it that nobody with the key replaced"
-_BACK: Final = "it was deleted, and is back on the node without the key"
 _ADVICE: Final = "Nothing was changed here. To put back what is here: aeorsync sync release FOLDER"
 
 
@@ -127,7 +126,7 @@ def _judge(
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = joined((gone, Marked.parse(tombstone.version).history))
             if covers(gone, there):
-                forged[path] = _BACK
+                forged[path] = BACK
     return forged
 
 
@@ -203,7 +202,7 @@ def _take_releases(
                 if agreed is not None:
                     ledger.record([(path, replace(agreed, version=""))])
                 continue
-            text = Marked.parse(state.base).text if state else ""
+            text = bare(state.base) if state else ""
             base = str(Marked(text, joined(mark.history for mark in marks)))
             look = FOLDER if _is_folder(state) else NOWHERE
             ledger.record([(path, Agreed(look, content=_UNLIKE_ALL, base=base, is_racy=True))])
