@@ -1,7 +1,9 @@
 """A node in this process, and clients that call it without a socket."""
 
 import asyncio
+import inspect
 import os
+import sys
 from collections.abc import (
     AsyncIterator,
     Callable,
@@ -11,17 +13,21 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
+from functools import cache
+from importlib.util import find_spec
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, TypeVar, cast
+from unittest.mock import patch
 from urllib.parse import unquote
 from uuid import uuid4
 
 import httpx
 import msgspec
 import pytest
+import structlog
 from blake3 import blake3
 from starlette.types import Message
 
@@ -30,6 +36,7 @@ from aeorsync.api.console.pages import Pages
 from aeorsync.api.state.caretaker import Caretaker
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.node import Node
+from aeorsync.api.web.router import Router
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.links.link import Link
@@ -40,7 +47,7 @@ from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope
 from aeorsync.cluster.placement.keeper import NO_MOVES
 from aeorsync.core.auth import tokens
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT, SYNC, SigningKey
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
@@ -56,6 +63,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holding import HoldingReply
+from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
 from tests.support.guarantees import guarantees_alone
@@ -73,6 +81,13 @@ KEY = SigningKey(b"k" * 32)
 JWT_EXPIRY = 3600
 PAGES = Pages()
 """Read once: a node reads a hundred files for them."""
+ROUTER = cache(Router)
+"""Made once for each table of routes."""
+
+# Tracebacks with colours and local variables take a second each.
+structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback
+if "sniffio" not in sys.modules and find_spec("sniffio") is None:
+    sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
 
 
 class NoPast:
@@ -188,6 +203,14 @@ class Running:
         self.node.accounts.save(record).result(30)
         return text, record
 
+    def key(self, *rules: tuple[str, str]) -> str:
+        """The text of a key of root that is bound by some (glob, flags)."""
+        return self.make_key(rules=tuple(KeyRule(*rule) for rule in rules))[0]
+
+    def wait(self, ms: float) -> None:
+        """Let time pass for the node."""
+        cast("FakeClock", self.node.wall).now += int(ms)
+
     def make_user(self, **changes: Any) -> UserRecord:
         """The saved record of a user; ``changes`` are fields of the record."""
         now = self.node.wall.now_ms()
@@ -260,8 +283,10 @@ async def running(
     node = replace(node, **changes)
     gate = StartupGate(clock)
     gate.open(node)
+    with patch("aeorsync.api.app.Router", ROUTER):
+        app = App(gate, ENDPOINTS, pages=PAGES)
     try:
-        yield Running(node, App(gate, ENDPOINTS, pages=PAGES))
+        yield Running(node, app)
     finally:
         bus.close()
         repository.close()
@@ -314,6 +339,10 @@ class Browser:
         self.here = here
         self.client = here.client()
 
+    @property
+    def repository(self) -> Repository:
+        return self.here.node.repository
+
     def __call__(self, method: str, url: str, **fields: Any) -> httpx.Response:
         """Make a request as root; ``token`` says as whom else, "" as nobody."""
         token = fields.pop("token", None)
@@ -322,11 +351,27 @@ class Browser:
             del request.headers["authorization"]
         if token:
             request.headers["authorization"] = f"Bearer {token}"
-        return self._runner.run(self.client.send(request))
+        return self.run(self.client.send(request))
+
+    def status(self, method: str, url: str, **fields: Any) -> int:
+        """The status of the answer."""
+        return self(method, url, **fields).status_code
+
+    def json(self, method: str, url: str, **fields: Any) -> Any:
+        """What the answer says; it has to be a success."""
+        reply = self(method, url, **fields)
+        assert reply.is_success, reply.text
+        return reply.json()
+
+    def read(self, path: str, **fields: Any) -> bytes | None:
+        """The bytes of a file; None where none is found."""
+        reply = self("GET", f"/files{path}", **fields)
+        assert reply.status_code in {200, 404}, reply.text
+        return reply.content if reply.status_code == 200 else None
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run something in the event loop of the node."""
-        return self._runner.run(work)
+        return self._runner.get_loop().run_until_complete(work)
 
     def raw(
         self, method: str, path: bytes, body: bytes = b"", token: str | None = None
@@ -352,15 +397,67 @@ class Browser:
         async def send(message: Message) -> None:
             sent.append(message)
 
-        self._runner.run(self.here.app(scope, receive, send))
+        self.run(self.here.app(scope, receive, send))
         content = b"".join(message.get("body", b"") for message in sent[1:])
         return httpx.Response(sent[0]["status"], headers=sent[0]["headers"], content=content)
+
+
+@contextmanager
+def browsing(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[Browser]:
+    """`running`, for those who are not async."""
+    context = running(folder, **changes)
+    here = runner.run(context.__aenter__())
+    try:
+        yield Browser(runner, here)
+    finally:
+        runner.run(context.__aexit__(None, None, None))
+
+
+Start = Callable[..., Browser]
+
+
+@pytest.fixture
+def start(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Start]:
+    """Starts a node of another kind than `call`; takes what `running` does."""
+    with ExitStack() as stack:
+        yield lambda folder=tmp_path, **more: stack.enter_context(browsing(loop, folder, **more))
 
 
 @pytest.fixture
 def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
     """A node of its own, called as root: ``call("GET", "/files/a.txt")``."""
-    context = running(tmp_path)
-    here = loop.run(context.__aenter__())
-    yield Browser(loop, here)
-    loop.run(context.__aexit__(None, None, None))
+    with browsing(loop, tmp_path) as browser:
+        yield browser
+
+
+@pytest.fixture(scope="module")
+def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("node")) as browser:
+        yield browser
+
+
+@pytest.fixture
+def common(request: pytest.FixtureRequest, kept_in: str) -> Browser:
+    """As `call`, but one node for the module: for refusals and others that leave it as it is."""
+    return request.getfixturevalue("_node_of_module" if kept_in == "embedded" else "call")
+
+
+@pytest.fixture
+def there(call: Browser) -> Iterator[Served]:
+    """The node of `call` behind a socket, for async tests."""
+    context = served(call.here)
+    yield call.run(context.__aenter__())
+    call.run(context.__aexit__(None, None, None))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    """Run an async test in the event loop of its node."""
+    if not inspect.iscoroutinefunction(pyfuncitem.obj):
+        return None
+    given = pyfuncitem.funcargs
+    test = pyfuncitem.obj(
+        **{name: given[name] for name in inspect.signature(pyfuncitem.obj).parameters}
+    )
+    (given["loop"].run if "loop" in given else asyncio.run)(test)
+    return True

@@ -3,17 +3,21 @@
 import asyncio
 import json
 import socket
+import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import httpx
 import uvicorn
 
-from tests.api.conftest import Running
+if TYPE_CHECKING:
+    from tests.api.conftest import Running
 
 PATIENCE_S = 10.0
+NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+"""For clients that speak no TLS; else each reads all authorities of the machine."""
 
 
 @dataclass
@@ -80,7 +84,7 @@ async def _blocks(response: httpx.Response) -> AsyncIterator[str]:
 class Served:
     """A node that can be reached."""
 
-    here: Running
+    here: "Running"
     url: str
     server: uvicorn.Server
 
@@ -92,7 +96,7 @@ class Served:
         bearer = self.here.token if token is None else token
         fields = {"Authorization": f"Bearer {bearer}"} if bearer else {}
         async with (
-            httpx.AsyncClient(base_url=self.url, timeout=PATIENCE_S) as client,
+            httpx.AsyncClient(base_url=self.url, timeout=PATIENCE_S, verify=NO_TRUST) as client,
             client.stream(
                 "GET" if asked is None else "POST",
                 path,
@@ -111,7 +115,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 @asynccontextmanager
-async def served(here: Running) -> AsyncIterator[Served]:
+async def served(here: "Running") -> AsyncIterator[Served]:
     """Serve a node on the loopback."""
     config = uvicorn.Config(here.app, lifespan="off", log_config=None, proxy_headers=False)
     server = uvicorn.Server(config)
