@@ -9,8 +9,7 @@ import pytest
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.model.options import DeleteLimit, Options
-from tests.nodes.test_keys import pause
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
+from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
 from tests.support.people import Synced, tree
 
 ALL = Options(max_delete=DeleteLimit.parse("100%"))

@@ -23,10 +23,14 @@ import time
 from typing import Any, Final
 
 import aeorsync
+from aeorsync.remote.trust import system_trust
 
 _REQUEST_BYTES: Final = 1 << 20
 _LATE: Final = (
+    "anyio._backends._asyncio",
+    "encodings.ascii",
     "encodings.idna",
+    "importlib.readers",
     "typer._adapters",
     "uvicorn.lifespan.off",
     "uvicorn.loops.uvloop",
@@ -34,6 +38,7 @@ _LATE: Final = (
     "zoneinfo",
 )
 """What others load when they are used for the first time."""
+_AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 
 
 def load() -> None:
@@ -43,6 +48,7 @@ def load() -> None:
             importlib.import_module(module.name)
     for name in _LATE:
         importlib.import_module(name)
+    system_trust()  # which takes a node as long as a third of its start
     gc.collect()
     gc.freeze()
 
@@ -80,6 +86,8 @@ def next_request(asked: socket.socket) -> dict[str, Any]:
 def become(request: dict[str, Any]) -> None:
     """Be what a process of its own would be: its folder, environment, streams and arguments."""
     os.chdir(request["folder"])
+    if any(os.environ.get(name) != request["environment"].get(name) for name in _AUTHORITIES):
+        system_trust.cache_clear()
     os.environ.clear()
     os.environ.update(request["environment"])
     time.tzset()

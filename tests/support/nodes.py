@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import Any, Self
 
 import httpx
 
@@ -120,6 +120,22 @@ class NodeProcess:
         self.process.send_signal(signal.SIGTERM)
         return self._finish()
 
+    def restart(self) -> None:
+        """Stop it and start it again."""
+        self.stop()
+        self.start()
+
+    @property
+    def joining(self) -> tuple[str, ...]:
+        """The flags by which another node joins this one."""
+        return "--join", self.url, "--join-token", self.key or ""
+
+    def admit(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
+        """Start a node that joins this one, and is asked with the same key."""
+        other = NodeProcess(data, *self.joining, *flags, port=port, **environment)
+        other.key = self.key
+        return other
+
     def client(self, key: str | None = None) -> httpx.Client:
         """An HTTP client with this node's root key, or another."""
         return httpx.Client(
@@ -129,6 +145,58 @@ class NodeProcess:
             trust_env=False,
             verify=self.trust,
         )
+
+    def ask(self, method: str, url: str, key: str | None = None, **how: Any) -> httpx.Response:
+        """Make one request, whatever comes of it."""
+        with self.client(key) as client:
+            return client.request(method, url, **how)
+
+    def told(self, method: str, url: str, **how: Any) -> Any:
+        """Make a request that has to succeed; return its JSON."""
+        answer = self.ask(method, url, **how)
+        assert answer.is_success, answer.text
+        return answer.json()
+
+    def get(self, url: str, **query: Any) -> Any:
+        """What it tells at a URL."""
+        return self.told("GET", url, params=query or None)
+
+    def post(self, url: str, **body: Any) -> Any:
+        """What it answers to a JSON object, or to no body."""
+        return self.told("POST", url, json=body or None)
+
+    def put(self, path: str, body: bytes | None = None) -> None:
+        """Store a file, which has its path in it unless told otherwise."""
+        self.told("PUT", f"/files{path}", content=path.encode() if body is None else body)
+
+    def read(self, path: str) -> bytes | None:
+        """The bytes of a file; None unless it is served."""
+        answer = self.ask("GET", f"/files{path}")
+        return answer.content if answer.status_code == 200 else None
+
+    def delete(self, path: str) -> None:
+        """Delete a file."""
+        self.told("DELETE", f"/files{path}")
+
+    def paths(self) -> set[str]:
+        """Those of all its files and symlinks."""
+        return {one["path"] for one in self.get("/files/?depth=-1&limit=1000")["items"]}
+
+    def peers(self) -> list[dict[str, Any]]:
+        """Its links."""
+        return list(self.get("/sync/peers")["items"])
+
+    def link(self, peer: "NodeProcess") -> dict[str, Any]:
+        """Its link to another node."""
+        return next(one for one in self.peers() if one["node_id"] == peer.node_id)
+
+    def change(self, peer: "NodeProcess", **terms: object) -> None:
+        """Change the terms of its link to another node."""
+        self.told("PATCH", f"/sync/peers/{peer.node_id}", json=terms)
+
+    def members(self) -> dict[int, dict[str, Any]]:
+        """The nodes of its cluster, by their ids."""
+        return {one["node_id"]: one for one in self.get("/sync/members")["items"]}
 
     def __enter__(self) -> Self:
         return self
@@ -170,54 +238,61 @@ def service(data: Path, *flags: str, log: Path, **environment: str) -> Iterator[
         process.wait(60)
 
 
+Pair = tuple[NodeProcess, NodeProcess]
+
+
 @contextmanager
-def pair(
-    folder: Path, *flags: str, **environment: str
-) -> Iterator[tuple[NodeProcess, NodeProcess]]:
+def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
     """Two nodes of one cluster, linked and active."""
-    with NodeProcess(folder / "a", *flags, **environment) as a:
-        joining = ("--join", a.url, "--join-token", a.key or "")
-        with NodeProcess(folder / "b", *flags, *joining, **environment) as b:
-            b.key = a.key
-            wait_until(lambda: is_active(a) and is_active(b))
-            yield a, b
+    with (
+        NodeProcess(folder / "a", *flags, **environment) as a,
+        a.admit(folder / "b", *flags, **environment) as b,
+    ):
+        await_links(a, b)
+        yield a, b
 
 
 @contextmanager
 def mesh(folder: Path, *flags: str, size: int = 3) -> Iterator[list[NodeProcess]]:
     """Nodes of one cluster that are all linked, and know that of each other."""
     with ExitStack() as stack:
-        first = stack.enter_context(NodeProcess(folder / "0", *flags))
-        joining = ("--join", first.url, "--join-token", first.key or "")
-        nodes = [first]
+        nodes = [stack.enter_context(NodeProcess(folder / "0", *flags))]
         for name in range(1, size):
-            other = stack.enter_context(NodeProcess(folder / str(name), *flags, *joining))
-            other.key = first.key
-            nodes.append(other)
-        wait_until(lambda: all(map(is_active, nodes)))
+            nodes.append(stack.enter_context(nodes[0].admit(folder / str(name), *flags)))
+        await_links(*nodes)
         wait_until(lambda: all(_topologies(node) == ["mesh"] * size for node in nodes))
         yield nodes
 
 
 def _topologies(node: NodeProcess) -> list[str]:
-    with node.client() as client:
-        return [one["topology"] for one in client.get("/sync/members").json()["items"]]
+    return [one["topology"] for one in node.members().values()]
 
 
 def is_active(node: NodeProcess) -> bool:
     """Whether all links of a node are active, and there are some."""
-    with node.client() as client:
-        answer = client.get("/sync/peers")
-    return answer.status_code == 200 and {
-        peer["state"] for peer in answer.json().get("items", [])
-    } == {"active"}
+    answer = node.ask("GET", "/sync/peers")
+    return answer.is_success and {peer["state"] for peer in answer.json()["items"]} == {"active"}
 
 
 def root_of(node: NodeProcess) -> str:
     """Root hash of a node's live tree."""
-    with node.client() as client:
-        root: str = client.get("/sync/status").json()["root_hash"]
-    return root
+    return str(node.get("/sync/status")["root_hash"])
+
+
+def await_links(*nodes: NodeProcess) -> None:
+    """Wait until all links of these nodes are active."""
+    wait_until(lambda: all(map(is_active, nodes)))
+
+
+def settle(*nodes: NodeProcess) -> None:
+    """Wait until these nodes have the same tree."""
+    wait_until(lambda: len(set(map(root_of, nodes))) == 1)
+
+
+def pause(a: NodeProcess, b: NodeProcess, *, is_paused: bool) -> None:
+    """Cut the links between two nodes, or let them run again."""
+    a.change(b, enabled=not is_paused)
+    b.change(a, enabled=not is_paused)
 
 
 def wait_until(condition: Callable[[], object], seconds: float = 60) -> None:
@@ -232,4 +307,4 @@ def wait_until(condition: Callable[[], object], seconds: float = 60) -> None:
         if waited > seconds:
             raise TimeoutError("what was waited for never came")
         # Mostly it asks nodes, which have better things to do than to answer.
-        time.sleep(min(0.01 + waited / 10, 0.5))
+        time.sleep(min(0.01 + waited / 4, 0.5))
