@@ -8,10 +8,11 @@ import pytest
 
 from aeorsync.core.private import layout
 from aeorsync.search.kinds import kind_of
+from tests.api.asking import later
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
-from tests.api.public_links.conftest import Make, ask, later, share
+from tests.api.public_links.conftest import Make, ask, share
 
 __all__ = ["_in_this_process", "dav", "node", "share"]
 

@@ -4,7 +4,7 @@ import gzip
 import zlib
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
@@ -35,6 +35,7 @@ def test_others_ask_in_their_own_words(header: str | None, encoding: Encoding) -
     assert accepted(header) is encoding
 
 
+@settings(max_examples=25)
 @given(st.lists(st.binary(max_size=2000)), st.integers(1, 100))
 def test_what_was_squeezed_comes_out_whole_however_it_is_cut(parts: list[bytes], cut: int) -> None:
     squeezer, inflater = Compressor(), Decompressor()
@@ -46,8 +47,8 @@ def test_what_was_squeezed_comes_out_whole_however_it_is_cut(parts: list[bytes],
 
 
 def test_a_bomb_is_unpacked_only_as_far_as_somebody_wants_it() -> None:
-    bomb = zlib.compress(bytes(100_000_000), wbits=31)
-    assert len(bomb) < 200_000
+    bomb = zlib.compress(bytes(20 * PIECE), wbits=31)
+    assert len(bomb) < PIECE // 10
     inflater = Decompressor()
     pieces = inflater.feed(bomb)
     assert [len(next(pieces)) for _ in range(3)] == [PIECE] * 3

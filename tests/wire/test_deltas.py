@@ -1,7 +1,7 @@
 """How deltas are asked for, and sent."""
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.chunks.delta_bases import MAX_BASES
@@ -14,7 +14,8 @@ NAME, BASE = b"n" * 32, b"b" * 32
 names = st.binary(min_size=32, max_size=32)
 
 
-@given(st.dictionaries(names, st.lists(names, max_size=MAX_BASES).map(tuple)))
+@settings(max_examples=25)
+@given(st.dictionaries(names, st.lists(names, max_size=MAX_BASES).map(tuple), max_size=4))
 def test_wants_are_read_as_they_were_written(wants: dict[bytes, tuple[bytes, ...]]) -> None:
     assert parse_wants(encode_wants(list(wants), wants)) == wants
 

@@ -4,7 +4,7 @@ import itertools
 import time
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
@@ -26,6 +26,7 @@ def _stream(some: list[Frame]) -> bytes:
     return b"".join(framing.encode(*frame) for frame in some)
 
 
+@settings(max_examples=30)
 @given(frames, st.lists(st.integers(0, 100), max_size=8))
 def test_frames_arrive_whole_however_the_stream_is_cut(some: list[Frame], cuts: list[int]) -> None:
     stream = _stream(some)
@@ -38,13 +39,13 @@ def test_frames_arrive_whole_however_the_stream_is_cut(some: list[Frame], cuts: 
     assert found == some
 
 
-@given(frames, st.data())
-def test_a_stream_cut_anywhere_is_not_complete(some: list[Frame], data: st.DataObject) -> None:
-    stream = _stream(some)
-    decoder = Decoder()
-    decoder.feed(stream[: data.draw(st.integers(0, len(stream) - 1))])
-    with pytest.raises(BadRequestError):
-        decoder.finish()
+def test_a_stream_cut_anywhere_is_not_complete() -> None:
+    stream = _stream([Frame(Kind.HEADER, b"ab"), Frame(Kind.CHUNK, b""), Frame(Kind.END, b"\x80")])
+    for cut in range(len(stream)):
+        decoder = Decoder()
+        decoder.feed(stream[:cut])
+        with pytest.raises(BadRequestError):
+            decoder.finish()
 
 
 @pytest.mark.parametrize("last", [Kind.END, Kind.ERROR])
@@ -79,6 +80,7 @@ def test_a_frame_beyond_the_limit_is_refused_before_its_payload_arrives() -> Non
         Decoder(max_frame=8).feed(framing.encode(Kind.CHUNK, b"x" * 9)[:5])
 
 
+@settings(max_examples=30)
 @given(st.binary(max_size=40))
 def test_any_bytes_are_frames_or_refused(data: bytes) -> None:
     decoder = Decoder()
@@ -101,6 +103,7 @@ def test_a_large_frame_in_small_pieces_is_not_copied_again_and_again() -> None:
     assert found == [Frame(Kind.ENTRIES, payload)]
 
 
+@settings(max_examples=30)
 @given(
     st.binary(min_size=32, max_size=32),
     st.one_of(

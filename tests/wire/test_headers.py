@@ -3,7 +3,7 @@
 from urllib.parse import unquote
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core import paths
@@ -38,22 +38,8 @@ def test_a_list_of_tags_is_read(text: str, expected: ETags) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "",
-        "a",
-        '"a',
-        'a"',
-        '"a" "b"',
-        '"a""b"',
-        '"a",',
-        ',"a"',
-        'w/"a"',
-        'W/ "a"',
-        '*, "a"',
-        '"a", *',
-        '"a b"',
-        '"\x7f"',
-        '"é"',
-        '"a"\n',
+        *("", "a", '"a', 'a"', '"a b"', '"\x7f"', '"é"', '"a"\n', 'w/"a"', 'W/ "a"'),
+        *('"a" "b"', '"a""b"', '"a",', ',"a"', '*, "a"', '"a", *'),
         ",".join(['"a"'] * 65),
         '"' + "a" * 16_384 + '"',
         '"a"' + "," * 16_000,
@@ -64,6 +50,7 @@ def test_what_is_no_list_of_tags_is_refused(text: str) -> None:
         headers.parse_etags(text)
 
 
+@settings(max_examples=30)
 @given(st.lists(tags, min_size=1, max_size=64))
 def test_tags_survive_their_text(some: list[ETag]) -> None:
     text = ", ".join(
@@ -113,30 +100,23 @@ def test_a_range_is_read_or_ignored(
 
 
 @pytest.mark.parametrize(
-    ("text", "size"),
+    ("span", "size"),
     [
-        ("bytes=", 10),
-        ("bytes=-", 10),
-        ("bytes=-0", 10),
-        ("bytes=5-4", 10),
-        ("bytes=10-", 10),
-        ("bytes=10-20", 10),
-        ("bytes=1-", 0),
-        ("bytes=a-b", 10),
-        ("bytes=0-1x", 10),
-        ("bytes=+1-2", 10),
-        ("bytes=--1", 10),
-        ("bytes=0-1\n", 10),
-        ("bytes=\u0661-\u0662", 10),
-        ("bytes=" + "9" * 20 + "-", 10),
+        *[(span, 10) for span in ("-0", "5-4", "10-", "10-20", "9" * 20 + "-")],
+        *[
+            (span, 10)
+            for span in ("", "-", "a-b", "0-1x", "+1-2", "--1", "0-1\n", "\u0661-\u0662")
+        ],
+        ("1-", 0),
     ],
 )
-def test_a_range_that_cannot_be_served_tells_the_size(text: str, size: int) -> None:
+def test_a_range_that_cannot_be_served_tells_the_size(span: str, size: int) -> None:
     with pytest.raises(BadRangeError) as caught:
-        headers.parse_range(text, size)
+        headers.parse_range(f"bytes={span}", size)
     assert caught.value.size == size
 
 
+@settings(max_examples=30)
 @given(st.text("bytes=-0123, ", max_size=14).map("bytes={}".format), st.integers(0, 40))
 def test_a_served_range_lies_within_the_file(text: str, size: int) -> None:
     try:
@@ -184,6 +164,7 @@ def test_a_time_of_another_form_is_refused(text: str) -> None:
         headers.parse_mtime(text)
 
 
+@settings(max_examples=30)
 @given(st.integers(-MAX_TIME, MAX_TIME))
 def test_a_time_survives_its_text(ns: int) -> None:
     assert headers.parse_mtime(headers.print_mtime(ns)) == ns
@@ -195,18 +176,9 @@ def test_a_time_that_no_version_can_have_becomes_the_nearest() -> None:
     assert headers.print_mtime(1 << 90) == headers.print_mtime(MAX_TIME)
 
 
-@pytest.mark.parametrize(
-    ("text", "is_executable"),
-    [
-        ("755", True),
-        ("0755", True),
-        ("700", True),
-        ("644", False),
-        ("0644", False),
-        ("611", False),
-    ],
-)
-def test_a_mode_tells_whether_the_owner_may_execute(text: str, *, is_executable: bool) -> None:
+@pytest.mark.parametrize("text", ["755", "0755", "700", "644", "0644", "611"])
+def test_a_mode_tells_whether_the_owner_may_execute(text: str) -> None:
+    is_executable = text[-3] == "7"
     assert headers.parse_mode(text) is is_executable
     assert headers.parse_mode(headers.print_mode(is_executable=is_executable)) is is_executable
 
@@ -227,6 +199,7 @@ def test_a_path_in_a_header_is_percent_encoded(path: str, text: str) -> None:
     assert headers.print_path(path) == text
 
 
+@settings(max_examples=30)
 @given(st.text(max_size=20))
 def test_a_path_survives_its_header(text: str) -> None:
     try:

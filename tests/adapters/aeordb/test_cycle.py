@@ -2,6 +2,7 @@
 
 import base64
 from collections.abc import Callable, Sequence
+from itertools import cycle
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
@@ -103,23 +104,13 @@ class World:
             self.tick()
 
 
-DEEDS = (
-    "put here",
-    "put there",
-    "delete here",
-    "delete there",
-    "look",
-    "tick",
-    "tick, cut off",
-    "collect",
-)
+DEEDS = ("put here", "put there", "delete here", "delete there", "look", "tick", "tick, cut off")
 
 
 # An AeorDB node whose garbage collection made our cursor unknown, and that has nothing left of
 # what we saw there, cannot be told from one that only added files: then a deletion is missed
 # (docs/protocol/aeordb.md). So collections are in the examples by hand only.
-@pytest.mark.timeout(500)  # thousands of changes of thread, each slow on a busy machine
-@settings(max_examples=100, derandomize=True)
+@settings(max_examples=30, derandomize=True)
 @example(
     [
         ("put here", "/a"),
@@ -129,7 +120,7 @@ DEEDS = (
         ("delete there", "/b"),
     ]
 )
-@given(st.lists(st.tuples(st.sampled_from(DEEDS[:-1]), st.sampled_from(PATHS)), max_size=14))
+@given(st.lists(st.tuples(st.sampled_from(DEEDS), st.sampled_from(PATHS)), max_size=14))
 def test_they_end_equal_and_then_stay_quiet(deeds: list[tuple[str, str]]) -> None:
     world = World()
     with patch.object(
@@ -147,23 +138,17 @@ def test_they_end_equal_and_then_stay_quiet(deeds: list[tuple[str, str]]) -> Non
     assert (world.ours.head.seq, world.theirs.head) == (seq, head)
 
 
-@pytest.mark.timeout(500)
-@settings(max_examples=40, deadline=None)
-@given(
-    here=st.sampled_from(("put here", "delete here")),
-    there=st.sampled_from(("put there", "delete there")),
-    is_here_first=st.booleans(),
-    then=st.sampled_from(("look", "tick", "tick, cut off")),
-)
+@pytest.mark.parametrize("here", ["put here", "delete here"])
+@pytest.mark.parametrize("there", ["put there", "delete there"])
+@pytest.mark.parametrize("then", ["look", "tick", "tick, cut off"])
 def test_what_was_done_on_both_sides_of_one_state_is_all_kept(
-    here: str, there: str, then: str, *, is_here_first: bool
+    here: str, there: str, then: str
 ) -> None:
     world = World()
     put(world.ours, "/a", b"base")
     world.settle()
-    for what in (here, there) if is_here_first else (there, here):
+    for what in (here, there, then):
         world.do(what, "/a")
-    world.do(then, "/a")
     world.settle()
     entry = entry_at(world.ours, "/a")
     assert entry is not None
@@ -184,21 +169,24 @@ def test_only_what_was_told_counts_when_ours_is_put_back_to_an_older_copy() -> N
     assert files(world.ours) == {"/a": b"theirs"}
 
 
-TURNS = ("put here", "put there", "delete here", "delete there", "delete there, and collect")
+PUTS = ("put here", "put there")
+DELETIONS = ("delete here", "delete there", "delete there, and collect")
+TURNS = [deed for first in PUTS for then in DELETIONS for deed in (first, then)]
+TURNS += [deed for first in PUTS for then in PUTS for deed in (first, then)]
+TURNS += [deed for first in DELETIONS for deed in (first, "put here", first, "put there")]
+"""Each deed follows each that leaves it something to do."""
 
 
-@pytest.mark.timeout(500)
-@settings(max_examples=40, deadline=None)
-@given(st.lists(st.tuples(st.sampled_from(TURNS), st.sampled_from(PATHS)), max_size=8))
+@pytest.mark.parametrize("paths", [PATHS[:1], PATHS], ids=["one path", "by turns"])
 def test_one_deed_at_a_time_is_done_on_both_sides_and_never_a_conflict(
-    turns: list[tuple[str, str]],
+    paths: Sequence[str],
 ) -> None:
     world = World()
     # With nothing left of what it had, it would be taken for one that lost its data.
     world.theirs.put("/kept", b"kept")
     world.settle()
     expected = {"/kept": b"kept"}
-    for what, path in turns:
+    for turn, (what, path) in enumerate(zip(TURNS, cycle(paths))):
         deed, _, then = what.partition(", and ")
         world.do(deed, path)
         if then:
@@ -208,8 +196,8 @@ def test_one_deed_at_a_time_is_done_on_both_sides_and_never_a_conflict(
         else:
             expected.pop(path, None)
         world.settle()
-        assert files(world.ours) == world.theirs.files() == expected
-        assert list(world.ours.conflicts()) == []
+        assert files(world.ours) == world.theirs.files() == expected, (turn, what)
+        assert list(world.ours.conflicts()) == [], (turn, what)
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])

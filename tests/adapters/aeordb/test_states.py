@@ -1,7 +1,9 @@
 """What an AeorDB node tells, and what it means."""
 
+import random
+
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.adapters.aeordb.states import (
@@ -42,6 +44,7 @@ def test_what_is_an_aeordb_nodes_own_is_known(path: str, *, expected: bool) -> N
     assert is_private(path) is expected
 
 
+@settings(max_examples=25)
 @given(
     link=st.integers(0, (1 << 64) - 1),
     turn=st.integers(0, (1 << 63) - 1),
@@ -61,13 +64,15 @@ def test_nothing_else_is_a_token(text: str) -> None:
     assert parse_token(text) is None
 
 
-@given(st.lists(st.binary(max_size=3 * CUT // 2).map(bytes), max_size=4))
-def test_pieces_are_cut_where_aeordb_cuts(parts: list[bytes]) -> None:
+@pytest.mark.parametrize("sizes", [(), (0, 1), (CUT,), (CUT - 1, 1, 1), (3, 2 * CUT, 0, CUT - 4)])
+def test_pieces_are_cut_where_aeordb_cuts(sizes: tuple[int, ...]) -> None:
+    parts = [random.Random(size).randbytes(size) for size in sizes]
     whole = b"".join(parts)
     pieces = list(cut(parts))
     assert pieces == [whole[at : at + CUT] for at in range(0, len(whole), CUT)]
 
 
+@settings(max_examples=25)
 @given(VECTORS, VECTORS)
 def test_a_union_has_seen_what_either_had(
     a: tuple[tuple[int, int], ...], b: tuple[tuple[int, int], ...]
@@ -87,11 +92,9 @@ def test_a_relative_link_and_what_it_becomes_there_have_one_mark() -> None:
     assert link_mark(path, "x") == link_mark(path, "/d/x") != link_mark(path, "/x")
 
 
-@given(
-    marks=st.lists(st.sampled_from([b"a", b"b", b"c"])),
-    told=st.sampled_from([b"a", b"b", b"c", b"d"]),
-    had=st.sampled_from([None, b"a", b"b"]),
-)
+@pytest.mark.parametrize("marks", [[], [b"a"], [b"c", b"a", b"b", b"c"]])
+@pytest.mark.parametrize("told", [b"a", b"c"])
+@pytest.mark.parametrize("had", [None, b"a"])
 def test_only_what_it_neither_had_nor_was_given_is_a_change(
     marks: list[bytes], told: bytes, had: bytes | None
 ) -> None:

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire import framing
-from aeorsync.wire.framing import Codec, Kind
+from aeorsync.wire.framing import Codec, Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.conftest import Browser
 from tests.api.readers import read_frames
@@ -15,75 +15,57 @@ BODY = b"shrinks " * 10_000
 NAME = chunk_id(BODY)
 
 
-def chunk_frames(call: Browser, encoding: str, *names: bytes) -> tuple[bytes, str | None]:
-    """The body of an answer as it was sent, and how it was encoded."""
-    headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
-    headers["Accept-Encoding"] = encoding
+def chunk_frames(call: Browser, encoding: str, *names: bytes) -> tuple[list[Frame], str | None]:
+    """The frames of an answer, and how it was encoded before httpx undid that."""
+    headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, "Accept-Encoding": encoding}
     reply = call("POST", "/sync/chunks", content=b"".join(names), headers=headers)
-    assert reply.status_code == 200
-    # httpx has undone it; what is left tells what it was.
-    return reply.content, reply.headers.get("content-encoding")
-
-
-@pytest.mark.parametrize(
-    ("encoding", "codec", "told"),
-    [
-        ("*", Codec.ZSTD, None),
-        ("", Codec.RAW, None),
-        ("zstd", Codec.ZSTD, None),
-        ("gzip", Codec.RAW, "gzip"),
-        ("identity", Codec.RAW, None),
-        ("br", Codec.RAW, None),
-    ],
-)
-def test_chunks_go_out_as_they_are_stored_or_plain(
-    call: Browser, encoding: str, codec: Codec, told: str | None
-) -> None:
-    repository = call.here.node.repository
-    put(repository, "/a", BODY)
-    body, how = chunk_frames(call, encoding, NAME, b"\1" * 32)
-    assert how == told
     decoder = framing.Decoder()
-    frames = decoder.feed(body)
+    frames = decoder.feed(reply.content)
     decoder.finish()
-    [chunk] = [framing.parse_chunk(frame.payload) for frame in frames if frame.kind == Kind.CHUNK]
-    assert (chunk.id, chunk.codec, chunk.size) == (NAME, codec, len(BODY))
-    assert codec is Codec.ZSTD or chunk.stored == BODY
-    [missing] = [frame.payload for frame in frames if frame.kind == Kind.MISSING]
-    assert missing == b"\1" * 32
+    return frames, reply.headers.get("content-encoding")
+
+
+def test_chunks_go_out_as_they_are_stored_or_plain(call: Browser) -> None:
+    put(call.repository, "/a", BODY)
+    for encoding, codec in {"*": Codec.ZSTD, "": Codec.RAW, "gzip": Codec.RAW}.items():
+        frames, how = chunk_frames(call, encoding, NAME, b"\1" * 32)
+        assert how == ("gzip" if encoding == "gzip" else None)
+        [chunk] = [framing.parse_chunk(one.payload) for one in frames if one.kind == Kind.CHUNK]
+        assert (chunk.id, chunk.codec, chunk.size) == (NAME, codec, len(BODY)), encoding
+        assert codec is Codec.ZSTD or chunk.stored == BODY
+        assert [one.payload for one in frames if one.kind == Kind.MISSING] == [b"\1" * 32]
 
 
 def test_many_plain_chunks_come_whole_through_gzip(call: Browser) -> None:
-    repository = call.here.node.repository
     texts = [b"%d " % number * 2000 for number in range(300)]
     for text in texts:
-        repository.store_small(text)
-    body, _ = chunk_frames(call, "gzip", *map(chunk_id, texts))
-    decoder = framing.Decoder()
-    frames = [frame for frame in decoder.feed(body) if frame.kind == Kind.CHUNK]
-    decoder.finish()
-    assert [framing.parse_chunk(frame.payload).stored for frame in frames] == texts
+        call.repository.store_small(text)
+    frames, _ = chunk_frames(call, "gzip", *map(chunk_id, texts))
+    assert [
+        framing.parse_chunk(one.payload).stored for one in frames if one.kind == Kind.CHUNK
+    ] == texts
 
 
-def test_a_page_of_entries_is_compressed_when_gzip_is_asked_for(call: Browser) -> None:
-    put(call.here.node.repository, "/a", b"1")
-    headers = {"Accept": FRAMES_TYPE, "Accept-Encoding": "gzip"}
-    reply = call("POST", "/sync/diff", json={}, headers=headers)
+def test_who_asks_for_gzip_gets_entries_so_and_json_as_it_is(call: Browser) -> None:
+    put(call.repository, "/a", BODY)
+    gzip = {"Accept-Encoding": "gzip"}
+    reply = call("POST", "/sync/diff", json={}, headers={"Accept": FRAMES_TYPE, **gzip})
     assert reply.headers["content-encoding"] == "gzip"
     assert [key for key, _ in read_frames(reply.content)[1]] == [b"a"]
-
-
-def test_json_stays_as_it_is_whatever_is_accepted(call: Browser) -> None:
-    put(call.here.node.repository, "/a", BODY)
     for path, body in (("/sync/diff", {}), ("/sync/chunks", {"hashes": [NAME.hex()]})):
-        reply = call("POST", path, json=body, headers={"Accept-Encoding": "gzip"})
-        assert "content-encoding" not in reply.headers
+        assert "content-encoding" not in call("POST", path, json=body, headers=gzip).headers
+
+
+@pytest.mark.parametrize("excludes", [["["], ["/a"] * 101, "/a", [5]])
+def test_excludes_that_make_no_sense_are_refused(common: Browser, excludes: object) -> None:
+    asked = {"json": {"excludes": excludes}, "headers": {"Accept": FRAMES_TYPE}}
+    assert common.status("POST", "/sync/diff", **asked) in {400, 422}
 
 
 def test_what_is_excluded_is_not_told_in_frames_and_peers_hear_of_the_system(
     call: Browser,
 ) -> None:
-    repository = call.here.node.repository
+    repository = call.repository
     for path in ("/p/a", "/p/b.tmp", "/q/c"):
         put(repository, path, b"1")
     body = {"paths": ["/p/**"], "excludes": ["**/*.tmp"]}
@@ -98,10 +80,3 @@ def test_what_is_excluded_is_not_told_in_frames_and_peers_hear_of_the_system(
     reply = call("POST", "/sync/diff", json=later, headers=headers, token=token)
     assert [key for key, _ in read_frames(reply.content)[1]] == [b"p\0e"]
     assert header.root_hash == end.root_hash
-
-
-@pytest.mark.parametrize("excludes", [["["], ["/a"] * 101, "/a", [5]])
-def test_excludes_that_make_no_sense_are_refused(call: Browser, excludes: object) -> None:
-    headers = {"Accept": FRAMES_TYPE}
-    reply = call("POST", "/sync/diff", json={"excludes": excludes}, headers=headers)
-    assert reply.status_code in {400, 422}

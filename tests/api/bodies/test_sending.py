@@ -1,4 +1,4 @@
-"""A chunk that is damaged here reaches its reader all the same, if a peer has it."""
+"""Files go out in batches; a chunk that is damaged here reaches its reader if a peer has it."""
 
 import asyncio
 import random
@@ -8,14 +8,18 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from starlette.types import Message
 
+from aeorsync.api.bodies import sending
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import TreePath
+from aeorsync.errors import CorruptError
+from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
-from tests.api.conftest import Browser, NoMember, running
+from tests.api.conftest import Browser, NoMember, Start
 from tests.support.repositories import put
 
 pytestmark = pytest.mark.usefixtures("in_folder")
@@ -44,17 +48,15 @@ def helper() -> Helper:
 
 
 @pytest.fixture
-def call(loop: asyncio.Runner, tmp_path: Path, helper: Helper) -> Iterator[Browser]:
-    context = running(tmp_path, member=helper)
-    here = loop.run(context.__aenter__())
-    helper.repository = here.node.repository
-    put(here.node.repository, "/a", b"precious")
-    here.node.repository._store.flush()
+def call(start: Start, tmp_path: Path, helper: Helper) -> Browser:
+    """Has a file ``/a`` whose one chunk is damaged."""
+    call = start(member=helper)
+    helper.repository = call.repository
+    put(call.repository, "/a", b"precious")
+    call.repository._store.flush()
     pack = next((tmp_path / "packs").glob("*.pack"))
-    data = pack.read_bytes()
-    pack.write_bytes(data.replace(b"precious", b"precioux"))
-    yield Browser(loop, here)
-    loop.run(context.__aexit__(None, None, None))
+    pack.write_bytes(pack.read_bytes().replace(b"precious", b"precioux"))
+    return call
 
 
 def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
@@ -72,7 +74,7 @@ def test_a_reader_gets_the_right_bytes(call: Browser, helper: Helper) -> None:
     reply = call("GET", "/files/a")
     assert (reply.status_code, reply.content) == (200, b"precious")
     assert helper.asked == [{NAME}]
-    assert call("GET", "/files/a").content == b"precious"
+    assert call.read("/a") == b"precious"
     assert len(helper.asked) == 1
 
 
@@ -83,15 +85,16 @@ def test_without_help_it_is_an_error_that_says_what_was_tried(
     reply = call("GET", "/files/a")
     assert (reply.status_code, reply.json()["code"]) == (500, "CORRUPT")
     assert "no peer" in reply.json()["error"]
+    assert call.status("HEAD", "/files/a") == 200
     helper.holds = True
-    assert call("GET", "/files/a").content == b"precious"
+    assert call.read("/a") == b"precious"
 
 
 def test_help_that_does_not_help_is_not_asked_for_again_and_again(
     call: Browser, helper: Helper
 ) -> None:
     helper.repository = None
-    assert call("GET", "/files/a").status_code == 500
+    assert call.status("GET", "/files/a") == 500
     assert helper.asked == [{NAME}]
 
 
@@ -110,9 +113,9 @@ def test_a_peer_that_wants_what_is_held_starts_no_search(call: Browser, helper: 
 
 
 def test_a_deleted_file_is_restored_with_what_a_peer_holds(call: Browser) -> None:
-    assert call("DELETE", "/files/a").status_code == 200
-    assert call("POST", "/files/restore", json={"path": "/a"}).status_code == 200
-    assert call("GET", "/files/a").content == b"precious"
+    assert call.status("DELETE", "/files/a") == 200
+    assert call.status("POST", "/files/restore", json={"path": "/a"}) == 200
+    assert call.read("/a") == b"precious"
 
 
 def test_a_fetch_waits_for_the_peer_too(call: Browser, helper: Helper) -> None:
@@ -124,12 +127,12 @@ def test_a_fetch_waits_for_the_peer_too(call: Browser, helper: Helper) -> None:
 def test_changes_are_told_though_the_chunk_list_of_a_file_is_damaged_here(
     call: Browser, helper: Helper, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    repository = call.here.node.repository
+    repository = call.repository
     call("PUT", "/files/large", content=random.Random(1).randbytes(12 << 20))
     with repository.view() as view:
         content = view.sight(TreePath("/large")).winner.content
     assert content.depth
-    whole = call("POST", "/sync/diff", json={}).json()
+    whole = call.json("POST", "/sync/diff", json={})
     [found] = repository.stored_chunks([content.refs[:32]])
     piece = msgspec.structs.replace(found, data=bytes(found.data))
     for pack in (tmp_path / "packs").glob("*.pack"):
@@ -140,5 +143,57 @@ def test_changes_are_told_though_the_chunk_list_of_a_file_is_damaged_here(
         return bool(repository.take_in([piece]).created)
 
     monkeypatch.setattr(helper, "bring", bring)
-    assert call("POST", "/sync/diff", json={}).json() == whole
+    assert call.json("POST", "/sync/diff", json={}) == whole
     assert helper.asked == [{piece.id}]
+
+
+def send(call: Browser, read: sending.Read, sent: list[Message], *, leaves: bool) -> None:
+    """Send a file to a client that stays or leaves."""
+    source = sending.Pieces(read, 0, batch=10)
+    response = sending.FileResponse(200, [], source.gather(), source, call.here.node)
+
+    async def take(message: Message) -> None:
+        sent.append(message)
+        await asyncio.sleep(0)
+
+    async def receive() -> Message:
+        if not leaves:
+            await asyncio.Event().wait()
+        return {"type": "http.disconnect"}
+
+    call.run(response({"type": "http"}, receive, take))
+
+
+def test_damage_found_while_sending_breaks_the_answer_off(common: Browser) -> None:
+    def read(start: int) -> Iterator[bytes]:
+        yield from (b"x" * 10 for _ in range(start, 20, 10))
+        raise LostChunkError("a chunk is damaged", [b"x"])
+
+    sent: list[Message] = []
+    with pytest.raises(CorruptError):
+        send(common, read, sent, leaves=False)
+    assert sum(len(message.get("body", b"")) for message in sent) == 20
+    assert all(message["more_body"] for message in sent[1:])
+
+
+def test_nothing_more_is_read_for_a_client_that_has_gone(common: Browser) -> None:
+    pieces = (b"x" * 10 for _ in range(100))
+    send(common, lambda _: (piece for piece in pieces), [], leaves=True)
+    assert len([*pieces]) > 95
+
+
+def test_what_follows_a_chunk_that_was_lost_comes_in_its_place_once_it_is_back() -> None:
+    data, lost = bytes(range(100)), {74}
+
+    def read(start: int) -> Iterator[bytes]:
+        for at in range(start, len(data), 10):
+            if at in lost:
+                raise LostChunkError("a chunk is lost", [b"x"])
+            yield data[at : at + 10]
+
+    source = sending.Pieces(read, 4)
+    got = source.gather()
+    with pytest.raises(LostChunkError):
+        source.gather()
+    lost.clear()
+    assert got + b"".join(iter(source.gather, b"")) == data[4:]

@@ -9,7 +9,7 @@ from aeorsync.api.state.chosen_paths import LIFE_S, MAX_HELD, MAX_OWN, ChosenPat
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
-from tests.api.files.test_listing import fill
+from tests.api.asking import fill
 
 LARGE = ["/" + "x" * (MAX_OWN * 9 // 10)]
 

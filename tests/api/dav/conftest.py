@@ -12,6 +12,8 @@ from tests.api.conftest import Browser
 
 DAV = "{DAV:}"
 Rows = dict[str, dict[str, ET.Element]]
+LOCK = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype>
+<owner><href>Ada</href></owner></lockinfo>"""
 
 
 def rows(reply: httpx.Response, status: str = "200") -> Rows:
@@ -27,17 +29,26 @@ def rows(reply: httpx.Response, status: str = "200") -> Rows:
     return found
 
 
+def conflicts(call: Browser) -> list[str]:
+    return [one["path"] for one in call.json("GET", "/sync/conflicts")["items"]]
+
+
 Dav = Callable[..., httpx.Response]
 
 
 @pytest.fixture
 def dav(call: Browser) -> Dav:
-    """``dav("PUT", "/a.txt", b"text", if_match="x")``; ``agent`` and ``token`` say who asks."""
+    """``dav("PUT", "/a.txt", b"text", if_match="x")``; ``agent`` and ``token`` say who asks.
+
+    ``holds`` is the token of a lock, or another condition of the header If.
+    """
 
     def ask(method: str, path: str, body: bytes | str = b"", **fields: Any) -> httpx.Response:
         token = fields.pop("token", None)
         agent = fields.pop("agent", "test")
         headers = {name.replace("_", "-"): str(text) for name, text in fields.items()}
+        if "holds" in headers:
+            headers["if"] = f"({headers.pop('holds')})"
         if "destination" in headers:
             headers["destination"] = f"http://node/dav{headers['destination']}"
         headers["user-agent"] = agent

@@ -2,16 +2,13 @@
 
 from asyncio import Runner
 from pathlib import Path
-from typing import cast
 
 import pytest
 
 from aeorsync.api.dav import locks
-from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import EACH_STORE, Browser, MakeNode
-from tests.api.dav.conftest import DAV, Dav, rows
-from tests.api.dav.test_changes import LOCK, text_of
-from tests.support.clock import FakeClock
+from tests.api.asking import later
+from tests.api.conftest import EACH_STORE, Browser, browsing
+from tests.api.dav.conftest import DAV, LOCK, Dav, rows
 
 SHARED = LOCK.replace("exclusive", "shared")
 
@@ -27,16 +24,16 @@ def test_a_lock_keeps_others_out_until_it_is_ended(dav: Dav) -> None:
     assert dav("MOVE", "/a", destination="/b").status_code == 423
     assert dav("LOCK", "/a", LOCK).status_code == 423
     assert dav("GET", "/a").content == b"1"
-    assert dav("PUT", "/a", b"2", **{"if": f"({token})"}).status_code == 204
+    assert dav("PUT", "/a", b"2", holds=token).status_code == 204
     assert dav("UNLOCK", "/a", lock_token=token).status_code == 204
     assert dav("UNLOCK", "/a", lock_token=token).status_code == 409
-    assert dav("PUT", "/a", b"3", **{"if": f"({token})"}).status_code == 412
+    assert dav("PUT", "/a", b"3", holds=token).status_code == 412
     assert dav("PUT", "/a", b"3").status_code == 204
 
 
 def test_a_lock_where_nothing_is_makes_an_empty_file(call: Browser, dav: Dav) -> None:
     reply = dav("LOCK", "/a", LOCK)
-    assert (reply.status_code, text_of(call, "/a")) == (201, b"")
+    assert (reply.status_code, call.read("/a")) == (201, b"")
     assert dav("LOCK", "/d/a", LOCK).status_code == 409
     dav("MKCOL", "/d")
     assert dav("PUT", "/d/a", b"1").status_code == 201
@@ -62,38 +59,36 @@ def test_shared_locks_stand_beside_one_another(dav: Dav) -> None:
     assert dav("LOCK", "/a", SHARED).status_code == 200
     assert dav("LOCK", "/a", LOCK).status_code == 423
     assert dav("PUT", "/a", b"2").status_code == 423
-    assert dav("PUT", "/a", b"2", **{"if": f"({first})"}).status_code == 204
+    assert dav("PUT", "/a", b"2", holds=first).status_code == 204
 
 
 def test_the_lock_of_another_key_is_no_key_to_it(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     token = dav("LOCK", "/a", LOCK).headers["lock-token"]
     other, _ = call.here.make_key()
-    assert dav("PUT", "/a", b"2", token=other, **{"if": f"({token})"}).status_code == 423
+    assert dav("PUT", "/a", b"2", token=other, holds=token).status_code == 423
     assert dav("UNLOCK", "/a", lock_token=token, token=other).status_code == 403
 
 
 def test_a_lock_ends_by_itself_and_is_good_until_somebody_else_writes(
     call: Browser, dav: Dav
 ) -> None:
-    clock = cast("FakeClock", call.here.node.wall)
     dav("PUT", "/a", b"1")
     long = "Infinite, Second-4100000000"
     token = dav("LOCK", "/a", LOCK, timeout=long).headers["lock-token"]
-    clock.now += 3_590_000
+    later(call, 3590)
     assert dav("PUT", "/a", b"2").status_code == 423
-    assert dav("LOCK", "/a", **{"if": f"({token})"}).status_code == 200
-    clock.now += 3_590_000
+    assert dav("LOCK", "/a", holds=token).status_code == 200
+    later(call, 3590)
     assert dav("PUT", "/a", b"2").status_code == 423
-    clock.now += 20_000
-    assert dav("PUT", "/a", b"2", **{"if": f"({token})"}).status_code == 204
+    later(call, 20)
+    assert dav("PUT", "/a", b"2", holds=token).status_code == 204
     assert dav("PUT", "/a", b"Ada's", agent="Ada").status_code == 204
-    assert dav("PUT", "/a", b"3", **{"if": f"({token})"}).status_code == 412
-    assert text_of(call, "/a") == b"Ada's"
+    assert dav("PUT", "/a", b"3", holds=token).status_code == 412
+    assert call.read("/a") == b"Ada's"
 
 
 def test_who_asks_is_told_of_locks(dav: Dav) -> None:
-    dav("PUT", "/a", b"1")
     token = dav("LOCK", "/a", LOCK).headers["lock-token"]
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
     told = rows(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][f"{DAV}lockdiscovery"]
@@ -105,32 +100,20 @@ def test_who_asks_is_told_of_locks(dav: Dav) -> None:
 
 
 @EACH_STORE
-def test_a_lock_survives_a_restart_and_goes_with_its_file(
-    loop: Runner, make_node: MakeNode, tmp_path: Path
-) -> None:
-    async def all_of_it() -> list[int]:
-        async with make_node(tmp_path) as here:
-            await here.client().put("/dav/a", content=b"1")
-            reply = await here.client().request("LOCK", "/dav/a", content=LOCK)
-            headers = {"if": f"({reply.headers['lock-token']})"}
-        async with make_node(tmp_path) as here:
-            replies = [
-                await here.client().put("/dav/a", content=b"2"),
-                await here.client().delete("/dav/a", headers=headers),
-                await here.client().put("/dav/a", content=b"3"),
-            ]
-        return [reply.status_code for reply in replies]
-
-    assert loop.run(all_of_it()) == [423, 204, 201]
+def test_a_lock_survives_a_restart_and_goes_with_its_file(loop: Runner, tmp_path: Path) -> None:
+    with browsing(loop, tmp_path) as call:
+        token = call("LOCK", "/dav/a", content=LOCK).headers["lock-token"]
+    with browsing(loop, tmp_path) as call:
+        assert call.status("PUT", "/dav/a", content=b"2") == 423
+        assert call.status("DELETE", "/dav/a", headers={"if": f"({token})"}) == 204
+        assert call.status("PUT", "/dav/a", content=b"3") == 201
 
 
 def test_a_lock_tells_nobody_of_a_hidden_file(call: Browser, dav: Dav) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/secret", b"1")
     dav("LOCK", "/d/secret", LOCK)
-    key, _ = call.here.make_key(
-        rules=(KeyRule("/d/secret", "--------"), KeyRule("/d{,/**}", "crudl---"))
-    )
+    key = call.here.key(("/d/secret", "--------"), ("/d{,/**}", "crudl---"))
     for reply in (dav("DELETE", "/d", token=key), dav("LOCK", "/d", LOCK, token=key)):
         assert (reply.status_code, "secret" in reply.text) == (423, False)
 
@@ -139,9 +122,8 @@ def test_ended_locks_leave_room_for_new_ones(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "MAX_LOCKS", 2)
-    clock = cast("FakeClock", call.here.node.wall)
     assert [dav("LOCK", path, LOCK).status_code for path in ("/a", "/b", "/c")] == [201, 201, 507]
-    clock.now += 3_601_000
+    later(call, 3601)
     assert dav("LOCK", "/c", LOCK).status_code == 201
 
 

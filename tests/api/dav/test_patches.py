@@ -3,6 +3,7 @@
 import pytest
 
 from aeorsync.api.dav import properties
+from tests.api.asking import put
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, rows
 
@@ -43,7 +44,7 @@ def test_a_file_made_anew_by_others_has_no_old_notes(call: Browser, dav: Dav) ->
     dav("PROPPATCH", "/a", update("<x:color>red</x:color>"))
     call("DELETE", "/files/a")
     call.here.node.wall.now += 1
-    call("PUT", "/files/a", content=b"2")
+    put(call, "/a", b"2")
     assert color(dav, "/a") is None
 
 
@@ -75,10 +76,11 @@ def test_the_date_of_a_file_or_folder_is_set_under_each_of_its_names(
     found = rows(dav("PROPFIND", "/d/", depth=1))
     dates = {one[f"{DAV}getlastmodified"].text for one in found.values()}
     assert dates == {DATE}
-    assert call("GET", "/sync/conflicts").json()["items"] == []
+    assert call.json("GET", "/sync/conflicts")["items"] == []
 
 
-def test_a_date_that_is_none_is_refused(dav: Dav) -> None:
+def test_what_is_not_there_and_a_date_that_is_none_are_refused(dav: Dav) -> None:
+    assert dav("PROPPATCH", "/a", update("<x:color>red</x:color>")).status_code == 404
     dav("PUT", "/a", b"1")
     reply = dav("PROPPATCH", "/a", update("<lastmodified>yesterday</lastmodified>"))
     assert set(rows(reply, "409")["/dav/a"]) == {f"{DAV}lastmodified"}
@@ -100,7 +102,3 @@ def test_a_folder_is_made_with_its_properties(dav: Dav) -> None:
         <color xmlns="urn:x">red</color></prop></set></mkcol>"""
     assert dav("MKCOL", "/d", body).status_code == 201
     assert color(dav, "/d/") == "red"
-
-
-def test_what_is_not_there_has_no_properties(dav: Dav) -> None:
-    assert dav("PROPPATCH", "/a", update("<x:color>red</x:color>")).status_code == 404

@@ -4,14 +4,15 @@ These programs were not at hand. Their requests are known from their sources, fr
 and from what other servers had trouble with.
 """
 
+from collections.abc import AsyncIterator
 from typing import Any
 
 import httpx
 import pytest
 
+from tests.api.asking import listed, put
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, Dav, rows
-from tests.api.dav.test_changes import LOCK, conflicts, text_of
+from tests.api.dav.conftest import DAV, LOCK, Dav, conflicts, rows
 
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/23.1.0 (x86_64)"
@@ -44,32 +45,26 @@ def explorer_copies(explorer: Program, path: str, text: bytes) -> None:
     explorer(404, "PROPFIND", path, depth=0)
     explorer(201, "PUT", path, b"")
     token = explorer(200, "LOCK", path, LOCK, timeout="Second-3600").headers["lock-token"]
-    shown = {"if": f"({token})"}
-    assert "200 OK" in explorer(207, "PROPPATCH", path, TIMES, **shown).text
+    assert "200 OK" in explorer(207, "PROPPATCH", path, TIMES, holds=token).text
     explorer(200, "HEAD", path)
-    explorer(204, "PUT", path, text, **shown)
-    explorer(207, "PROPPATCH", path, TIMES, **shown)
+    explorer(204, "PUT", path, text, holds=token)
+    explorer(207, "PROPPATCH", path, TIMES, holds=token)
     explorer(204, "UNLOCK", path, lock_token=token)
 
 
-def test_explorer_copies_a_file_onto_a_drive(call: Browser, dav: Dav) -> None:
+def test_explorer_copies_makes_renames_and_deletes(call: Browser, dav: Dav) -> None:
     explorer = Program(dav, EXPLORER)
     explorer(207, "PROPFIND", "/", depth=0)
-    explorer_copies(explorer, "/report.docx", b"text")
-    assert text_of(call, "/report.docx") == b"text"
-    date = explorer(200, "GET", "/report.docx").headers["last-modified"]
-    assert (date, conflicts(call)) == ("Tue, 14 Nov 2023 22:13:20 GMT", [])
-
-
-def test_explorer_makes_renames_and_deletes(call: Browser, dav: Dav) -> None:
-    explorer = Program(dav, EXPLORER)
     explorer(201, "MKCOL", "/New folder")
     explorer(207, "PROPPATCH", "/New folder", TIMES)
     explorer(201, "MOVE", "/New%20folder", destination="/Photos", overwrite="F")
     explorer_copies(explorer, "/Photos/a.jpg", b"a")
+    reply = explorer(200, "GET", "/Photos/a.jpg")
+    assert reply.headers["last-modified"] == "Tue, 14 Nov 2023 22:13:20 GMT"
+    assert (reply.content, conflicts(call)) == (b"a", [])
     explorer(412, "MOVE", "/Photos/a.jpg", destination="/Photos", overwrite="F")
     explorer(204, "DELETE", "/Photos")
-    assert call("GET", "/files").json()["items"] == []
+    assert listed(call) == []
 
 
 @pytest.mark.parametrize("has_colleague", [False, True])
@@ -79,14 +74,17 @@ def test_word_saves_a_document_on_a_drive(call: Browser, dav: Dav, *, has_collea
     word(200, "GET", "/doc.docx")
     explorer_copies(word, "/~$doc.docx", b"Ada")
     if has_colleague:
-        call("PUT", "/files/doc.docx", content=b"Bob's")
+        put(call, "/doc.docx", b"Bob's")
     explorer_copies(word, "/1A2B3C.tmp", b"second")
     word(201, "MOVE", "/doc.docx", destination="/4D5E6F.tmp", overwrite="F")
     word(201, "MOVE", "/1A2B3C.tmp", destination="/doc.docx", overwrite="F")
     word(204, "DELETE", "/4D5E6F.tmp")
     word(204, "DELETE", "/~$doc.docx")
-    assert text_of(call, "/doc.docx") == b"second"
-    assert text_of(call, "/4D5E6F.tmp") == (b"Bob's" if has_colleague else None)
+    assert call.read("/doc.docx") == b"second"
+    assert call.read("/4D5E6F.tmp") == (b"Bob's" if has_colleague else None)
+    if has_colleague:  # who insists means it
+        word(204, "DELETE", "/4D5E6F.tmp")
+        assert call.read("/4D5E6F.tmp") is None
 
 
 def test_office_opens_and_saves_an_address(call: Browser, dav: Dav) -> None:
@@ -98,10 +96,10 @@ def test_office_opens_and_saves_an_address(call: Browser, dav: Dav) -> None:
     office(200, "HEAD", "/doc.docx")
     token = office(200, "LOCK", "/doc.docx", LOCK, timeout="Second-3600").headers["lock-token"]
     office(200, "GET", "/doc.docx")
-    office(200, "LOCK", "/doc.docx", timeout="Second-3600", **{"if": f"({token})"})
-    office(204, "PUT", "/doc.docx", b"second", **{"if": f"({token})"})
+    office(200, "LOCK", "/doc.docx", timeout="Second-3600", holds=token)
+    office(204, "PUT", "/doc.docx", b"second", holds=token)
     office(204, "UNLOCK", "/doc.docx", lock_token=token)
-    assert (text_of(call, "/doc.docx"), conflicts(call)) == (b"second", [])
+    assert (call.read("/doc.docx"), conflicts(call)) == (b"second", [])
 
 
 def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
@@ -115,26 +113,20 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
         token = finder(200, "LOCK", path, LOCK, timeout="Second-600").headers["lock-token"]
         shown = {"if": f"({token})"}
         finder(200, "GET", path)
-        in_chunks = iter([text[:1], text[1:]])
-        reply = call(
-            "PUT",
-            f"/dav{path}",
-            content=_pieces(in_chunks),
-            headers={"user-agent": FINDER, "x-expected-entity-length": str(len(text)), **shown},
-        )
-        assert reply.status_code == 204
+        fields = {"user-agent": FINDER, "x-expected-entity-length": str(len(text)), **shown}
+        assert call.status("PUT", f"/dav{path}", content=_pieces(text), headers=fields) == 204
         size = rows(finder(207, "PROPFIND", path, depth=0))[f"/dav{path}"]
         assert size[f"{DAV}getcontentlength"].text == str(len(text))
         finder(204, "UNLOCK", path, lock_token=token)
     finder(201, "MKCOL", "/untitled folder/")
     finder(201, "MOVE", "/untitled folder/", destination="/Letters")
     finder(201, "MOVE", "/note.txt", destination="/Letters/note.txt")
-    assert (text_of(call, "/Letters/note.txt"), conflicts(call)) == (b"text", [])
+    assert (call.read("/Letters/note.txt"), conflicts(call)) == (b"text", [])
 
 
-async def _pieces(pieces: Any) -> Any:
-    for piece in pieces:
-        yield piece
+async def _pieces(text: bytes) -> AsyncIterator[bytes]:
+    yield text[:1]
+    yield text[1:]
 
 
 def test_finder_reads_again_what_another_file_replaced(call: Browser, dav: Dav) -> None:
@@ -154,16 +146,16 @@ def test_libreoffice_looks_at_the_folder_before_it_saves(dav: Dav) -> None:
     for method in ("HEAD", "GET"):
         for path in ("/letters", "/letters/"):
             office(200, method, path)
-    office(204, "PUT", "/letters/a.odt", b"second", **{"if": f"({token})"})
+    office(204, "PUT", "/letters/a.odt", b"second", holds=token)
 
 
 def test_davfs2_makes_a_file_by_its_lock_and_writes_what_it_knows(dav: Dav) -> None:
     davfs = Program(dav, "davfs2/1.6.1 neon/0.32.5")
     token = davfs(201, "LOCK", "/a", LOCK).headers["lock-token"]
     tag = davfs(200, "HEAD", "/a").headers["etag"]
-    reply = davfs(204, "PUT", "/a", b"1", if_match=tag, **{"if": f"({token})"})
+    reply = davfs(204, "PUT", "/a", b"1", if_match=tag, holds=token)
     runs = """<propertyupdate xmlns="DAV:"><set><prop>
         <executable xmlns="http://apache.org/dav/props/">T</executable></prop></set></propertyupdate>"""
-    davfs(207, "PROPPATCH", "/a", runs, **{"if": f"({token})"})
-    davfs(204, "PUT", "/a", b"2", if_match=reply.headers["etag"], **{"if": f"({token})"})
+    davfs(207, "PROPPATCH", "/a", runs, holds=token)
+    davfs(204, "PUT", "/a", b"2", if_match=reply.headers["etag"], holds=token)
     davfs(204, "UNLOCK", "/a", lock_token=token)

@@ -1,19 +1,14 @@
 """Listing and reading, as WebDAV clients do."""
 
-from base64 import b64encode
 from datetime import UTC, datetime
 
 import pytest
 
 from aeorsync.api.dav import reading
 from aeorsync.core.auth.api_keys import KeyRule
+from tests.api.asking import basic, fill
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, rows
-
-
-def fill(call: Browser, *paths: str) -> None:
-    for path in paths:
-        assert call("PUT", f"/files{path}", content=path.encode()).status_code == 201
 
 
 def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Dav) -> None:
@@ -40,24 +35,25 @@ def test_a_listing_tells_what_clients_show(call: Browser, dav: Dav) -> None:
     assert [one.tag for one in found["/dav/d/e/"][f"{DAV}resourcetype"]] == [f"{DAV}collection"]
 
 
-def test_depth_says_how_much_is_listed(call: Browser, dav: Dav) -> None:
-    fill(call, "/a", "/d/b", "/d/e/c", "/x")
-    assert set(rows(dav("PROPFIND", "/", depth=0))) == {"/dav/"}
-    everything = ["/dav/", "/dav/a", "/dav/d/", "/dav/d/b", "/dav/d/e/", "/dav/d/e/c", "/dav/x"]
-    assert list(rows(dav("PROPFIND", "/"))) == everything
-    assert list(rows(dav("PROPFIND", "/", depth="infinity"))) == everything
-    assert dav("PROPFIND", "/", depth=2).status_code == 400
-
-
-@pytest.mark.parametrize("size", [1, 2, 3])
-def test_a_long_listing_has_every_name_once(
-    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch, size: int
+def test_a_listing_has_every_name_once_as_deep_as_asked(
+    call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reading, "_ROWS", size)
     fill(call, "/a", "/d/b", "/d/e/c", "/d/e/f/g", "/d/h", "/x")
-    deep = ["a", "d/", "d/b", "d/e/", "d/e/c", "d/e/f/", "d/e/f/g", "d/h", "x"]
-    assert list(rows(dav("PROPFIND", "/"))) == ["/dav/", *(f"/dav/{one}" for one in deep)]
-    assert list(rows(dav("PROPFIND", "/", depth=1))) == ["/dav/", "/dav/a", "/dav/d/", "/dav/x"]
+    deep = ["", "a", "d/", "d/b", "d/e/", "d/e/c", "d/e/f/", "d/e/f/g", "d/h", "x"]
+    for at_once in (100, 1, 2, 3):
+        monkeypatch.setattr(reading, "_ROWS", at_once)
+        assert list(rows(dav("PROPFIND", "/"))) == [f"/dav/{one}" for one in deep], at_once
+        assert list(rows(dav("PROPFIND", "/", depth=1))) == [
+            "/dav/",
+            "/dav/a",
+            "/dav/d/",
+            "/dav/x",
+        ]
+    assert len(rows(dav("PROPFIND", "/", depth="infinity"))) == len(deep)
+    assert set(rows(dav("PROPFIND", "/", depth=0))) == {"/dav/"}
+    assert dav("PROPFIND", "/", depth=2).status_code == 400
+    for method in ("PROPFIND", "GET", "HEAD"):
+        assert dav(method, "/nothing").status_code == 404
 
 
 def test_what_is_asked_for_by_name_is_found_or_missing(call: Browser, dav: Dav) -> None:
@@ -81,11 +77,6 @@ def test_a_folder_tells_how_much_room_there_is(dav: Dav) -> None:
     assert f"{DAV}quota" in found
 
 
-def test_what_is_missing_is_a_plain_404(dav: Dav) -> None:
-    for method in ("PROPFIND", "GET", "HEAD"):
-        assert dav(method, "/nothing").status_code == 404
-
-
 @pytest.mark.parametrize(
     "body",
     [
@@ -101,8 +92,8 @@ def test_what_is_missing_is_a_plain_404(dav: Dav) -> None:
         f'<propfind xmlns="DAV:"><prop><{"a" * 20_000}/></prop></propfind>',
     ],
 )
-def test_a_question_that_is_none_is_refused(dav: Dav, body: str) -> None:
-    assert dav("PROPFIND", "/", body).status_code == 400
+def test_a_question_that_is_none_is_refused(common: Browser, body: str) -> None:
+    assert common.status("PROPFIND", "/dav/", content=body) == 400
 
 
 def test_a_file_is_read_whole_in_part_and_not_again(call: Browser, dav: Dav) -> None:
@@ -118,23 +109,14 @@ def test_a_file_is_read_whole_in_part_and_not_again(call: Browser, dav: Dav) -> 
     assert dav("HEAD", "/a").headers["content-length"] == "10"
 
 
-def test_an_older_file_in_place_of_a_newer_one_is_read_again(call: Browser, dav: Dav) -> None:
-    call("PUT", "/files/a", content=b"new", headers={"x-aeorsync-mtime": "1700000000000"})
-    date = dav("GET", "/a").headers["last-modified"]
-    call("PUT", "/files/a", content=b"old", headers={"x-aeorsync-mtime": "1600000000000"})
-    assert dav("GET", "/a", if_modified_since=date).content == b"old"
-
-
 def test_symlinks_are_what_they_lead_to(call: Browser, dav: Dav) -> None:
     fill(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
         call("PUT", f"/links/{name}", json={"target": target})
     found = rows(dav("PROPFIND", "/", depth=1))
     assert set(found) == {"/dav/", "/dav/b", "/dav/real/", "/dav/to_file", "/dav/to_folder/"}
-    assert set(rows(dav("PROPFIND", "/to_folder", depth=1))) == {
-        "/dav/to_folder/",
-        "/dav/to_folder/a",
-    }
+    inside = rows(dav("PROPFIND", "/to_folder", depth=1))
+    assert set(inside) == {"/dav/to_folder/", "/dav/to_folder/a"}
     assert dav("GET", "/to_folder/a").content == b"/real/a"
     assert dav("GET", "/to_file").content == b"/b"
 
@@ -163,15 +145,13 @@ def test_everybody_is_asked_for_a_password_and_nothing_else(call: Browser, dav: 
         assert reply.status_code == 401
         assert reply.headers["www-authenticate"] == 'Basic realm="aeorsync"'
     key, _ = call.here.make_key()
-    client = call.here.client("", authorization=f"Basic {_basic(key)}")
-    assert call.run(client.request("PROPFIND", "/dav/")).status_code == 207
+    assert call.status("PROPFIND", "/dav/", headers=basic(key)) == 207
 
 
-def _basic(key: str) -> str:
-    return b64encode(f"anybody:{key}".encode()).decode()
-
-
-def test_windows_is_greeted_at_the_root_of_the_host(call: Browser) -> None:
+def test_the_methods_are_told_and_windows_is_greeted_at_the_root_too(call: Browser) -> None:
+    told = call("OPTIONS", "/dav/").headers
+    assert told["dav"].startswith("1, 2, 3,")
+    assert {"PROPFIND", "LOCK", "MOVE"} <= set(told["allow"].split(", "))
     for agent in ("Microsoft-WebDAV-MiniRedir/10.0.19045", "DavClnt"):
         reply = call("OPTIONS", "/", token="", headers={"user-agent": agent})
         assert (reply.status_code, reply.headers["dav"][:7]) == (200, "1, 2, 3")
@@ -179,9 +159,3 @@ def test_windows_is_greeted_at_the_root_of_the_host(call: Browser) -> None:
     reply = call("OPTIONS", "/", token="", headers={"user-agent": "gvfs/1.50"})
     assert reply.status_code == 200
     assert "dav" not in reply.headers
-
-
-def test_the_methods_are_told(dav: Dav) -> None:
-    reply = dav("OPTIONS", "/")
-    assert reply.headers["dav"].startswith("1, 2, 3,")
-    assert {"PROPFIND", "LOCK", "MOVE"} <= set(reply.headers["allow"].split(", "))

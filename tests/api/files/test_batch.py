@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from aeorsync.wire import limits
+from tests.api.asking import fill, listed
 from tests.api.conftest import Browser
 
 
@@ -13,13 +14,8 @@ def statuses(call: Browser, *changes: dict[str, Any]) -> list[int]:
     return [one["status"] for one in reply.raise_for_status().json()["results"]]
 
 
-def paths(call: Browser) -> list[str]:
-    return sorted(one["path"] for one in call("GET", "/files?depth=-1").json()["items"])
-
-
 def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
-    for path in ("a", "b", "c", "d/e", "f/g"):
-        call("PUT", f"/files/{path}", content=path.encode())
+    fill(call, "/a", "/b", "/c", "/d/e", "/f/g")
     assert statuses(
         call,
         {"op": "delete", "path": "/a"},
@@ -29,10 +25,10 @@ def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
         {"op": "move", "path": "/b", "to": "/d/e"},
         {"op": "move", "path": "/c", "to": "/new/c"},
     ) == [200, 404, 400, 200, 409, 200]
-    assert paths(call) == ["/b", "/d/e", "/new/c"]
+    assert listed(call, depth=-1) == ["/b", "/new/c", "/d/e"]
     restores = ({"op": "restore", "path": path} for path in ("/a", "/never"))
     assert statuses(call, *restores) == [200, 404]
-    assert call("GET", "/files/a").content == b"a"
+    assert call.read("/a") == b"/a"
 
 
 @pytest.mark.parametrize(
@@ -46,9 +42,7 @@ def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
     ],
 )
 def test_a_batch_that_makes_no_sense_changes_nothing(
-    call: Browser, others: list[dict[str, Any]], status: int
+    still: Browser, others: list[dict[str, Any]], status: int
 ) -> None:
-    call("PUT", "/files/a", content=b"a")
     changes = [{"op": "delete", "path": "/a"}, *others]
-    assert call("POST", "/files/batch", json={"changes": changes}).status_code == status
-    assert paths(call) == ["/a"]
+    assert still.status("POST", "/files/batch", json={"changes": changes}) == status

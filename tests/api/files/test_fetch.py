@@ -8,14 +8,10 @@ import pytest
 from httpx import Response
 
 from aeorsync.wire import limits
+from tests.api.asking import put
 from tests.api.conftest import Browser
 
 TEXT = "one\ntwo\nthré\nfour"
-
-
-def fill(call: Browser, **files: bytes) -> None:
-    for name, data in files.items():
-        assert call("PUT", f"/files/d/{name}", content=data).status_code == 201
 
 
 def fetch(call: Browser, *items: dict[str, Any], **fields: Any) -> Response:
@@ -30,47 +26,31 @@ def one(call: Browser, item: dict[str, Any]) -> dict[str, Any]:
 
 
 def test_paths_give_an_object_of_files_by_their_paths(call: Browser) -> None:
-    fill(call, a=TEXT.encode(), b=b"")
-    head = {"X-AeorSync-Mtime": "1700000000123"}
-    stored = call("PUT", "/files/d/a", content=TEXT.encode(), headers=head).json()
-    found = call("POST", "/files/fetch", json={"paths": ["/d/a", "d/b"]}).json()
+    put(call, "/d/b", b"")
+    stored = put(call, "/d/a", TEXT.encode(), mtime="1700000000123").json()
+    found = call.json("POST", "/files/fetch", json={"paths": ["/d/a", "d/b"]})
     assert list(found) == ["/d/a", "d/b"]
-    assert found["/d/a"] == {
-        "path": "/d/a",
-        "name": "a",
-        "content": TEXT,
-        "lossy": False,
-        "mtime": 1700000000123,
-        **{
-            name: stored[name]
-            for name in (
-                "size",
-                "created_at",
-                "updated_at",
-                "content_type",
-                "content_hash",
-                "etag",
-            )
-        },
-    }
+    same = ("path", "size", "created_at", "updated_at", "content_type", "content_hash", "etag")
+    own = {"name": "a", "content": TEXT, "lossy": False, "mtime": 1700000000123}
+    assert found["/d/a"] == own | {name: stored[name] for name in same}
     assert (found["d/b"]["path"], found["d/b"]["content"]) == ("/d/b", "")
-    assert call("POST", "/files/fetch", json={"paths": []}).json() == {}
+    assert call.json("POST", "/files/fetch", json={"paths": []}) == {}
 
 
-def test_items_say_what_they_are(call: Browser) -> None:
-    fill(call, a=TEXT.encode())
-    found = one(call, {"path": "/d/a", "id": 7})
-    assert found["id"] == 7
-    assert found["content"] == TEXT
+def test_items_say_what_they_are_and_how_much_of_it(call: Browser) -> None:
+    stored = put(call, "/a", TEXT.encode()).json()
+    found = one(call, {"path": "/a", "id": 7, "content_hash": stored["content_hash"]})
+    assert (found["id"], found["content"], found["truncated"]) == (7, TEXT, False)
     assert found["range"] == {"mode": "full", "start": 0, "end": 18, "pointer": None}
     assert (found["size"], found["source_size"], found["status"]) == (18, 18, 200)
-    assert found["truncated"] is False
-    assert one(call, {"path": "/d/a"})["id"] == "/d/a"
-
-
-@pytest.mark.parametrize(
-    ("span", "content", "at"),
-    [
+    cut = one(call, {"path": "/a", "max_bytes": 5})
+    assert (cut["id"], cut["content"], cut["truncated"], cut["status"]) == (
+        "/a",
+        "one\nt",
+        True,
+        206,
+    )
+    for span, content, at in (
         ({"mode": "bytes", "start": 4, "end": 7}, "two", (4, 7)),
         ({"mode": "bytes", "start": 14}, "four", (14, 18)),
         ({"mode": "bytes", "start": 18}, "", (18, 18)),
@@ -79,21 +59,16 @@ def test_items_say_what_they_are(call: Browser) -> None:
         ({"mode": "lines", "start": 3}, "four", (3, None)),
         ({"mode": "lines", "start": 0, "end": 0}, "", (0, 0)),
         ({"mode": "lines", "start": 9}, "", (9, None)),
-    ],
-)
-def test_a_range_gives_a_part(
-    call: Browser, span: dict[str, Any], content: str, at: tuple[int, int | None]
-) -> None:
-    fill(call, a=TEXT.encode())
-    found = one(call, {"path": "/d/a", "range": span})
-    assert found["content"] == content
-    assert (found["range"]["start"], found["range"]["end"]) == at
-    assert (found["status"], found["source_size"]) == (206, 18)
-    assert found["size"] == len(content.encode())
+    ):
+        part = one(call, {"path": "/a", "range": span})
+        assert (part["content"], part["range"]["start"], part["range"]["end"]) == (content, *at)
+        assert (part["status"], part["source_size"]) == (206, 18), span
+        assert part["size"] == len(content.encode()), span
 
 
 def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
-    fill(call, a=b'{"x": [1.50, {"y": 2}]}', b=b"no")
+    put(call, "/d/a", b'{"x": [1.50, {"y": 2}]}')
+    put(call, "/d/b", b"no")
     span = {"mode": "json_pointer", "pointer": "/x/1"}
     found = one(call, {"path": "/d/a", "range": span})
     assert (found["content"], found["size"]) == ('{"y": 2}', 8)
@@ -103,50 +78,44 @@ def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
         assert fetch(call, item).status_code == status
 
 
-def test_bytes_that_are_no_text_come_whole_as_base64(call: Browser) -> None:
-    data = random.Random(1).randbytes(3_000_001)
-    fill(call, a=data)
-    found = one(call, {"path": "/d/a", "encoding": "base64"})
-    assert base64.b64decode(found["content"]) == data
-    lossy = one(call, {"path": "/d/a"})
-    assert lossy["content"] == data.decode("utf-8", "replace")
-    assert (lossy["lossy"], found["lossy"]) == (True, False)
+def test_long_texts_and_other_bytes_come_whole_wherever_pieces_end(call: Browser) -> None:
+    text, data = 'é€😀\\"\nx' * 90_000, random.Random(1).randbytes(limits.MIB + 300_001)
+    put(call, "/text", text.encode())
+    put(call, "/data", data)
+    for item, content, lossy in (
+        ({"path": "/text"}, text, False),
+        ({"path": "/data"}, data.decode("utf-8", "replace"), True),
+        ({"path": "/data", "encoding": "base64"}, base64.b64encode(data).decode(), False),
+    ):
+        found = one(call, item)
+        assert (found["content"] == content, found["lossy"]) == (True, lossy), item
 
 
-def test_text_is_the_same_wherever_pieces_end(call: Browser) -> None:
-    text = 'é€😀\\"\n' * 400_000
-    fill(call, a=text.encode())
-    found = one(call, {"path": "/d/a"})
-    assert found["content"] == text
-    assert found["lossy"] is False
-
-
-def test_an_item_can_be_cut(call: Browser) -> None:
-    fill(call, a=TEXT.encode())
-    found = one(call, {"path": "/d/a", "max_bytes": 5})
-    assert (found["content"], found["truncated"], found["status"]) == ("one\nt", True, 206)
-
-
-def test_what_is_missing_or_wrong_refuses_all(call: Browser) -> None:
-    fill(call, a=b"1")
-    bad: dict[int, dict[str, Any]] = {
-        404: {"path": "/d/no"},
-        409: {"path": "/d/a", "content_hash": "00" * 32},
-        416: {"path": "/d/a", "range": {"mode": "bytes", "start": 2}},
-        400: {"path": "/d/../a"},
-        422: {"path": "/d/a", "range": {"mode": "words"}},
-    }
-    for status, item in bad.items():
-        reply = fetch(call, {"path": "/d/a"}, item)
-        assert reply.status_code == status
-    assert fetch(call, {"path": "/d"}).status_code == 404
-    assert fetch(call, {"path": "/.aeordb-system/x"}).status_code == 404
-    assert call("POST", "/files/fetch", json={}).status_code == 400
-    assert call("POST", "/files/fetch", json={"paths": [], "items": []}).status_code == 400
+@pytest.mark.parametrize(
+    ("body", "status"),
+    [
+        *[({"paths": ["/a", path]}, 404) for path in ("/no", "/d", "/.aeordb-system/x")],
+        ({"items": [{"path": "/a"}, {"path": "/d/../a"}]}, 400),
+        ({"items": [{"path": "/a"}, {"path": "/a", "content_hash": "00" * 32}]}, 409),
+        ({"items": [{"path": "/a", "range": {"mode": "bytes", "start": 3}}]}, 416),
+        ({"items": [{"path": "/a", "range": {"mode": "words"}}]}, 422),
+        ({}, 400),
+        ({"paths": [], "items": []}, 400),
+        ({"paths": ["/a"], "max_bytes": 1}, 413),
+        *[({"paths": ["/a"], "max_bytes": most}, 400) for most in (-1, limits.MAX_FETCH + 1)],
+        ({"paths": ["/a", "/b", "/l"]}, 413),
+    ],
+    ids=str,
+)
+def test_what_is_missing_wrong_or_too_much_refuses_all(
+    still: Browser, monkeypatch: pytest.MonkeyPatch, body: object, status: int
+) -> None:
+    monkeypatch.setattr(limits, "MAX_FETCH_ITEMS", 2)
+    assert still.status("POST", "/files/fetch", json=body) == status
 
 
 def test_errors_can_be_told_item_by_item(call: Browser) -> None:
-    fill(call, a=b"12345")
+    put(call, "/d/a", b"12345")
     reply = fetch(
         call,
         {"path": "/d/no", "id": "x"},
@@ -161,32 +130,17 @@ def test_errors_can_be_told_item_by_item(call: Browser) -> None:
     assert [item["status"] for item in items] == [404, 200, 409, 413]
     assert (items[0]["id"], items[0]["code"]) == ("x", "NOT_FOUND")
     body = {"paths": ["/d/a", "/no"], "continue_on_error": True}
-    found = call("POST", "/files/fetch", json=body).json()
+    found = call.json("POST", "/files/fetch", json=body)
     assert (found["/d/a"]["content"], found["/no"]["status"]) == ("12345", 404)
 
 
-def test_the_right_content_hash_is_no_reason_to_refuse(call: Browser) -> None:
-    stored = call("PUT", "/files/a", content=b"1").json()
-    assert one(call, {"path": "/a", "content_hash": stored["content_hash"]})["content"] == "1"
-
-
-def test_limits_are_kept(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
-    fill(call, a=b"12345")
-    assert fetch(call, {"path": "/d/a"}, max_bytes=4).status_code == 413
-    assert fetch(call, {"path": "/d/a"}, max_bytes=-1).status_code == 400
-    assert fetch(call, {"path": "/d/a"}, max_bytes=limits.MAX_FETCH + 1).status_code == 400
-    monkeypatch.setattr(limits, "MAX_FETCH_ITEMS", 2)
-    assert fetch(call, *([{"path": "/d/a"}] * 3)).status_code == 413
-
-
 @pytest.mark.parametrize(
-    "span",
-    [{"mode": "lines", "start": 9, "end": 10}, {"mode": "json_pointer", "pointer": "/0"}],
+    "span", [{"mode": "lines", "start": 9, "end": 10}, {"mode": "json_pointer", "pointer": "/0"}]
 )
 def test_what_is_looked_through_is_bounded_although_little_is_sent(
     call: Browser, monkeypatch: pytest.MonkeyPatch, span: dict[str, Any]
 ) -> None:
-    fill(call, a=b"[1,\n2,\n3]")
+    put(call, "/d/a", b"[1,\n2,\n3]")
     item = {"path": "/d/a", "range": span}
     assert fetch(call, *[item] * 3).status_code == 200
     monkeypatch.setattr(limits, "MAX_FETCH", 25)
@@ -195,11 +149,11 @@ def test_what_is_looked_through_is_bounded_although_little_is_sent(
 
 
 def test_links_are_followed_and_the_past_can_be_fetched(call: Browser) -> None:
-    fill(call, a=b"old")
+    put(call, "/d/a", b"old")
     call("PUT", "/links/l", json={"target": "/d/a"})
-    assert call("POST", "/versions/snapshots", json={"name": "s"}).status_code == 201
-    fill(call, a=b"new")
+    assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
+    put(call, "/d/a", b"new")
     body = {"paths": ["/l"]}
-    assert call("POST", "/files/fetch", json=body).json()["/l"]["content"] == "new"
-    past = call("POST", "/files/fetch?snapshot=s", json=body).json()
+    assert call.json("POST", "/files/fetch", json=body)["/l"]["content"] == "new"
+    past = call.json("POST", "/files/fetch?snapshot=s", json=body)
     assert past["/l"]["content"] == "old"

@@ -1,20 +1,23 @@
-"""GET of a folder: rows, their order, and which of them."""
+"""GET of a folder: rows, their order, which of them; many names are listed like few."""
+
+from itertools import cycle, product
+from typing import Any
+from urllib.parse import urlencode
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
+from aeorsync.api.files import listing
+from aeorsync.api.files.listing import NameFilter
+from aeorsync.core import paths
+from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
+from aeorsync.wire.limits import MIB
+from tests.api.asking import fill, link, listed, pages, problem, put
 from tests.api.conftest import Browser
-
-
-def fill(call: Browser, *paths: str) -> None:
-    for path in paths:
-        assert call("PUT", f"/files{path}", content=path.encode()).status_code == 201
-
-
-def listed(call: Browser, path: str, **query: str | int) -> list[str]:
-    reply = call("GET", f"/files{path}", params=query)
-    assert reply.status_code == 200
-    return [item["path"] for item in reply.json()["items"]]
+from tests.support import repositories
+from tests.support.repositories import memory_repository, put_many
 
 
 def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Browser) -> None:
@@ -23,177 +26,290 @@ def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Brow
     assert listed(call, "/d/") == listed(call, "/d")
 
 
-def test_a_row_tells_all_about_a_file(call: Browser) -> None:
-    stored = call(
-        "PUT",
-        "/files/d/a.txt",
-        content=b"hello",
-        headers={"X-AeorSync-Mtime": "1500.75", "X-AeorSync-Mode": "755"},
-    ).json()
-    reply = call("GET", "/files/d").json()
-    assert reply == {
-        "items": [
-            {
-                "path": "/d/a.txt",
-                "name": "a.txt",
-                "entry_type": 2,
-                "hash": stored["hash"],
-                "size": 5,
-                "created_at": stored["created_at"],
-                "updated_at": stored["updated_at"],
-                "content_type": "text/plain",
-                "content_hash": stored["content_hash"],
-                "etag": stored["etag"],
-                "mtime": 1500,
-                "executable": True,
-                "mode": "755",
-                "conflict": False,
-            }
-        ],
-        "total": 1,
-        "limit": None,
-        "offset": 0,
-    }
-
-
-def test_a_row_tells_where_a_symlink_points(call: Browser) -> None:
-    call("PUT", "/links/l", json={"target": "../x"})
-    (row,) = call("GET", "/files").json()["items"]
-    assert (row["entry_type"], row["target"], row["content_type"]) == (8, "../x", None)
-    assert row["hash"] == symlink_identity("/l", "../x").hex()
-    assert row["size"] == 4
-
-
-def test_a_row_of_a_folder_has_no_content(call: Browser) -> None:
-    call("POST", "/files/mkdir", json={"path": "/made"})
-    (row,) = call("GET", "/files").json()["items"]
-    assert (row["entry_type"], row["size"], row["hash"]) == (3, 0, "")
-    assert row["content_type"] is None
-    assert row["content_hash"] is None
-    assert row["etag"]
-
-
-def test_an_etag_of_a_listing_is_good_for_a_write(call: Browser) -> None:
-    fill(call, "/a")
-    (row,) = call("GET", "/files").json()["items"]
-    reply = call("PUT", "/files/a", content=b"2", headers={"If-Match": row["etag"]})
-    assert reply.status_code == 201
-
-
-def test_the_root_can_be_listed_in_any_spelling(call: Browser) -> None:
-    fill(call, "/a")
-    for path in ("/files", "/files/", "//files", "/files//"):
-        assert call.raw("GET", path.encode()).json()["total"] == 1
-
-
-def test_an_empty_folder_is_listed_empty(call: Browser) -> None:
-    assert call("GET", "/files").json() == {"items": [], "total": 0, "limit": None, "offset": 0}
+def test_a_row_tells_all_about_a_file_a_symlink_or_a_folder(call: Browser) -> None:
+    assert call.json("GET", "/files") == {"items": [], "total": 0, "limit": None, "offset": 0}
+    stored = put(call, "/a.txt", b"hello", mtime="1500.75", mode="755").json()
+    link(call, "/l", "../x")
     call("POST", "/files/mkdir", json={"path": "/d"})
+    folder, file, symlink = call.json("GET", "/files")["items"]
+    same = ("path", "hash", "size", "created_at", "updated_at", "content_type", "content_hash")
+    assert file == {
+        **{name: stored[name] for name in (*same, "etag")},
+        "name": "a.txt",
+        "entry_type": 2,
+        "conflict": False,
+        "mtime": 1500,
+        "executable": True,
+        "mode": "755",
+    }
+    assert (symlink["entry_type"], symlink["target"], symlink["size"]) == (8, "../x", 4)
+    assert symlink["hash"] == symlink_identity("/l", "../x").hex()
+    assert (folder["entry_type"], folder["size"], folder["hash"]) == (3, 0, "")
+    assert symlink["content_type"] is folder["content_type"] is folder["content_hash"] is None
+    assert folder["etag"]
     assert listed(call, "/d") == []
-    assert call("GET", "/files/nothing").status_code == 404
+
+
+@pytest.mark.parametrize("path", [b"/files", b"/files/", b"//files", b"/files//"])
+def test_the_root_can_be_listed_in_any_spelling(still: Browser, path: bytes) -> None:
+    assert still.raw("GET", path).json()["total"] == 4
 
 
 def test_the_system_and_its_like_are_not_listed(call: Browser) -> None:
     fill(call, "/.aeordb-config/cors.json", "/.hidden", "/d/.aeordb-x")
     call.here.make_key()
-    assert listed(call, "") == ["/d", "/.hidden"]
-    assert listed(call, "", depth=-1) == ["/d/.aeordb-x", "/.hidden"]
+    assert listed(call) == ["/d", "/.hidden"]
+    assert listed(call, depth=-1) == ["/d/.aeordb-x", "/.hidden"]
 
 
-@pytest.mark.parametrize(
-    ("depth", "expected"),
-    [
-        (1, ["/d/1", "/d/e/2"]),
-        (2, ["/d/1", "/d/e/2", "/d/e/f/3"]),
-        (-1, ["/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4"]),
-        (999, ["/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4"]),
-    ],
-)
-def test_a_depth_lists_the_files_below(call: Browser, depth: int, expected: list[str]) -> None:
-    fill(call, "/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4", "/x")
+def test_a_depth_lists_the_files_below(call: Browser) -> None:
+    below = ["/d/1", "/d/e/2", "/d/e/f/3", "/d/e/f/g/4"]
+    fill(call, *below, "/x")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
-    assert listed(call, "/d", depth=depth) == expected
+    assert listed(call, "/d", depth=1) == below[:2]
+    assert listed(call, "/d", depth=2) == below[:3]
+    assert listed(call, "/d", depth=-1) == listed(call, "/d", depth=999) == below
 
 
-@pytest.mark.parametrize(
-    ("glob", "depth", "expected"),
-    [
-        ("*.txt", 0, ["/a.txt", "/b.txt"]),
-        ("[!a]*", 0, ["/d", "/b.txt"]),
-        ("*.txt", -1, ["/a.txt", "/b.txt", "/d/c.txt"]),
-        ("/d/*", -1, ["/d/c.txt"]),
-        ("/**", -1, ["/a.txt", "/b.txt", "/d/c.txt"]),
-        ("nothing", -1, []),
-        ("", 0, ["/d", "/a.txt", "/b.txt"]),
-    ],
-)
-def test_a_glob_chooses(call: Browser, glob: str, depth: int, expected: list[str]) -> None:
-    fill(call, "/a.txt", "/b.txt", "/d/c.txt")
-    assert listed(call, "", glob=glob, depth=depth) == expected
+def test_a_glob_chooses(call: Browser) -> None:
+    texts = ["/a.txt", "/b.txt", "/d/c.txt"]
+    fill(call, *texts)
+    assert listed(call, glob="*.txt", depth=0) == texts[:2]
+    assert listed(call, glob="[!a]*") == ["/d", "/b.txt"]
+    assert listed(call, glob="") == ["/d", "/a.txt", "/b.txt"]
+    assert listed(call, glob="*.txt", depth=-1) == listed(call, glob="/**", depth=-1) == texts
+    assert listed(call, glob="/d/*", depth=-1) == ["/d/c.txt"]
+    assert listed(call, glob="nothing", depth=-1) == []
 
 
-def test_a_page_is_a_part_and_tells_of_the_whole(call: Browser) -> None:
-    fill(call, *(f"/d/{at}" for at in range(7)))
-    reply = call("GET", "/files/d", params={"limit": 3, "offset": 2}).json()
-    assert [item["name"] for item in reply["items"]] == ["2", "3", "4"]
-    assert (reply["total"], reply["limit"], reply["offset"]) == (7, 3, 2)
-    assert listed(call, "/d", offset=6) == ["/d/6"]
-    assert listed(call, "/d", offset=99) == []
-    assert listed(call, "/d", limit=0) == []
+def test_a_page_is_a_part_and_tells_of_the_whole(still: Browser) -> None:
+    reply = still.json("GET", "/files", params={"limit": 2, "offset": 1})
+    assert [item["name"] for item in reply["items"]] == ["a", "b"]
+    assert (reply["total"], reply["limit"], reply["offset"]) == (4, 2, 1)
+    assert listed(still, offset=3) == ["/l"]
+    assert listed(still, offset=99) == listed(still, limit=0) == []
 
 
-@pytest.mark.parametrize(
-    ("sort", "order", "expected"),
-    [
-        ("name", "asc", ["f", "a", "bbb", "cc"]),
-        ("name", "desc", ["f", "cc", "bbb", "a"]),
-        ("size", "asc", ["f", "cc", "a", "bbb"]),
-        ("size", "desc", ["f", "bbb", "a", "cc"]),
-        ("created_at", "asc", ["f", "bbb", "a", "cc"]),
-        ("mtime", "asc", ["f", "a", "cc", "bbb"]),
-        ("updated_at", "asc", ["f", "a", "cc", "bbb"]),
-        ("updated_at", "desc", ["f", "bbb", "cc", "a"]),
-    ],
-)
-def test_rows_are_sorted_as_asked(
-    call: Browser, sort: str, order: str, expected: list[str]
-) -> None:
-    for name, data in (("bbb", b""), ("a", b"22"), ("cc", b"1"), ("bbb", b"333"), ("f/x", b"")):
-        call("PUT", f"/files/{name}", content=data)
-    reply = call("GET", "/files", params={"sort": sort, "order": order}).json()
-    assert [item["name"] for item in reply["items"]] == expected
+def test_rows_are_sorted_as_asked(call: Browser) -> None:
+    for name, data in (("b", b""), ("a", b"22"), ("c", b"1"), ("b", b"333"), ("f/x", b"")):
+        put(call, f"/{name}", data)
+    orders = {
+        "name": "abc",
+        "size": "cab",
+        "created_at": "bac",
+        "mtime": "acb",
+        "updated_at": "acb",
+    }
+    for sort, names in orders.items():
+        paths = [f"/{name}" for name in names]
+        assert listed(call, sort=sort, order="asc") == ["/f", *paths], sort
+        assert listed(call, sort=sort, order="desc") == ["/f", *paths[::-1]], sort
 
 
 @pytest.mark.parametrize(
     "query",
     [
-        "depth=-2",
-        "depth=x",
-        "depth=1.5",
-        "depth=99999999999999999999",
-        "limit=-1",
-        "limit=ten",
-        "limit=%D9%A1",
-        "offset=-1",
-        "sort=mood",
-        "order=up",
-        "glob=%5Bopen",
-        "glob=***",
-        "glob=" + "a" * 2000,
-        "glob=%ff",
+        *("depth=-2", "depth=x", "depth=1.5", "depth=99999999999999999999"),
+        *("limit=-1", "limit=ten", "limit=%D9%A1", "offset=-1", "sort=mood", "order=up"),
+        *("glob=%5Bopen", "glob=***", "glob=%ff", "glob=" + "a" * 2000),
+        *("words=+", "words=a&name=a", "words=" + "a+" * 17, "name=a&depth=1"),
     ],
+    ids=lambda query: query[:30],
 )
-def test_options_that_make_no_sense_are_refused(call: Browser, query: str) -> None:
-    for path in ("/files", "/files/"):
-        reply = call("GET", f"{path}?{query}")
-        assert reply.status_code == 400
-        assert reply.json()["code"] == "INVALID_INPUT"
+def test_options_that_make_no_sense_are_refused(still: Browser, query: str) -> None:
+    assert problem(still("GET", f"/files?{query}")) == (400, "INVALID_INPUT")
 
 
-def test_a_conflict_shows_in_its_row(call: Browser) -> None:
-    fill(call, "/a")
-    call("PUT", "/files/a", content=b"mine", headers={"X-AeorSync-Base": '""'})
-    (row,) = call("GET", "/files").json()["items"]
-    assert row["conflict"] is True
-    same = call("GET", "/files/a").headers["etag"]
-    assert row["etag"] == same
+# Finding by name
+
+
+def named(call: Browser, folder: str, name: str, limit: int, **fields: Any) -> list[str]:
+    """All that is found, page by page."""
+    url = f"/files{folder}?{urlencode({'name': name, 'limit': limit})}&"
+    told = [*pages(lambda after: call("GET", url + urlencode({"after": after}), **fields))]
+    assert all(len(page["items"]) <= limit for page in told)
+    return [item["path"] for page in told for item in page["items"]]
+
+
+def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
+    fill(call, "/Photos/2024/beach.jpg", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip", "/other/x")
+    found = ["/Photos", "/Photos/photo.txt", "/a/b/c/My PHOTOS.zip"]
+    for limit in (1, 2, 3, 100):
+        assert named(call, "", "photo", limit) == found
+    assert named(call, "/a", "photo", 2) == found[2:]
+    assert named(call, "/Photos/", "photo", 2) == found[1:2]
+    assert listed(call, name="photo", sort="size", order="desc") == [found[0], *found[:0:-1]]
+
+
+def test_case_and_the_composition_of_letters_do_not_matter(call: Browser) -> None:
+    names = ["Straße", "caf\u00e9", "cafe\u0301", "ЗАМЕТКИ", "a b&c=d%", "[x]*", "cafe"]
+    paths = [f"/d/{name}" for name in names]
+    put_many(call.repository, paths)
+    for text, at in (("STRASSE", 0), ("заметки", 3), ("B&C=D%", 4), ("[X]*", 5)):
+        assert named(call, "", text, 9) == [paths[at]]
+    for text in ("CAFE\u0301", "caf\u00c9"):
+        assert set(named(call, "", text, 9)) == set(paths[1:3])
+
+
+def test_words_are_found_in_any_order_and_stars_stand_for_anything(call: Browser) -> None:
+    fill(call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt")
+    for words, found in {
+        "2026 beach": ["/2026/Beach", "/2026/beach.JPG", "/old/beach 2026.png"],
+        "*.jpg": ["/2026/Beach/1.jpg", "/2026/beach.JPG"],
+        "beach/ 1*": ["/2026/Beach/1.jpg"],
+        "b**2*6*g": ["/old/beach 2026.png"],
+        "1.jp*jpg": [],
+        "beach sand": [],
+    }.items():
+        assert listed(call, words=words, after="") == found, words
+
+
+def test_a_search_can_be_combined_and_asked_of_the_past(call: Browser) -> None:
+    fill(call, "/a/note.txt", "/a/note.md")
+    assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
+    assert call.status("DELETE", "/files/a/note.md") == 200
+    assert listed(call, name="note", glob="*.md") == []
+    assert listed(call, name="note", glob="*.md", snapshot="s", after="") == ["/a/note.md"]
+    assert listed(call, name="") == ["/a"]
+
+
+def test_what_one_may_not_see_is_not_found(call: Browser) -> None:
+    fill(call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret")
+    rules = (KeyRule("/open/**", "-r--l---"), KeyRule("/secret/way/**", "-r--l---"))
+    user = call.here.make_user(rules=rules)
+    text, _ = call.here.make_key(user_id=user.user_id)
+    for limit in (1, 100):
+        found = named(call, "", "secret", limit, token=text)
+        assert found == ["/open/secret plan", "/secret"]
+
+
+@pytest.fixture(scope="module")
+def entry() -> bytes:
+    """Any entry of a tree."""
+    repository = memory_repository()
+    repositories.put(repository, "/x", b"1")
+    with repository.view() as view:
+        data = view.live_data(b"x")
+    repository.close()
+    assert data is not None
+    return data
+
+
+NAMES = st.lists(st.text("abAB\u00e9\u0301", min_size=1, max_size=3), min_size=1, max_size=4)
+
+
+@settings(max_examples=30)
+@given(
+    files=st.sets(NAMES.map(tuple), max_size=12), text=st.text("ab\u00e9", min_size=1, max_size=2)
+)
+def test_every_name_is_judged_once_wherever_a_page_begins(
+    entry: bytes, files: set[tuple[str, ...]], text: str
+) -> None:
+    keys = sorted("\0".join(names).encode() for names in files)
+    every = {"\0".join(names[:count]) for names in files for count in range(1, len(names) + 1)}
+    wanted = NameFilter(text)
+    expected = [key for key in every if wanted.text in paths.fold(key.rpartition("\0")[2])]
+
+    def found(start: bytes) -> list[bytes]:
+        items = ((key, entry) for key in keys if key > start)
+        return [paths.to_key(row.path) for row in wanted.rows(items, start)]
+
+    whole = found(b"")
+    assert whole == sorted(key.encode() for key in expected)
+    for at, start in enumerate(whole):
+        assert found(start) == whole[at + 1 :]
+
+
+# Long listings
+
+
+@pytest.fixture
+def many(call: Browser, monkeypatch: pytest.MonkeyPatch) -> Browser:
+    """Has more names in ``/d`` than a short listing has."""
+    for at in range(14):
+        name = f"{'inner/' * (at % 7 == 0)}{'aBcDé'[at % 5]}{at * 7919 % 61:02d}"
+        put(call, f"/d/{name}", b"x" * (at * 31 % 6))
+    call("POST", "/files/mkdir", json={"path": "/d/Empty"})
+    monkeypatch.setattr(listing, "SHORT", 3)
+    return call
+
+
+def test_a_long_listing_says_what_a_short_one_says(
+    many: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kinds = cycle(["", "depth=-1", "depth=-1&glob=*4*"])
+    parts = cycle(["", "&limit=3", "&limit=2&offset=3", "&offset=11", "&limit=0"])
+    orders = product(("name", "size", "created_at", "updated_at"), ("asc", "desc"), range(3))
+    queries = [f"{next(kinds)}&sort={sort}&order={way}{next(parts)}" for sort, way, _ in orders]
+
+    def answers() -> dict[str, bytes]:
+        return {query: many("GET", f"/files/d?{query}").content for query in queries}
+
+    monkeypatch.setattr(listing, "SHORT", 1000)
+    short = answers()
+    for name, small in (("SHORT", 3), ("_SPARE", 2), ("_ROWS", 4)):
+        monkeypatch.setattr(listing, name, small)
+    assert answers() == short
+    monkeypatch.setattr(many.here.node.files.sorted_folders, "get", lambda _: None)
+    monkeypatch.setattr(listing, "MAX_SORTED", 0)
+    assert answers() == short
+
+
+def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
+    many: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sorted_anew = []
+    sort_key = listing.sort_key
+    monkeypatch.setattr(
+        listing, "sort_key", lambda sort: sorted_anew.append(sort) or sort_key(sort)
+    )
+
+    def names(**query: str) -> list[str]:
+        parts = (listed(many, "/d", limit=5, offset=at, **query) for at in (0, 5, 10))
+        return [path for part in parts for path in part]
+
+    many("PUT", "/files/d-", content=b"x")
+    whole = names()
+    assert len(whole) == len(set(whole)) == 14
+    many("PUT", "/files/elsewhere", content=b"x")
+    many("PUT", "/files/d-", content=b"y")
+    assert names() == whole
+    assert len(sorted_anew) == 1
+    assert names(order="desc") != whole
+    many("DELETE", f"/files{whole[-1]}")
+    assert names() == whole[:-1]
+    assert len(sorted_anew) == 3
+    many.here.node.files.sorted_folders.rest()
+    names()
+    assert len(sorted_anew) == 3
+    many.here.node.files.sorted_folders.rest()
+    many.here.node.files.sorted_folders.rest()
+    names()
+    assert len(sorted_anew) == 4
+
+
+def test_who_reads_for_long_is_told_what_is_there_by_then(
+    many: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(listing, "HOLD_S", -1.0)
+    many("DELETE", "/files/d/B50")
+    told = many.json("GET", "/files/d")
+    assert len(told["items"]) == told["total"] == 13
+
+
+def test_nothing_is_held_once_a_listing_was_sent_or_refused(
+    many: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = many.here.node
+    left = node.limits.budget.left
+    assert many.status("GET", "/files/d") == 200
+    assert node.limits.budget.left == left
+    monkeypatch.setattr(listing, "MAX_KEYS", 10)
+    assert many.status("GET", "/files/d") == 413
+    node.limits.budget.left = 1000
+    assert many.status("GET", "/files/d") == 429
+    assert node.limits.budget.left == 1000
+    node.limits.budget.left = left
+    monkeypatch.setattr(listing, "MAX_KEYS", MIB)
+    assert many.status("GET", "/files/d") == 200
+    assert node.repository.store.pins.oldest() is None

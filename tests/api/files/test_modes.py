@@ -5,6 +5,7 @@ import zipfile
 
 import pytest
 
+from tests.api.asking import put
 from tests.api.conftest import Browser
 
 MODES = {
@@ -20,11 +21,10 @@ MODES = {
 def files(call: Browser) -> dict[str, str]:
     """Files with modes, a closed folder, an open one and a symlink; modes by path."""
     for path, mode in MODES.items():
-        reply = call("PUT", f"/files{path}", content=b"x", headers={"X-AeorSync-Mode": mode})
-        assert reply.status_code == 201
+        put(call, path, mode=mode)
     call("PUT", "/links/m/link", json={"target": "secret"})
     folders = [{"path": "/m/shut", "mode": "700"}, {"path": "/m/open"}]
-    assert call("POST", "/blobs/commit", json={"files": [], "folders": folders}).status_code == 200
+    assert call.status("POST", "/blobs/commit", json={"files": [], "folders": folders}) == 200
     return {**MODES, "/m/shut": "700", "/m/open": "755"}
 
 
@@ -32,32 +32,26 @@ def told(items: list[dict[str, str]]) -> dict[str, str]:
     return {item["path"]: item["mode"] for item in items if "mode" in item}
 
 
-def test_listings_searches_and_queries_tell_the_mode_that_get_tells(
+def test_listings_queries_changes_and_archives_tell_the_mode_that_get_tells(
     call: Browser, files: dict[str, str]
 ) -> None:
     heads = {path: call("HEAD", f"/files{path}").headers["x-aeorsync-mode"] for path in files}
     assert heads == files
-    listed = call("GET", "/files/m/").json()["items"]
+    listed = call.json("GET", "/files/m/")["items"]
     assert told(listed) == files
     assert "mode" not in next(item for item in listed if item["path"] == "/m/link")
-    assert told(call("GET", "/files/m/?after=").json()["items"]) == files
-    assert told(call("GET", "/files/?depth=-1").json()["items"]) == MODES
-    assert told(call("GET", "/files/m/?name=s").json()["items"]) == {
+    assert told(call.json("GET", "/files/m/?after=")["items"]) == files
+    assert told(call.json("GET", "/files/?depth=-1")["items"]) == MODES
+    assert told(call.json("GET", "/files/m/?name=s")["items"]) == {
         path: mode for path, mode in files.items() if "s" in path.removeprefix("/m/")
     }
-    assert told(call("POST", "/query", json={"path": "/m"}).json()["items"]) == files
+    assert told(call.json("POST", "/query", json={"path": "/m"})["items"]) == files
 
-
-def test_changes_tell_the_mode_that_get_tells(call: Browser, files: dict[str, str]) -> None:
-    changes = call("POST", "/sync/diff", json={}).json()["changes"]
+    changes = call.json("POST", "/sync/diff", json={})["changes"]
     usual = [{"mode": "644", **file} for file in changes["files_added"]]
     usual += [{"mode": "755", **folder} for folder in changes["directories_added"]]
     assert told(usual) == {**files, "/m": "755"}
 
-
-def test_an_archive_opens_no_file_to_anybody_who_may_not_read_it(
-    call: Browser, files: dict[str, str]
-) -> None:
     reply = call("POST", "/files/download", json={"paths": ["/m"]})
     archive = zipfile.ZipFile(io.BytesIO(reply.content))
     modes = {
@@ -75,5 +69,5 @@ def test_a_copy_a_new_name_and_a_restored_file_have_the_mode_of_the_first(
     call("DELETE", "/files/named/tool")
     call("POST", "/files/restore", json={"path": "/named/tool"})
     for folder in ("/copies/m", "/named"):
-        found = told(call("GET", f"/files{folder}/").json()["items"])
+        found = told(call.json("GET", f"/files{folder}/")["items"])
         assert found == {path.replace("/m", folder, 1): mode for path, mode in files.items()}

@@ -11,6 +11,7 @@ import pytest
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.search import finder, search
 from aeorsync.search.search import Search
+from tests.api.asking import put
 from tests.api.conftest import Browser, running
 from tests.search.conftest import OwnWorker
 
@@ -29,8 +30,7 @@ class Searcher(Browser):
 
     def put(self, *paths: str, text: str = "") -> None:
         for path in paths:
-            content = (text or f"text of {path}").encode()
-            assert self("PUT", f"/files{path}", content=content).status_code == 201
+            put(self, path, (text or f"text of {path}").encode())
 
     def find(self, words: str, token: str | None = None, **query: object) -> dict[str, Any]:
         reply = self("GET", "/search", params={"q": words, **query}, token=token)
@@ -69,7 +69,7 @@ def test_the_first_search_begins_the_index_and_later_ones_follow_the_tree(
     assert not (tmp_path / "search.sqlite3").exists()
     found = node.find("report")
     [item] = found["items"]
-    assert item["entry"] == node("GET", "/files/docs/").json()["items"][0]
+    assert item["entry"] == node.json("GET", "/files/docs/")["items"][0]
     assert item["found_in"] == "content"
     assert item["snippet"] == {"text": "The annual report", "places": [[11, 6]]}
     assert 0 < item["score"] < 1
@@ -90,53 +90,23 @@ def test_a_folder_a_kind_and_pages_can_be_asked_for(node: Searcher) -> None:
     assert node.paths("word", limit=2, after=first["next"]) == ["/b/c.txt"]
 
 
-@pytest.mark.parametrize(
-    ("query", "status"),
-    [
-        ("", 400),
-        ("q=", 400),
-        ("q=%22%22", 400),
-        ("q=%ff", 400),
-        ("q=a&kind=else", 400),
-        ("q=a&limit=0", 400),
-        ("q=a&limit=x", 400),
-        ("q=a&after=x", 400),
-        ("q=a&in=/a/../b", 400),
-        ("q=a&in=/.aeordb-system", 404),
-        ("q=a&folder=/b", 400),
-        ("q=a&nodes=some", 400),
-        ("q=a&nodes=all&after=00", 400),
-        (f"q={'x' * 1001}", 400),
-    ],
-)
-def test_a_question_that_makes_no_sense_is_refused(
-    node: Searcher, query: str, status: int
-) -> None:
-    assert node("GET", f"/search?{query}").status_code == status
+def test_a_question_that_makes_no_sense_is_refused(node: Searcher) -> None:
+    words = ("", "q=", "q=%22%22", "q=%ff", f"q={'x' * 1001}")
+    rest = ("kind=else", "limit=0", "limit=x", "after=x", "in=/a/../b", "folder=/b", "nodes=some")
+    for query in (*words, *(f"q=a&{one}" for one in (*rest, "nodes=all&after=00"))):
+        assert node.status("GET", f"/search?{query}") == 400, query
+    assert node.status("GET", "/search?q=a&in=/.aeordb-system") == 404
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        '" OR 1',
-        "a AND NOT b",
-        "NEAR(a b)",
-        "tokens: a",
-        "{x} : a",
-        "a^b",
-        "a + b",
-        "'; DROP",
-        "%_",
-    ],
-)
-def test_words_of_the_engine_are_words(node: Searcher, words: str) -> None:
-    node.put("/a.txt", text=f"before {words} after")
-    if any(map(str.isalnum, words)):
-        assert node.paths(words) == ["/a.txt"]
+def test_words_of_the_engine_are_words(node: Searcher) -> None:
+    odd = ('" OR 1', "a AND NOT b", "NEAR(a b)", "tokens: a", "{x} : a", "a^b", "a + b", "'; DROP")
+    node.put("/a.txt", text=f"before {' '.join(odd)} %_ after")
+    for words in odd:
+        assert node.paths(words) == ["/a.txt"], words
 
 
-def test_a_node_that_does_not_search_says_so(call: Browser) -> None:
-    reply = call("GET", "/search?q=a")
+def test_a_node_that_does_not_search_says_so(still: Browser) -> None:
+    reply = still("GET", "/search?q=a")
     assert (reply.status_code, "is off" in reply.json()["error"]) == (404, True)
 
 
@@ -160,11 +130,8 @@ def test_a_limited_key_finds_what_it_may_list_and_read(node: Searcher) -> None:
     assert hidden.status_code == missing.status_code == 404
     [item, *_] = node.find("single", key)["items"]
     assert item["entry"]["effective_permissions"] == "-r--l---"
-
-
-def test_a_key_without_rights_may_not_search(node: Searcher) -> None:
     nobody, _ = node.here.make_key(user_id=uuid4())
-    assert node("GET", "/search?q=word", token=nobody).status_code == 403
+    assert node.status("GET", "/search?q=word", token=nobody) == 403
 
 
 def test_equal_questions_on_nodes_that_differ_in_what_is_hidden_have_equal_answers(
@@ -207,13 +174,8 @@ def test_how_the_index_stands_is_told_to_root(node: Searcher) -> None:
     node.put("/a.txt", "/b.docx")
     node.find("word")
     state = node.search.state()
-    assert (state.state, state.indexed, state.files, state.texts, state.unread) == (
-        "ready",
-        1.0,
-        2,
-        2,
-        1,
-    )
+    assert (state.state, state.indexed) == ("ready", 1.0)
+    assert (state.files, state.texts, state.unread) == (2, 2, 1)
     assert [failure.path for failure in state.failures] == ["/b.docx"]
     assert state.bytes > 10_000
     text = node("GET", "/metrics").text

@@ -1,5 +1,7 @@
 """What was deleted can be seen, and brought back."""
 
+from unittest.mock import patch
+
 import pytest
 
 from aeorsync.api.bodies import sending
@@ -9,81 +11,55 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
+from tests.api.asking import fill, later, listed, problem, unchanged
 from tests.api.conftest import Browser
 from tests.support.repositories import files, put
-
-
-def gone(call: Browser, **query: object) -> list[str]:
-    reply = call("GET", "/files/deleted", params=query)
-    assert reply.status_code == 200
-    return [item["path"] for item in reply.json()["items"]]
 
 
 def delete(call: Browser, *paths: str) -> None:
     for path in paths:
         call("PUT", f"/files{path}", content=b"was here")
-        assert call("DELETE", f"/files{path}").status_code == 200
+        assert call.status("DELETE", f"/files{path}") == 200
 
 
-def test_deletions_are_listed_latest_first(call: Browser) -> None:
-    delete(call, "/d/a", "/d/e/b", "/c")
-    reply = call("GET", "/files/deleted?path=/").json()
-    assert [item["path"] for item in reply["items"]] == ["/c", "/d/e/b", "/d/a"]
-    assert reply["total"] == 3
-    first = reply["items"][0]
+def test_what_is_deleted_is_listed_latest_first_and_counted(call: Browser) -> None:
+    delete(call, "/d/a", "/d/e/b", "/back", "/c")
+    fill(call, "/back")
+    reply = call.json("GET", "/files/deleted?path=/&limit=2")
+    first, second = reply["items"]
     assert (first["name"], first["reason"], first["entry_type"]) == ("c", "deleted", 2)
-    assert first["deleted_at"] > reply["items"][1]["deleted_at"]
-
-
-def test_deletions_can_be_asked_for_by_path(call: Browser) -> None:
-    delete(call, "/d/a", "/d/e/b", "/c")
-    assert gone(call) == ["/c", "/d/e/b", "/d/a"]
-    assert gone(call, path="/d") == ["/d/e/b", "/d/a"]
-    assert gone(call, path="/d/a") == ["/d/a"]
-    assert gone(call, path="/x") == []
+    assert (reply["total"], first["deleted_at"] > second["deleted_at"]) == (3, True)
+    assert call.json("GET", "/files/deleted?limit=0") == {"items": [], "total": 3}
+    assert listed(call, "/deleted") == ["/c", "/d/e/b", "/d/a"]
+    for path, gone in {"/d": ["/d/e/b", "/d/a"], "/d/a": ["/d/a"], "/x": []}.items():
+        assert listed(call, "/deleted", path=path) == gone
 
 
 def test_deletions_are_found_by_a_part_of_their_names(call: Browser) -> None:
     delete(call, "/d/Über.txt", "/d/e/overdue", "/c", "/d/over/x")
-    assert gone(call, name="ÜBER") == ["/d/Über.txt"]
-    assert gone(call, name="over") == ["/d/e/overdue"]
-    assert gone(call, name="over", path="/c") == []
-    page = call("GET", "/files/deleted?path=/&name=c&after=").json()
+    assert listed(call, "/deleted", name="ÜBER") == ["/d/Über.txt"]
+    assert listed(call, "/deleted", name="over") == ["/d/e/overdue"]
+    assert listed(call, "/deleted", name="over", path="/c") == []
+    page = call.json("GET", "/files/deleted?path=/&name=c&after=")
     assert [item["path"] for item in page["items"]] == ["/c"]
 
 
-def test_the_limit_leaves_out_the_eldest_but_counts_them(call: Browser) -> None:
-    delete(call, "/a", "/b", "/c")
-    reply = call("GET", "/files/deleted?path=/&limit=2").json()
-    assert ([item["path"] for item in reply["items"]], reply["total"]) == (["/c", "/b"], 3)
-    assert call("GET", "/files/deleted?limit=0").json() == {"items": [], "total": 3}
+@pytest.mark.parametrize("query", ["limit=-1", "limit=x", "path=/a/../b", "path=%00", "path=%ff"])
+def test_a_question_that_makes_no_sense_is_refused(still: Browser, query: str) -> None:
+    assert still.status("GET", f"/files/deleted?{query}") == 400
 
 
-def test_what_came_back_is_not_listed(call: Browser) -> None:
-    delete(call, "/a")
-    call("PUT", "/files/a", content=b"new")
-    assert gone(call) == []
-
-
-@pytest.mark.parametrize(
-    ("query", "status"),
-    [
-        ("limit=-1", 400),
-        ("limit=x", 400),
-        ("path=/a/../b", 400),
-        ("path=/.aeordb-system", 404),
-        ("path=%00", 400),
-        ("path=%ff", 400),
-    ],
-)
-def test_a_question_that_makes_no_sense_is_refused(call: Browser, query: str, status: int) -> None:
-    assert call("GET", f"/files/deleted?{query}").status_code == status
+def test_what_was_not_deleted_cannot_be_restored_and_the_system_is_hidden(still: Browser) -> None:
+    statuses = {"/never": 404, "/a": 409, "/d": 409, "/.aeordb-system/x": 404, "/a/../b": 400}
+    for path, status in statuses.items():
+        assert still.status("POST", "/files/restore", json={"path": path}) == status, path
+    assert still.status("GET", "/files/deleted?path=/.aeordb-system") == 404
 
 
 def test_a_folder_called_deleted_can_be_listed(call: Browser) -> None:
     call("PUT", "/files/deleted/a", content=b"1")
-    assert call("GET", "/files/deleted").json()["items"][0]["path"] == "/deleted/a"
-    assert gone(call, path="/") == []
+    assert call.json("GET", "/files/deleted")["items"][0]["path"] == "/deleted/a"
+    assert listed(call, "/deleted", path="/") == []
 
 
 def test_a_deletion_is_taken_back(call: Browser) -> None:
@@ -98,26 +74,9 @@ def test_a_deletion_is_taken_back(call: Browser) -> None:
     assert back.headers["x-aeorsync-mode"] == "755"
 
 
-@pytest.mark.parametrize(
-    ("path", "status"),
-    [
-        ("/never", 404),
-        ("/here", 409),
-        ("/d", 409),
-        ("/.aeordb-system/x", 404),
-        ("/a/../b", 400),
-    ],
-)
-def test_what_was_not_deleted_cannot_be_restored(call: Browser, path: str, status: int) -> None:
-    call("PUT", "/files/here", content=b"1")
-    call("PUT", "/files/d/x", content=b"1")
-    reply = call("POST", "/files/restore", json={"path": path})
-    assert reply.status_code == status
-
-
 def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
-    repository = call.here.node.repository
+    repository = call.repository
     store = repository._store
     store.missing = store.touch = set  # type: ignore[assignment]
     reply = call("POST", "/files/restore", json={"path": "/a"})
@@ -125,21 +84,11 @@ def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
     assert "no longer" in reply.json()["error"]
 
 
-def test_a_file_that_is_not_what_its_hash_says_is_not_restored(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_file_that_is_not_what_its_hash_says_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
-    repository = call.here.node.repository
-
-    def lie(_content: object) -> None:
-        text = "the chunks of a file do not add up to its content hash"
-        raise CorruptError(text)
-
-    monkeypatch.setattr(repository, "check_content", lie)
-    root = repository.head.root
-    reply = call("POST", "/files/restore", json={"path": "/a"})
-    assert (reply.status_code, reply.json()["code"]) == (500, "CORRUPT")
-    assert repository.head.root == root
+    lie = CorruptError("the chunks of a file do not add up to its content hash")
+    with unchanged(call), patch.object(call.repository, "check_content", side_effect=lie):
+        assert problem(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
 
 
 def test_what_is_brought_back_is_what_was_looked_at(
@@ -160,23 +109,23 @@ def test_what_is_brought_back_is_what_was_looked_at(
     monkeypatch.setattr(trash, "with_recovery", overtaken)
     reply = call("POST", "/files/restore", json={"path": "/a"})
     assert (reply.status_code, reply.json()["code"]) == (409, "STALE")
-    assert call("GET", "/files/a").status_code == 404
+    assert call.read("/a") is None
     monkeypatch.undo()
-    assert call("POST", "/files/restore", json={"path": "/a"}).status_code == 200
-    assert call("GET", "/files/a").content == b"deleted later"
+    assert call.status("POST", "/files/restore", json={"path": "/a"}) == 200
+    assert call.read("/a") == b"deleted later"
 
 
 def test_a_folder_comes_back_with_what_was_deleted_with_it_and_no_more(call: Browser) -> None:
     for name in ("long ago", "a", "sub/b"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d/long ago")
-    call.here.node.wall.now += 3_600_000  # type: ignore[attr-defined]
+    later(call, 3_600)
     call("DELETE", "/files/d/a")
-    call.here.node.wall.now += 10_000  # type: ignore[attr-defined]
+    later(call, 10)
     call("DELETE", "/files/d?recursive=1")
     reply = call("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert (reply.status_code, reply.json()["changed"]) == (200, 4)
-    assert files(call.here.node.repository) == {"/d/a": b"a", "/d/sub/b": b"sub/b"}
+    assert files(call.repository) == {"/d/a": b"a", "/d/sub/b": b"sub/b"}
     again = call("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert again.status_code == 409
 
@@ -187,21 +136,16 @@ def test_what_was_made_in_a_deleted_folder_since_stays_and_the_rest_comes_back(
     for name in ("a", "b", "sub/c", "file/d"):
         call("PUT", f"/files/d/{name}", content=b"old")
     call("DELETE", "/files/d?recursive=1")
-    call.here.node.wall.now += 1_000_000  # type: ignore[attr-defined]
+    later(call, 1_000)
     for name in ("a", "new", "file", "newer"):
         call("PUT", f"/files/d/{name}", content=b"made since")
-    call.here.node.wall.now += 1000  # type: ignore[attr-defined]
+    later(call, 1)
     call("DELETE", "/files/d/newer")
-    reply = call("POST", "/files/restore", json={"path": "/d", "recursive": True}).json()
+    reply = call.json("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert reply["paths"] == ["/d/b", "/d/sub", "/d/sub/c"]
     assert (reply["changed"], reply["taken"]) == (3, ["/d/file/d"])
-    assert files(call.here.node.repository) == {
-        "/d/a": b"made since",
-        "/d/b": b"old",
-        "/d/file": b"made since",
-        "/d/new": b"made since",
-        "/d/sub/c": b"old",
-    }
+    since = dict.fromkeys(("/d/a", "/d/file", "/d/new"), b"made since")
+    assert files(call.repository) == {**since, "/d/b": b"old", "/d/sub/c": b"old"}
 
 
 @pytest.mark.parametrize("path", ["/", "/d"])
@@ -210,15 +154,15 @@ def test_no_folder_comes_back_in_the_place_of_something_else(call: Browser, path
     call("DELETE", "/files/d?recursive=1")
     call("PUT", "/files/d", content=b"a file now")
     reply = call("POST", "/files/restore", json={"path": path, "recursive": True})
-    assert (reply.status_code, files(call.here.node.repository)) == (409, {"/d": b"a file now"})
+    assert (reply.status_code, files(call.repository)) == (409, {"/d": b"a file now"})
 
 
 def test_of_a_folder_comes_back_what_somebody_still_has(call: Browser) -> None:
     for name in ("here", "gone"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d?recursive=1")
-    repository = call.here.node.repository
+    repository = call.repository
     repository.store.quarantine([chunk_id(b"gone")])
-    reply = call("POST", "/files/restore", json={"path": "/d", "recursive": True}).json()
+    reply = call.json("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert (reply["changed"], reply["missing"]) == (2, ["/d/gone"])
     assert files(repository) == {"/d/here": b"here"}

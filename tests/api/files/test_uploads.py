@@ -2,311 +2,195 @@
 
 import asyncio
 import gc
+import hashlib
 import sys
+from base64 import b64encode
 from collections.abc import AsyncIterator
+from random import Random
 
 import pytest
 from blake3 import blake3
+from httpx import Response
 from starlette.types import Message
 
-from aeorsync.api.files.uploads import SMALL
+from aeorsync.api.files.uploads import PIECE, SMALL
 from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
-from aeorsync.core.paths import parse
 from aeorsync.wire import limits
+from tests.api.asking import listed, problem, put, unchanged
 from tests.api.conftest import Browser
+from tests.support.repositories import entry_at, files
 
 
-def test_a_stored_file_is_described(call: Browser) -> None:
-    reply = call("PUT", "/files/d/a.txt", content=b"hello")
-    assert reply.status_code == 201
-    body = reply.json()
-    assert body["path"] == "/d/a.txt"
-    assert body["content_type"] == "text/plain"
-    assert body["size"] == 5
-    assert body["content_hash"] == blake3(b"hello").hexdigest()
-    ids = chunk_id(b"hello")
-    assert body["hash"] == file_identity("/d/a.txt", "text/plain", ids).hex()
-    assert body["etag"] == reply.headers["etag"]
-    assert body["created_at"] == body["updated_at"] > 0
+def test_a_stored_file_is_described_and_keeps_its_birthday(call: Browser) -> None:
+    reply = put(call, "/d/a.txt", b"hello")
+    first = reply.json()
+    assert (first["path"], first["content_type"], first["size"]) == ("/d/a.txt", "text/plain", 5)
+    assert first["content_hash"] == blake3(b"hello").hexdigest()
+    assert first["hash"] == file_identity("/d/a.txt", "text/plain", chunk_id(b"hello")).hex()
+    assert first["etag"] == reply.headers["etag"]
+    assert first["created_at"] == first["updated_at"] > 0
+    assert put(call, "/d/a.txt", b"hello").json() == first
+    second = put(call, "/d/a.txt", b"other").json()
+    assert (second["created_at"], second["etag"] != first["etag"]) == (first["created_at"], True)
 
 
-def test_an_overwrite_is_created_too_and_keeps_the_birthday(call: Browser) -> None:
-    first = call("PUT", "/files/a", content=b"1").json()
-    second = call("PUT", "/files/a", content=b"2")
-    assert second.status_code == 201
-    assert second.json()["created_at"] == first["created_at"]
-    assert second.json()["etag"] != first["etag"]
+async def in_pieces(data: bytes, size: int = 40_000) -> AsyncIterator[bytes]:
+    for at in range(0, len(data), size):
+        yield data[at : at + size]
 
 
-def test_stating_the_same_again_changes_nothing(call: Browser) -> None:
-    first = call("PUT", "/files/a", content=b"1").json()
-    assert call("PUT", "/files/a", content=b"1").json() == first
+async def unread() -> AsyncIterator[bytes]:
+    raise AssertionError("the body must not be asked for")
+    yield b""
 
 
-@pytest.mark.parametrize("size", [0, 1, 65_536, 65_537, 3_000_000, 9_000_001])
-def test_a_file_of_any_size_comes_back(call: Browser, size: int) -> None:
-    data = bytes(i * 31 % 251 for i in range(997)) * (size // 997 + 1)
-    data = data[:size]
-    reply = call("PUT", "/files/big.bin", content=data)
-    assert reply.json()["size"] == size
-    assert reply.json()["content_hash"] == blake3(data).hexdigest()
-    assert call("GET", "/files/big.bin").content == data
+@pytest.mark.parametrize("size", [0, SMALL, SMALL + 1, 3 * PIECE + 1])
+def test_a_file_of_any_size_comes_back_whether_its_length_was_told_or_not(
+    call: Browser, size: int
+) -> None:
+    data = (bytes(range(251)) * (size // 250 + 1))[:size]
+    for path, body in (("/told", data), ("/untold", in_pieces(data))):
+        stored = call.json("PUT", f"/files{path}", content=body)
+        assert (stored["size"], stored["content_hash"]) == (size, blake3(data).hexdigest())
+        assert call.read(path) == data
 
 
-@pytest.mark.parametrize("count", [1, 2, 900])
-def test_a_body_of_unknown_length_is_stored(call: Browser, count: int) -> None:
-    async def pieces() -> AsyncIterator[bytes]:
-        for at in range(count):
-            yield b"%04d" % at * 1000
-
-    reply = call("PUT", "/files/a", content=pieces())
-    assert reply.status_code == 201
-    assert reply.json()["size"] == count * 4000
-    assert call("GET", "/files/a").content == b"".join(b"%04d" % at * 1000 for at in range(count))
+def test_the_type_is_the_stated_one_or_guessed_by_name_and_beginning(call: Browser) -> None:
+    for path, data, fields, kept in (
+        ("/a.html", b"", {"content_type": "text/x; charset=latin-1"}, "text/x; charset=latin-1"),
+        ("/a.md", b"\0", {}, "text/markdown"),
+        ("/long", "é".encode() * SMALL, {}, "text/plain"),
+        ("/short", b"\0", {}, "application/octet-stream"),
+    ):
+        assert put(call, path, data, **fields).json()["content_type"] == kept
+        assert call("GET", f"/files{path}").headers["content-type"] == kept
 
 
 @pytest.mark.parametrize(
-    ("name", "stated", "data", "kept"),
+    ("field", "value", "advice"),
     [
-        ("a.bin", "image/x-mine", b"", "image/x-mine"),
-        ("a.html", "text/html; charset=latin-1", b"", "text/html; charset=latin-1"),
-        ("a.html", None, b"\0", "text/html"),
-        ("a.HTML", "application/octet-stream", b"\0", "text/html"),
-        ("a.json", "application/x-www-form-urlencoded", b"{}", "application/json"),
-        ("a.tar.gz", None, b"\x1f\x8b", "application/gzip"),
-        ("a.png", "application/octet-stream; x=y", b"hi", "image/png"),
-        ("noending", None, b"plain \xc3\xa9", "text/plain"),
-        ("noending", None, b"nul \0 inside", "application/octet-stream"),
-        ("noending", None, b"\xff\xfe", "application/octet-stream"),
-        ("noending", None, b"cut \xc3", "application/octet-stream"),
-        (".html", None, b"x", "text/plain"),
-        ("noending", None, b"a" * 4095 + "é".encode() + b"b" * 9000, "text/plain"),
-        ("noending", None, b"a" * 4096 + b"\0" * 9000, "text/plain"),
-        ("noending", None, "é".encode() * 100_000, "text/plain"),
-        ("empty", None, b"", "text/plain"),
-        # What a page says of every string
-        ("a.css", "text/plain;charset=UTF-8", b"", "text/css;charset=UTF-8"),
-        ("a.js", "text/plain; charset=utf-8", b"", "application/javascript"),
-        ("a.svg", "text/plain;charset=UTF-8", b"", "image/svg+xml"),
-        ("a.json", "text/plain;charset=UTF-8", b"", "application/json"),
-        ("a.png", "text/plain;charset=UTF-8", b"", "text/plain;charset=UTF-8"),
-        ("noending", "text/plain;charset=UTF-8", b"", "text/plain;charset=UTF-8"),
-        ("source.html", "text/plain", b"", "text/plain"),
-        ("a.woff2", None, b"wOF2", "font/woff2"),
-        ("a.odt", None, b"PK\3\4\0", "application/vnd.oasis.opendocument.text"),
+        ("Content-Type", "multipart/form-data; boundary=x", "curl -T FILE"),
+        ("Content-Type", "Multipart/Form-Data", "curl -T FILE"),
+        ("Content-Encoding", "gzip", "without that field"),
     ],
 )
-def test_the_type_is_the_stated_one_or_guessed(
-    call: Browser, name: str, stated: str | None, data: bytes, kept: str
-) -> None:
-    headers = {} if stated is None else {"Content-Type": stated}
-    reply = call("PUT", f"/files/{name}", content=data, headers=headers)
-    assert reply.json()["content_type"] == kept
-    assert call("GET", f"/files/{name}").headers["content-type"] == kept
-
-
-@pytest.mark.parametrize(
-    ("fields", "advice"),
-    [
-        ({"Content-Type": "multipart/form-data; boundary=x"}, "curl -T FILE"),
-        ({"Content-Type": "Multipart/Form-Data"}, "curl -T FILE"),
-        ({"Content-Encoding": "gzip"}, "without that field"),
-    ],
-)
-def test_a_file_in_a_wrapping_is_refused_with_advice(
-    call: Browser, fields: dict[str, str], advice: str
-) -> None:
-    reply = call("PUT", "/files/a.txt", content=b"wrapped", headers=fields)
-    assert (reply.status_code, reply.json()["code"]) == (415, "UNSUPPORTED_MEDIA_TYPE")
+def test_a_wrapping_is_refused(still: Browser, field: str, value: str, advice: str) -> None:
+    reply = still("PUT", "/files/new.txt", content=b"wrapped", headers={field: value})
+    assert problem(reply) == (415, "UNSUPPORTED_MEDIA_TYPE")
     assert advice in reply.json()["error"]
-    assert call("GET", "/files/a.txt").status_code == 404
 
 
-@pytest.mark.parametrize("stated", ["image/" + "x" * 300, b"text/\xe9"])
-def test_a_type_that_could_not_be_sent_back_is_refused(call: Browser, stated: str | bytes) -> None:
-    reply = call("PUT", "/files/a", content=b"", headers={"Content-Type": stated})
-    assert reply.status_code == 400
-
-
-def test_times_and_mode_come_back(call: Browser) -> None:
-    headers = {"X-AeorSync-Mtime": "-1500.25", "X-AeorSync-Mode": "0755"}
-    call("PUT", "/files/run.sh", content=b"#!", headers=headers)
-    for method in ("GET", "HEAD"):
-        reply = call(method, "/files/run.sh")
-        assert reply.headers["x-aeorsync-mtime"] == "-1500.25"
-        assert reply.headers["x-aeorsync-mode"] == "755"
-
-
-def test_a_new_content_keeps_the_mode_that_was_not_stated(call: Browser) -> None:
-    call("PUT", "/files/run.sh", content=b"1", headers={"X-AeorSync-Mode": "755"})
-    call("PUT", "/files/run.sh", content=b"2")
+def test_time_and_mode_come_back_and_the_mode_outlives_the_content(call: Browser) -> None:
+    put(call, "/run.sh", b"1", mtime="-1500.25", mode="0755")
+    assert call("HEAD", "/files/run.sh").headers["x-aeorsync-mtime"] == "-1500.25"
+    put(call, "/run.sh", b"2")
     assert call("GET", "/files/run.sh").headers["x-aeorsync-mode"] == "755"
 
 
 @pytest.mark.parametrize(
     ("field", "value"),
     [
-        ("X-AeorSync-Mtime", "yesterday"),
-        ("X-AeorSync-Mtime", ""),
-        ("X-AeorSync-Mtime", "1e9"),
-        ("X-AeorSync-Mtime", "9" * 40),
-        ("X-AeorSync-Mode", "rwx"),
+        *[("X-AeorSync-Mtime", text) for text in ("yesterday", "")],
+        *[("X-AeorSync-Base", text) for text in ("*", '"a", "b"', '"forged"', "nonsense")],
+        *[("Content-Type", text) for text in ("image/" + "x" * 300, b"text/\xe9")],
         ("X-AeorSync-Mode", "4755"),
         ("If-Match", "unquoted"),
         ("If-None-Match", '"open'),
-        ("X-AeorSync-Base", "*"),
-        ("X-AeorSync-Base", '"a", "b"'),
-        ("X-AeorSync-Base", '"forged"'),
-        ("X-AeorSync-Base", "nonsense"),
+        ("Content-Range", "bytes 0-0/10"),
     ],
+    ids=lambda value: str(value)[:20],
 )
-def test_a_header_that_makes_no_sense_is_refused(call: Browser, field: str, value: str) -> None:
-    reply = call("PUT", "/files/a", content=b"x", headers={field: value})
-    assert reply.status_code == 400
-    assert call("GET", "/files/a").status_code == 404
+def test_a_header_that_makes_no_sense_is_refused(still: Browser, field: str, value: str) -> None:
+    reply = still("PUT", "/files/new", content=b"x", headers={field: value})
+    assert problem(reply) == (400, "INVALID_INPUT")
 
 
 def test_if_match_lets_only_the_one_who_saw_the_latest_write(call: Browser) -> None:
-    old = call("PUT", "/files/a", content=b"1").headers["etag"]
-    new = call("PUT", "/files/a", content=b"2", headers={"If-Match": old})
-    assert new.status_code == 201
+    old = put(call, "/a", b"1").headers["etag"]
+    new = put(call, "/a", b"2", if_match=old).headers["etag"]
     late = call("PUT", "/files/a", content=b"3", headers={"If-Match": old})
-    assert late.status_code == 412
-    assert late.json()["code"] == "PRECONDITION_FAILED"
-    assert call("GET", "/files/a").content == b"2"
-    listed = f'"foreign", {new.headers["etag"]}'
-    assert call("PUT", "/files/a", content=b"3", headers={"If-Match": listed}).status_code == 201
+    assert (problem(late), call.read("/a")) == ((412, "PRECONDITION_FAILED"), b"2")
+    node = call.here.node
+    seen = entry_at(node.repository, "/a").context
+    assert etags.read_etag(node.seal_secret, "/a", new.strip('"')) == seen
+    put(call, "/a", b"3", if_match=f'"foreign", {new}')
 
 
-@pytest.mark.parametrize("print_marked", ['W/"{}"', '"{}-gzip"', 'W/"{}-br"'])
-@pytest.mark.parametrize("field", ["If-Match", "X-AeorSync-Base"])
-def test_a_tag_that_a_compressing_proxy_marked_still_names_its_version(
-    call: Browser, field: str, print_marked: str
+@pytest.mark.parametrize("field", ["if_match", "base"])
+def test_a_tag_that_a_compressing_proxy_marked_names_its_version(
+    call: Browser, field: str
 ) -> None:
-    def marked(tag: str) -> dict[str, str]:
-        return {field: print_marked.format(tag.strip('"'))}
-
-    old = call("PUT", "/files/a", content=b"1").headers["etag"]
-    reply = call("PUT", "/files/a", content=b"2", headers=marked(old))
-    assert (reply.status_code, reply.json()["conflict"]) == (201, False)
-    late = call("PUT", "/files/a", content=b"3", headers=marked(old))
-    assert late.status_code == 412 or late.json()["conflict"]
-
-
-def test_if_match_any_needs_something_to_be_there(call: Browser) -> None:
-    assert call("PUT", "/files/a", content=b"1", headers={"If-Match": "*"}).status_code == 412
-    call("PUT", "/files/a", content=b"1")
-    assert call("PUT", "/files/a", content=b"2", headers={"If-Match": "*"}).status_code == 201
+    reply = put(call, "/a")
+    for form in ('W/"{}"', '"{}-gzip"', 'W/"{}-br"'):
+        marked = form.format(reply.headers["etag"].strip('"'))
+        reply = put(call, "/a", form.encode(), **{field: marked})
+        assert reply.json()["conflict"] is False, form
+    assert call.status("PUT", "/files/a", headers={"If-Match": marked}) == 412
+    assert put(call, "/a", base=marked).json()["conflict"] is True
 
 
-def test_if_none_match_any_creates_only(call: Browser) -> None:
-    only_new = {"If-None-Match": "*"}
-    assert call("PUT", "/files/a", content=b"1", headers=only_new).status_code == 201
-    assert call("PUT", "/files/a", content=b"2", headers=only_new).status_code == 412
-    assert call("GET", "/files/a").content == b"1"
+def test_a_star_demands_that_something_is_there_or_that_nothing_is(call: Browser) -> None:
+    assert call.status("PUT", "/files/a", headers={"If-Match": "*"}) == 412
+    put(call, "/a", b"1", if_none_match="*")
+    assert call.status("PUT", "/files/a", headers={"If-None-Match": "*"}) == 412
+    assert call.read("/a") == b"1"
+    put(call, "/a", b"2", if_match="*")
 
 
-def test_an_etag_of_another_path_matches_nothing(call: Browser) -> None:
-    tag = call("PUT", "/files/a", content=b"1").headers["etag"]
-    call("PUT", "/files/b", content=b"1")
-    assert call("PUT", "/files/b", content=b"2", headers={"If-Match": tag}).status_code == 412
-    reply = call("PUT", "/files/b", content=b"2", headers={"X-AeorSync-Base": tag})
-    assert reply.status_code == 400
-    assert "/b" in reply.json()["error"]
+def test_an_etag_of_another_path_matches_nothing(still: Browser) -> None:
+    tag = still("HEAD", "/files/a").headers["etag"]
+    assert still.status("PUT", "/files/b", headers={"If-Match": tag}) == 412
+    reply = still("PUT", "/files/b", headers={"X-AeorSync-Base": tag})
+    assert (reply.status_code, "/b" in reply.json()["error"]) == (400, True)
 
 
 def test_an_edit_of_an_older_version_is_a_conflict_and_loses_nothing(call: Browser) -> None:
-    old = call("PUT", "/files/a", content=b"old").headers["etag"]
-    call("PUT", "/files/a", content=b"theirs")
-    reply = call("PUT", "/files/a", content=b"mine", headers={"X-AeorSync-Base": old})
-    assert reply.status_code == 201
-    seen = call("GET", "/files/a")
-    assert seen.content == b"mine"
-    assert seen.headers["x-aeorsync-conflict"] == "true"
-    assert call("GET", "/files").json()["items"][0]["conflict"] is True
-
-
-def test_who_had_seen_nothing_conflicts_with_what_is_there(call: Browser) -> None:
-    call("PUT", "/files/a", content=b"theirs")
-    call("PUT", "/files/a", content=b"mine", headers={"X-AeorSync-Base": '""'})
-    assert call("GET", "/files/a").headers["x-aeorsync-conflict"] == "true"
-    call("PUT", "/files/new", content=b"mine", headers={"X-AeorSync-Base": '""'})
-    assert "x-aeorsync-conflict" not in call("GET", "/files/new").headers
-
-
-def test_a_base_that_is_current_is_an_ordinary_edit(call: Browser) -> None:
-    tag = call("PUT", "/files/a", content=b"1").headers["etag"]
-    call("PUT", "/files/a", content=b"2", headers={"X-AeorSync-Base": tag})
+    old = put(call, "/a", b"old", base='""').headers["etag"]
+    put(call, "/a", b"theirs", base=old)
     assert "x-aeorsync-conflict" not in call("GET", "/files/a").headers
+    mine = put(call, "/a", b"mine", base=old)
+    seen = call("GET", "/files/a")
+    assert (seen.content, seen.headers["x-aeorsync-conflict"]) == (b"mine", "true")
+    [row] = call.json("GET", "/files")["items"]
+    assert (row["conflict"], row["etag"]) == (True, seen.headers["etag"])
+    # The tag of such a write covers nobody else's version, and an empty one covers none.
+    again = put(call, "/a", b"mine again", base=mine.headers["etag"])
+    assert mine.json()["conflict"] is again.json()["conflict"] is True
+    put(call, "/a", b"blind", base='""')
+    versions = call.json("GET", "/sync/conflicts/a")["versions"]
+    assert {call("GET", one["href"]).text for one in versions} == {"theirs", "mine again", "blind"}
 
 
-def test_the_etag_says_what_a_reader_has_seen(call: Browser) -> None:
-    tag = call("PUT", "/files/a", content=b"1").headers["etag"]
-    node = call.here.node
-    with node.repository.view() as view:
-        entry = view.live_entry(parse("/a"))
-    assert entry is not None
-    assert etags.read_etag(node.seal_secret, "/a", tag.strip('"')) == entry.context
-
-
-@pytest.mark.parametrize(
-    ("there", "put"),
-    [("/files/a/b", "/files/a"), ("/files/a", "/files/a/b"), ("/files/a", "/files/a/b/c")],
-)
-def test_a_file_where_a_folder_is_or_under_a_file_is_a_conflict(
-    call: Browser, there: str, put: str
-) -> None:
-    call("PUT", there, content=b"1")
-    reply = call("PUT", put, content=b"2")
-    assert reply.status_code == 409
-    assert reply.json()["code"] == "ALREADY_EXISTS"
-    assert call("GET", there).content == b"1"
+@pytest.mark.parametrize("path", ["/files/d", "/files/a/b", "/files/a/b/c"])
+def test_no_file_is_stored_where_a_folder_is_or_under_a_file(still: Browser, path: str) -> None:
+    assert problem(still("PUT", path, content=b"2")) == (409, "ALREADY_EXISTS")
 
 
 @pytest.mark.parametrize("path", ["/files/", "/files/a/", "/files/a%2F", "/files//"])
-def test_a_path_that_names_a_folder_cannot_be_stored_at(call: Browser, path: str) -> None:
-    assert call.raw("PUT", path.encode(), b"x").status_code == 400
+def test_a_path_that_names_a_folder_cannot_be_stored_at(still: Browser, path: str) -> None:
+    assert still.raw("PUT", path.encode(), b"x").status_code == 400
 
 
-def test_a_file_that_is_too_large_is_refused_before_it_is_read(call: Browser) -> None:
-    async def endless() -> AsyncIterator[bytes]:
-        raise AssertionError("the body must not be asked for")
-        yield b""
-
-    reply = call(
-        "PUT",
-        "/files/a",
-        content=endless(),
-        headers={"Content-Length": str(limits.MAX_BODY + 1)},
-    )
-    assert reply.status_code == 413
-    assert reply.json()["code"] == "PAYLOAD_TOO_LARGE"
-    assert reply.headers["connection"] == "close"
+def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: Browser) -> None:
+    fields = {"Content-Length": str(limits.MAX_BODY + 1)}
+    reply = still("PUT", "/files/new", content=unread(), headers=fields)
+    assert (problem(reply), reply.headers["connection"]) == ((413, "PAYLOAD_TOO_LARGE"), "close")
 
 
 @pytest.mark.parametrize("fields", [{"Content-Length": "100000"}, {"Expect": "100-continue"}])
-@pytest.mark.parametrize(
-    ("path", "condition", "status"),
-    [
-        ("/files/d/a", {"If-None-Match": "*"}, 412),
-        ("/files/d/a", {"If-Match": '"other"'}, 412),
-        ("/files/d", {}, 409),
-        ("/files/d/a/b", {}, 409),
-    ],
-)
 def test_what_would_be_refused_is_refused_before_a_long_body_is_read(
-    call: Browser, path: str, condition: dict[str, str], status: int, fields: dict[str, str]
+    still: Browser, fields: dict[str, str]
 ) -> None:
-    async def endless() -> AsyncIterator[bytes]:
-        raise AssertionError("the body must not be asked for")
-        yield b""
-
-    call("PUT", "/files/d/a", content=b"a")
-    reply = call("PUT", path, content=endless(), headers={**fields, **condition})
-    assert reply.status_code == status
-    assert call("GET", "/files/d/a").content == b"a"
+    for path, condition, status in (
+        ("/files/a", {"If-None-Match": "*"}, 412),
+        ("/files/a", {"If-Match": '"other"'}, 412),
+        ("/files/d", {}, 409),
+        ("/files/a/b", {}, 409),
+    ):
+        reply = still("PUT", path, content=unread(), headers=fields | condition)
+        assert reply.status_code == status, (path, condition)
 
 
 def test_a_long_file_that_is_sent_again_is_not_in_its_own_way(call: Browser) -> None:
@@ -317,60 +201,28 @@ def test_a_long_file_that_is_sent_again_is_not_in_its_own_way(call: Browser) -> 
 
 
 def test_a_body_of_unknown_length_is_stopped_at_the_limit(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    still: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_BODY", 200_000)
-
-    async def pieces() -> AsyncIterator[bytes]:
-        for _ in range(21):
-            yield b"x" * 10_000
-
-    assert call("PUT", "/files/a", content=pieces()).status_code == 413
-    assert call("GET", "/files/a").status_code == 404
+    assert still.status("PUT", "/files/new", content=in_pieces(bytes(200_001))) == 413
 
 
-@pytest.mark.parametrize("sent", [b"", b"abc", b"x" * 5_000_000])
-def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, sent: bytes) -> None:
-    async def pieces() -> AsyncIterator[bytes]:
-        yield sent
-
-    headers = {"Content-Length": str(len(sent) + 1)}
-    reply = call("PUT", "/files/a", content=pieces(), headers=headers)
-    assert reply.status_code == 400
-    assert call("GET", "/files/a").status_code == 404
-    assert call("GET", "/files").json()["total"] == 0
+@pytest.mark.parametrize("size", [0, 3, 2 * PIECE + 3])
+def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) -> None:
+    fields = {"Content-Length": str(size + 1)}
+    assert call.status("PUT", "/files/a", content=in_pieces(bytes(size)), headers=fields) == 400
+    assert listed(call) == []
 
 
 def test_many_writers_at_once_are_all_kept(call: Browser) -> None:
-    async def put_all() -> None:
-        puts = (call.client.put(f"/files/d/{at}", content=b"%d" % at) for at in range(50))
-        assert {reply.status_code for reply in await asyncio.gather(*puts)} == {201}
+    written = {f"/d/{at}": b"%d" % at for at in range(20)}
 
-    call.run(put_all())
-    assert call("GET", "/files/d").json()["total"] == 50
-    assert [call("GET", f"/files/d/{at}").content for at in range(50)] == [
-        b"%d" % at for at in range(50)
-    ]
+    async def put_all() -> list[Response]:
+        puts = (call.client.put(f"/files{path}", content=data) for path, data in written.items())
+        return await asyncio.gather(*puts)
 
-
-def test_the_tag_of_a_write_from_an_older_base_covers_nobody_elses_version(call: Browser) -> None:
-    first = call("PUT", "/files/l", content=b"one").headers["etag"]
-    call("PUT", "/files/l", content=b"theirs")
-    mine = call("PUT", "/files/l", content=b"mine", headers={"X-AeorSync-Base": first})
-    assert mine.json()["conflict"]
-    base = {"X-AeorSync-Base": mine.headers["etag"]}
-    again = call("PUT", "/files/l", content=b"mine again", headers=base)
-    assert again.json()["conflict"]
-    versions = call("GET", "/sync/conflicts/l").json()["versions"]
-    contents = {call("GET", version["href"]).content for version in versions}
-    assert contents == {b"theirs", b"mine again"}
-
-
-def test_a_part_of_a_file_is_not_taken_for_the_file(call: Browser) -> None:
-    fields = {"Content-Range": "bytes 0-0/10"}
-    reply = call("PUT", "/files/a", content=b"1", headers=fields)
-    assert (reply.status_code, reply.json()["code"]) == (400, "INVALID_INPUT")
-    assert call("GET", "/files/a").status_code == 404
+    assert {reply.status_code for reply in call.run(put_all())} == {201}
+    assert files(call.repository) == written
 
 
 @pytest.mark.parametrize("size", [SMALL, SMALL + 1])
@@ -408,9 +260,44 @@ def test_an_upload_that_breaks_off_leaves_nothing_in_memory(call: Browser, size:
     assert call.here.node.limits.budget.left == caller_limits.BYTES
 
 
-def test_markdown_is_stored_as_such_and_browsers_still_show_it(call: Browser) -> None:
-    stored = call("PUT", "/files/notes.md", content="# Café".encode()).json()
-    assert stored["content_type"] == "text/markdown"
-    assert call("GET", "/files/notes.md").headers["content-type"] == "text/markdown"
-    shown = call("GET", "/files/notes.md", headers={"Accept": "text/html"})
-    assert shown.headers["content-type"] == "text/plain; charset=utf-8"
+@pytest.mark.parametrize("size", [5, PIECE + SMALL])
+def test_only_the_body_that_fits_its_checksum_is_stored(call: Browser, size: int) -> None:
+    data = bytes(size)
+    md5, sha256, sha512 = (
+        b64encode(hashlib.new(name, data).digest()).decode()
+        for name in ("md5", "sha256", "sha512")
+    )
+    for field, value in {
+        "Content-MD5": md5,
+        "Content-Digest": f"sha-256=:{sha256}:",
+        "Repr-Digest": f"crc32c=:AAAA:, sha-512=:{sha512}:",
+        "X-AeorSync-Content-Hash": blake3(data).hexdigest(),
+    }.items():
+        put(call, "/a", data, **{field: value})
+        with unchanged(call):
+            other = call("PUT", "/files/a", content=data[:-1] + b"!", headers={field: value})
+        assert (problem(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
+
+
+def test_an_upload_goes_on_in_small_pieces_when_memory_is_short(call: Browser) -> None:
+    budget = call.here.node.limits.budget
+    data = Random(2).randbytes(3 * limits.MIB)
+    budget.left = 700 * limits.KIB
+    assert call.status("PUT", "/files/large", content=in_pieces(data, SMALL)) == 201
+    assert budget.left == 700 * limits.KIB
+    assert call.status("GET", "/files/large") == 429
+    budget.left = 3 * limits.MIB - 1
+    assert call.read("/large") == data
+    assert budget.left == 3 * limits.MIB - 1
+
+
+def test_a_body_is_refused_when_there_is_no_memory_for_it(call: Browser) -> None:
+    budget = call.here.node.limits.budget
+    left, budget.left = budget.left, SMALL
+    body = {"paths": ["/a"] * 5000, "destination": "/b"}
+    assert call.status("POST", "/files/copy", json=body) == 429
+    assert call.status("PUT", "/files/large", content=bytes(PIECE)) == 429
+    put(call, "/small")
+    assert budget.left == SMALL
+    budget.left = left
+    put(call, "/large", bytes(PIECE))

@@ -1,14 +1,14 @@
 """Somebody who has a public link, and no key."""
 
-from base64 import b64encode
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 from httpx import Response
+from nacl.pwhash import argon2id
 
+from tests.api.asking import basic
 from tests.api.conftest import Browser
-from tests.support.clock import FakeClock
 
 Make = Callable[..., dict[str, Any]]
 CURL = {"user-agent": "curl/8.5.0"}
@@ -29,23 +29,20 @@ def share(call: Browser) -> Make:
     return make
 
 
-def put(call: Browser, path: str, data: bytes = b"x", **headers: str) -> None:
-    assert call("PUT", f"/files{path}", content=data, headers=headers).status_code == 201
-
-
 def ask(call: Browser, url: str, kind: dict[str, str] = CURL, **fields: Any) -> Response:
     """Ask as somebody without a key."""
     call.client.cookies.clear()
-    headers = {**kind, **fields.pop("headers", {})}
     password = fields.pop("password", None)
-    if password is not None:
-        headers["authorization"] = "Basic " + b64encode(f"me:{password}".encode()).decode()
-    token = "" if password is None else None  # the password replaces the bearer of root
+    headers = {**kind, **fields.pop("headers", {}), **(basic(password) if password else {})}
+    token = None if password else ""  # the password replaces the bearer of root
     return call(fields.pop("method", "GET"), url, token=token, headers=headers, **fields)
 
 
-def later(call: Browser, seconds: int) -> None:
-    """Let time pass."""
-    wall = call.here.node.wall
-    assert isinstance(wall, FakeClock)
-    wall.now += seconds * 1000
+def newest(call: Browser) -> Any:
+    """What root is told of the link that was made last."""
+    return call.json("GET", "/auth/keys")[-1]["public_link"]
+
+
+@pytest.fixture(autouse=True)
+def _passwords_are_hashed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(argon2id, "MEMLIMIT_INTERACTIVE", argon2id.MEMLIMIT_MIN)

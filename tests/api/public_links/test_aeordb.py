@@ -3,10 +3,9 @@
 from typing import Any
 from uuid import uuid4
 
-import pytest
-
+from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import Make, ask, put
+from tests.api.public_links.conftest import Make, ask
 
 
 def make(call: Browser, **fields: Any) -> Any:
@@ -23,27 +22,29 @@ def test_a_link_is_made_listed_and_ended(call: Browser, share: Make) -> None:
     assert made["url"] == f"https://files.example/s/{secret}"
     assert (made["paths"], made["permissions"]) == (["/d"], "-r--l---")
     assert ask(call, f"http://node/s/{secret}/a").content == b"1"
-    listed = call("GET", "/files/share-links?path=/d").json()
+    listed = call.json("GET", "/files/share-links?path=/d")
     assert [one["key_id"] for one in listed["links"]] == [made["key_id"]]
     ended = call("DELETE", f"/files/share-links/{made['key_id']}")
     assert ended.json() == {"revoked": True, "key_id": made["key_id"]}
     assert ask(call, f"http://node/s/{secret}/a").status_code == 410
-    assert call("GET", "/files/share-links?path=/d").json()["links"] == []
+    assert call.json("GET", "/files/share-links?path=/d")["links"] == []
 
 
-@pytest.mark.parametrize(
-    "fields", [{"paths": ["/a", "/b"]}, {"paths": []}, {"permissions": "crud"}]
-)
-def test_what_a_public_link_cannot_do_is_refused(call: Browser, fields: dict[str, Any]) -> None:
+def test_what_a_public_link_cannot_do_is_refused(call: Browser) -> None:
     put(call, "/a")
-    assert make(call, **{"paths": ["/a"], **fields}).status_code == 400
+    for fields in (
+        {"paths": ["/a", "/b"]},
+        {"paths": []},
+        {"paths": ["/a"], "permissions": "crud"},
+    ):
+        assert make(call, **fields).status_code == 400, fields
 
 
 def test_a_folder_of_that_name_stays_a_folder(call: Browser) -> None:
     name = str(uuid4())
     put(call, f"/share-links/{name}", b"mine")
-    assert call("GET", f"/files/share-links/{name}").content == b"mine"
-    assert call("GET", "/files/share-links").json()["total"] == 1
+    assert call.read(f"/share-links/{name}") == b"mine"
+    assert call.json("GET", "/files/share-links")["total"] == 1
     gone = call("DELETE", f"/files/share-links/{name}")
     assert (gone.status_code, gone.json()["path"]) == (200, f"share-links/{name}")
-    assert call("GET", f"/files/share-links/{name}").status_code == 404
+    assert call.read(f"/share-links/{name}") is None

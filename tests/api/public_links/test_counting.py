@@ -12,15 +12,11 @@ from structlog.testing import capture_logs
 from aeorsync.api.state.link_tally import LinkTally
 from aeorsync.errors import FullError
 from aeorsync.storage.records.public_links import LinkUse, PublicLinks
+from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import JSON, PAGE, Make, ask, later, put
-from tests.api.streams import served
+from tests.api.public_links.conftest import JSON, PAGE, Make, ask, newest
+from tests.api.streams import NO_TRUST, served
 from tests.support.loops import run
-
-
-def downloads(call: Browser) -> int:
-    count: int = call("GET", "/auth/keys").json()[-1]["public_link"]["downloads"]
-    return count
 
 
 def test_only_downloads_count(call: Browser, share: Make) -> None:
@@ -32,12 +28,12 @@ def test_only_downloads_count(call: Browser, share: Make) -> None:
         ask(call, f"{url}/a?preview=1", PAGE, method=way)
     ask(call, f"{url}/a", method="HEAD")
     ask(call, f"{url}/none")
-    assert downloads(call) == 0
+    assert newest(call)["downloads"] == 0
     ask(call, f"{url}/a")
     ask(call, f"{url}/a", headers={"range": "bytes=2-"})
-    assert downloads(call) == 1
+    assert newest(call)["downloads"] == 1
     ask(call, url)
-    assert downloads(call) == 2
+    assert newest(call)["downloads"] == 2
 
 
 def test_a_folder_that_cannot_be_sent_uses_up_no_download(
@@ -68,8 +64,8 @@ def test_a_link_ends_after_its_last_download(call: Browser, share: Make) -> None
         part = ask(call, paid, PAGE, headers={"range": "bytes=2-"})
         assert (part.status_code, part.content) == (206, b"345")
     assert ask(call, paid.replace("/a?", "/b?"), PAGE).status_code == 410
-    assert downloads(call) == 2
-    assert call("GET", "/auth/keys").json()[-1]["public_link"]["state"] == "ended"
+    assert newest(call)["downloads"] == 2
+    assert newest(call)["state"] == "ended"
 
 
 def test_what_other_nodes_counted_counts(call: Browser, share: Make) -> None:
@@ -87,7 +83,7 @@ def test_event_streams_tell_how_links_are_used(call: Browser, share: Make) -> No
     put(call, "/d/a")
     call("POST", "/files/mkdir", json={"path": "/in"})
     shown, inbox = (share(path, hand_in=path == "/in")["url"][11:] for path in ("/d", "/in"))
-    key = call("POST", "/auth/keys", json={"rules": [{"/d/**": "-r--l---"}]}).json()["key"]
+    key = call.json("POST", "/auth/keys", json={"rules": [{"/d/**": "-r--l---"}]})["key"]
 
     async def heard() -> list[tuple[str, str]]:
         kind = "public_links_used"
@@ -95,7 +91,7 @@ def test_event_streams_tell_how_links_are_used(call: Browser, share: Make) -> No
             served(call.here) as there,
             there.listen(f"/system/events?events={kind}") as everybodys,
             there.listen(f"/system/events?events={kind}", token=key) as limited,
-            AsyncClient(base_url=there.url) as client,
+            AsyncClient(base_url=there.url, verify=NO_TRUST) as client,
         ):
             await client.put(f"{inbox}/a", content=b"1")
             await client.get(f"{shown}/a?download=1")
@@ -111,9 +107,9 @@ def test_a_download_is_counted_when_it_begins_though_commits_are_slow(
 ) -> None:
     put(call, "/a")
     url = share("/a")["url"]
-    call.here.node.repository.commit(lambda _: time.sleep(0.3))
+    call.repository.commit(lambda _: time.sleep(0.3))
     ask(call, url)
-    assert downloads(call) == 1
+    assert newest(call)["downloads"] == 1
 
 
 def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
@@ -127,7 +123,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     with monkeypatch.context() as patch:
         patch.setattr(PublicLinks, "count", full)
         assert ask(call, url).status_code == 200
-    assert downloads(call) == 1
+    assert newest(call)["downloads"] == 1
     later(call, 2)
     ask(call, url)
     links = call.here.node.accounts.public_links

@@ -6,39 +6,38 @@ from typing import Any
 import pytest
 
 from aeorsync.storage.records.public_links import LinkUse
+from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import CURL, JSON, PAGE, Make, ask, put
+from tests.api.public_links.conftest import CURL, JSON, PAGE, Make, ask, newest
+from tests.support.repositories import files
+
+INBOX = "/school/inbox"
 
 
 @pytest.fixture
-def inbox(call: Browser) -> str:
-    assert call("POST", "/files/mkdir", json={"path": "/school/inbox"}).status_code == 201
-    return "/school/inbox"
+def call(call: Browser) -> Browser:
+    call.json("POST", "/files/mkdir", json={"path": INBOX})
+    return call
 
 
 def hand_in(call: Browser, url: str, name: str, data: Any = b"x", **fields: Any) -> Any:
     return ask(call, f"{url}/{name}", method="PUT", content=data, **fields)
 
 
-def stored(call: Browser, folder: str) -> dict[str, bytes]:
-    items = call("GET", f"/files{folder}?depth=-1").json()["items"]
-    return {
-        one["path"].removeprefix(folder + "/"): call("GET", f"/files{one['path']}").content
-        for one in items
-    }
+def stored(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
+    return {path.removeprefix(f"{folder}/"): data for path, data in files(call.repository).items()}
 
 
-def test_files_get_names_of_their_own(call: Browser, share: Make, inbox: str) -> None:
-    put(call, f"{inbox}/scan.pdf", b"of the teacher")
-    url = share(inbox, hand_in=True)["url"]
-    replies = [hand_in(call, url, "scan.pdf", data) for data in (b"one", b"two")]
-    assert [(one.status_code, one.json()) for one in replies] == [
-        (201, {"handed_in": True, "size": 3})
-    ] * 2
+def test_files_get_names_of_their_own(call: Browser, share: Make) -> None:
+    put(call, f"{INBOX}/scan.pdf", b"of the teacher")
+    url = share(INBOX, hand_in=True)["url"]
+    for data in (b"one", b"two"):
+        reply = hand_in(call, url, "scan.pdf", data)
+        assert (reply.status_code, reply.json()) == (201, {"handed_in": True, "size": 3})
     big = bytes(200_000)
     assert hand_in(call, url, "Noor/Trip/a.jpg", big).status_code == 201
     assert hand_in(call, url, "scan.pdf/a.jpg", b"below a file").status_code == 201
-    assert stored(call, inbox) == {
+    assert stored(call) == {
         "scan.pdf": b"of the teacher",
         "scan (2).pdf": b"one",
         "scan (3).pdf": b"two",
@@ -47,9 +46,9 @@ def test_files_get_names_of_their_own(call: Browser, share: Make, inbox: str) ->
     }
 
 
-def test_nobody_sees_what_was_handed_in(call: Browser, share: Make, inbox: str) -> None:
-    put(call, f"{inbox}/a.txt", b"1")
-    url = share(inbox, hand_in=True, title="Photos")["url"]
+def test_nobody_sees_what_was_handed_in(call: Browser, share: Make) -> None:
+    put(call, f"{INBOX}/a.txt", b"1")
+    url = share(INBOX, hand_in=True, title="Photos")["url"]
     shown = ask(call, url, JSON).json()
     assert (shown["title"], shown["hand_in"], shown["items"]) == ("Photos", True, [])
     assert ask(call, f"{url}/a.txt", JSON).json()["items"] == []
@@ -60,50 +59,37 @@ def test_nobody_sees_what_was_handed_in(call: Browser, share: Make, inbox: str) 
     assert "Photos" in ask(call, url, PAGE).text
 
 
-def test_nobody_hands_in_settings_of_programs(call: Browser, share: Make, inbox: str) -> None:
-    url = share(inbox, hand_in=True)["url"]
+def test_nobody_hands_in_settings_of_programs(call: Browser, share: Make) -> None:
+    url = share(INBOX, hand_in=True)["url"]
     # The first would keep a synced folder from getting files, the second could run commands.
     for name in (".aeorsyncignore", ".git/config", "..."):
         assert hand_in(call, url, name).status_code == 201
-    assert sorted(stored(call, inbox)) == ["aeorsyncignore", "file", "git/config"]
+    assert sorted(stored(call)) == ["aeorsyncignore", "file", "git/config"]
 
 
-def test_a_link_to_look_takes_nothing(call: Browser, share: Make, inbox: str) -> None:
-    url = share(inbox)["url"]
-    assert hand_in(call, url, "a").status_code == 403
-    assert stored(call, inbox) == {}
-
-
-def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: Make, inbox: str) -> None:
-    url = share(inbox, hand_in=True, space=1)["url"]
+def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: Make) -> None:
+    url = share(INBOX, hand_in=True, space=1)["url"]
     again = {**CURL, "idempotency-key": "5d3f1c9e-one"}
     for _ in range(2):
         assert hand_in(call, url, "a", b"1", headers=again).status_code == 201
-    assert stored(call, inbox) == {"a": b"1"}
+    assert stored(call) == {"a": b"1"}
 
 
-def test_the_history_names_the_link(call: Browser, share: Make, inbox: str) -> None:
-    made = share(inbox, hand_in=True, title="Photos for the yearbook")
-    hand_in(call, made["url"], "a.jpg")
-    told = call("GET", f"/versions/history{inbox}/a.jpg").json()["history"][0]
-    assert told["author"]["label"] == "Photos for the yearbook"
-
-
-def test_no_more_is_taken_than_the_link_allows(call: Browser, share: Make, inbox: str) -> None:
-    made = share(inbox, hand_in=True, space=10)
+def test_no_more_is_taken_than_the_link_allows(call: Browser, share: Make) -> None:
+    made = share(INBOX, hand_in=True, space=10)
     assert hand_in(call, made["url"], "a", b"123456").status_code == 201
     assert hand_in(call, made["url"], "b", b"12345").status_code == 413
     assert hand_in(call, made["url"], "c", b"1234").status_code == 201
-    assert sorted(stored(call, inbox)) == ["a", "c"]
-    item = call("GET", "/auth/keys").json()[-1]["public_link"]
+    assert sorted(stored(call)) == ["a", "c"]
+    item = newest(call)
     assert (item["handed_in"], item["space"]) == (2, 10)
 
 
 @pytest.mark.parametrize(("space", "most"), [(1000, 10_000), (30 * 10**9, 30_000)])
 def test_files_and_folders_without_bytes_have_a_limit_too(
-    call: Browser, share: Make, inbox: str, space: int, most: int
+    call: Browser, share: Make, space: int, most: int
 ) -> None:
-    url = share(inbox, hand_in=True, space=space)["url"]
+    url = share(INBOX, hand_in=True, space=space)["url"]
     links = call.here.node.accounts.public_links
     links.note(links.find(url.rpartition("/")[2]), 99, LinkUse(handed_in=most - 3)).result(30)
     assert hand_in(call, url, "a/b/c/d", b"").status_code == 413
@@ -111,13 +97,13 @@ def test_files_and_folders_without_bytes_have_a_limit_too(
         assert hand_in(call, url, name, b"").status_code == 201
     refused = hand_in(call, url, "3", b"")
     assert (refused.status_code, "more files" in refused.text) == (413, True)
-    assert sorted(stored(call, inbox)) == ["a/1", "a/2"]
+    assert sorted(stored(call)) == ["a/1", "a/2"]
 
 
 def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
-    call: Browser, share: Make, inbox: str
+    call: Browser, share: Make
 ) -> None:
-    url, sent = share(inbox, hand_in=True, space=1_000_000)["url"], []
+    url, sent = share(INBOX, hand_in=True, space=1_000_000)["url"], []
 
     async def body() -> AsyncIterator[bytes]:
         for number in range(100):
@@ -129,23 +115,21 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
     assert len(sent) < 20
 
 
-def test_a_file_arrives_where_the_folder_is_by_then(
-    call: Browser, share: Make, inbox: str
-) -> None:
-    url = share(inbox, hand_in=True)["url"]
+def test_a_file_arrives_where_the_folder_is_by_then(call: Browser, share: Make) -> None:
+    url = share(INBOX, hand_in=True)["url"]
 
     async def body() -> AsyncIterator[bytes]:
         yield b"1"
-        await call.client.patch(f"/files{inbox}", json={"to": "/moved"})
+        await call.client.patch(f"/files{INBOX}", json={"to": "/moved"})
         yield b"2"
 
     assert hand_in(call, url, "a", body()).status_code == 201
     assert stored(call, "/moved") == {"a": b"12"}
-    assert call("GET", f"/files{inbox}").status_code == 404
+    assert call.status("GET", f"/files{INBOX}") == 404
 
 
-def test_a_link_that_ends_meanwhile_takes_no_file(call: Browser, share: Make, inbox: str) -> None:
-    made = share(inbox, hand_in=True)
+def test_a_link_that_ends_meanwhile_takes_no_file(call: Browser, share: Make) -> None:
+    made = share(INBOX, hand_in=True)
 
     async def body() -> AsyncIterator[bytes]:
         yield b"1"
@@ -153,16 +137,25 @@ def test_a_link_that_ends_meanwhile_takes_no_file(call: Browser, share: Make, in
         yield b"2"
 
     assert hand_in(call, made["url"], "a", body()).status_code == 410
-    assert stored(call, inbox) == {}
+    assert stored(call) == {}
 
 
-def test_what_is_refused_tells_no_path(call: Browser, share: Make, inbox: str) -> None:
-    rules = [{f"{inbox}/*.jpg": "c-------"}, {"/school/**": "-r--l---"}]
-    key = call("POST", "/auth/keys", json={"rules": rules}).json()["key"]
-    url = share(inbox, token=key, hand_in=True)["url"]
+def test_what_is_refused_tells_no_path(call: Browser, share: Make) -> None:
+    rules = [{f"{INBOX}/*.jpg": "c-------"}, {"/school/**": "-r--l---"}]
+    key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
+    url = share(INBOX, token=key, hand_in=True)["url"]
     assert hand_in(call, url, "a.jpg").status_code == 201
     refused = hand_in(call, url, "a.txt")
     assert refused.status_code == 403
     assert "school" not in refused.text
     for name in ("", "a/"):
         assert hand_in(call, url, name).status_code == 400
+
+
+def test_a_link_to_look_takes_nothing_and_the_history_names_one_that_did(
+    call: Browser, share: Make
+) -> None:
+    assert (hand_in(call, share(INBOX)["url"], "a").status_code, stored(call)) == (403, {})
+    hand_in(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
+    told = call.json("GET", f"/versions/history{INBOX}/a")["history"][0]
+    assert told["author"]["label"] == "Yearbook"

@@ -2,8 +2,9 @@
 
 import pytest
 
+from tests.api.asking import later, put
 from tests.api.conftest import Browser
-from tests.api.public_links.conftest import Make, ask, later, put
+from tests.api.public_links.conftest import Make, ask, newest
 
 
 def move(call: Browser, path: str, to: str, **fields: str) -> int:
@@ -22,12 +23,10 @@ def test_links_to_what_is_moved_and_to_what_is_in_it_go_along(call: Browser, sha
     assert ask(call, urls[2]).content == b"a"
     put(call, "/d/deep/a", b"something else")
     assert ask(call, urls[2]).content == b"a"
-    item = call("GET", "/auth/keys").json()[-2]
+    item = call.json("GET", "/auth/keys")[-2]
     assert item["public_link"]["path"] == "/new [place]/deep/a"
-    assert [rule["glob"] for rule in item["rules"]] == [
-        r"/new \[place\]/deep/a",
-        r"/new \[place\]/deep/a/**",
-    ]
+    glob = r"/new \[place\]/deep/a"
+    assert [rule["glob"] for rule in item["rules"]] == [glob, f"{glob}/**"]
 
 
 def test_a_file_that_is_saved_by_a_move_stays_shared(call: Browser, share: Make) -> None:
@@ -35,7 +34,7 @@ def test_a_file_that_is_saved_by_a_move_stays_shared(call: Browser, share: Make)
     url = share("/plan")["url"]
     put(call, "/a.tmp", b"new")
     to = {"destination": "http://node/dav/plan"}
-    assert call("MOVE", "/dav/a.tmp", headers=to).status_code == 204
+    assert call.status("MOVE", "/dav/a.tmp", headers=to) == 204
     assert ask(call, url).content == b"new"
     put(call, "/b.tmp", b"newer")
     reply = call("PATCH", "/files/b.tmp", json={"to": "/plan", "replace": True})
@@ -62,13 +61,13 @@ def test_a_file_stays_shared_when_word_sets_it_aside_to_save_it(
     for aside, text in (("/~WRL1.tmp", b"new"), ("/~WRL2.tmp", b"newer")):
         dav(call, "GET", "/plan.docx")
         if has_colleague:
-            call("PUT", "/files/plan.docx", content=b"Bob's")
+            put(call, "/plan.docx", b"Bob's")
         put(call, "/~WRD.tmp", text)
         dav(call, "MOVE", "/plan.docx", aside)
         dav(call, "MOVE", "/~WRD.tmp", "/plan.docx")
         dav(call, "DELETE", aside)
         assert ask(call, url).content == text
-    assert call("GET", "/auth/keys").json()[-1]["public_link"]["path"] == "/plan.docx"
+    assert newest(call)["path"] == "/plan.docx"
 
 
 @pytest.mark.parametrize(("seconds", "agent"), [(61, "Word"), (0, "Finder")])
@@ -88,9 +87,9 @@ def test_what_took_the_old_name_is_not_shown_after_a_later_deletion_or_that_of_a
 def test_what_somebody_else_put_at_the_old_name_is_not_shown(call: Browser, share: Make) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
-    bobs = call("POST", "/auth/keys", json={}).json()["key"]
+    bobs = call.json("POST", "/auth/keys", json={})["key"]
     dav(call, "MOVE", "/plan", "/aside")
-    assert call("PUT", "/files/plan", content=b"Bob's", token=bobs).status_code == 201
+    assert call.status("PUT", "/files/plan", content=b"Bob's", token=bobs) == 201
     dav(call, "DELETE", "/aside")
     assert ask(call, url).status_code == 404
 
@@ -100,7 +99,7 @@ def test_what_the_mover_does_not_see_stays_with_its_link(call: Browser, share: M
     put(call, "/d/closed", b"2")
     urls = [share(path)["url"] for path in ("/d/open", "/d/closed")]
     rules = [{"/d/closed": "--------"}, {"**": "crudl---"}]
-    key = call("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
     assert move(call, "/d", "/e", token=key) == 1
     assert [ask(call, url).content for url in urls] == [b"1", b"2"]
 
@@ -108,7 +107,7 @@ def test_what_the_mover_does_not_see_stays_with_its_link(call: Browser, share: M
 def test_a_link_of_a_limited_key_goes_no_further_than_that(call: Browser, share: Make) -> None:
     put(call, "/docs/a", b"1")
     body = {"rules": [{"/docs/**": "-r--l---"}]}
-    key = call("POST", "/auth/keys", json=body).json()["key"]
+    key = call.json("POST", "/auth/keys", json=body)["key"]
     url = share("/docs/a", token=key)["url"]
     move(call, "/docs/a", "/private")
     assert ask(call, url).status_code == 404
@@ -116,18 +115,15 @@ def test_a_link_of_a_limited_key_goes_no_further_than_that(call: Browser, share:
     assert ask(call, url).content == b"1"
 
 
-def test_a_move_in_a_fork_moves_no_link(call: Browser, share: Make) -> None:
+def test_a_move_in_a_fork_moves_no_link_and_what_is_restored_is_shown_again(
+    call: Browser, share: Make
+) -> None:
     put(call, "/a", b"1")
     url = share("/a")["url"]
-    assert call("POST", "/versions/forks", json={"name": "try"}).status_code in {200, 201}
-    assert call("PATCH", "/files/a?fork=try", json={"to": "/b"}).status_code == 200
+    call.json("POST", "/versions/forks", json={"name": "try"})
+    move(call, "/a?fork=try", "/b")
     assert ask(call, url).content == b"1"
-
-
-def test_what_is_restored_is_shown_again(call: Browser, share: Make) -> None:
-    put(call, "/a", b"1")
-    url = share("/a")["url"]
     call("DELETE", "/files/a")
     assert ask(call, url).status_code == 404
-    assert call("POST", "/files/restore", json={"path": "/a"}).status_code in {200, 201}
+    call.json("POST", "/files/restore", json={"path": "/a"})
     assert ask(call, url).content == b"1"

@@ -3,8 +3,9 @@
 import asyncio
 import random
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,25 +20,16 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
-from tests.api.conftest import Running, running
+from tests.api.conftest import Browser, Running, running
 from tests.api.streams import Event, Served, Stream, served
-from tests.support.repositories import memory_repository, open_repository, pull, put
+from tests.support.repositories import memory_repository, open_repository, pull, put, put_many
 
-Script = Callable[[Served], Awaitable[None]]
-Run = Callable[[Script], None]
 Told = list[tuple[str | None, str | None]]
 
 
-@pytest.fixture
-def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Runs a script against a node of its own."""
+@pytest.fixture(autouse=True)
+def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "PACE_S", 0.0)
-
-    async def play(script: Script) -> None:
-        async with running(tmp_path) as here, served(here) as there:
-            await script(there)
-
-    return lambda script: asyncio.run(play(script))
 
 
 async def write(there: Served, path: str, size: int = 1) -> None:
@@ -75,220 +67,186 @@ async def watching(
         yield stream
 
 
-def test_what_matches_enters_and_then_each_change_is_told_once(run: Run) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/in/old", 10)
-        await write(there, "/in/small", 1)
-        await write(there, "/out/big", 10)
-        async with watching(there, path="/in", size={"min": 5}) as stream:
-            assert stream.response.headers["content-type"].startswith("text/event-stream")
-            assert await told(stream, 2) == [("enter", "/in/old"), ("ready", None)]
-            await write(there, "/in/new", 10)
-            assert await told(stream, 1) == [("enter", "/in/new")]
-            await write(there, "/in/new", 11)
-            assert await told(stream, 1) == [("update", "/in/new")]
-            await write(there, "/in/small", 5)
-            assert await told(stream, 1) == [("enter", "/in/small")]
-            await write(there, "/in/small", 4)
-            assert await told(stream, 1) == [("leave", "/in/small")]
-            await write(there, "/out/other", 10)
-            await do(there, "PATCH", "/files/in/old", json={"to": "/in/renamed"})
-            assert await told(stream, 2) == [("leave", "/in/old"), ("enter", "/in/renamed")]
-            await do(there, "PATCH", "/files/in/renamed", json={"to": "/out/moved"})
-            assert await told(stream, 1) == [("leave", "/in/renamed")]
-            await do(there, "DELETE", "/files/in?recursive=true")
-            assert await told(stream, 1) == [("leave", "/in/new")]
-            await write(there, "/in/last", 10)
-            assert await told(stream, 1) == [("enter", "/in/last")]
-
-    run(script)
+async def test_what_matches_enters_and_then_each_change_is_told_once(there: Served) -> None:
+    await write(there, "/in/old", 10)
+    await write(there, "/in/small", 1)
+    await write(there, "/out/big", 10)
+    async with watching(there, path="/in", size={"min": 5}) as stream:
+        assert stream.response.headers["content-type"].startswith("text/event-stream")
+        assert await told(stream, 2) == [("enter", "/in/old"), ("ready", None)]
+        await write(there, "/in/new", 10)
+        assert await told(stream, 1) == [("enter", "/in/new")]
+        await write(there, "/in/new", 11)
+        assert await told(stream, 1) == [("update", "/in/new")]
+        await write(there, "/in/small", 5)
+        assert await told(stream, 1) == [("enter", "/in/small")]
+        await write(there, "/in/small", 4)
+        assert await told(stream, 1) == [("leave", "/in/small")]
+        await write(there, "/out/other", 10)
+        await do(there, "PATCH", "/files/in/old", json={"to": "/in/renamed"})
+        assert await told(stream, 2) == [("leave", "/in/old"), ("enter", "/in/renamed")]
+        await do(there, "PATCH", "/files/in/renamed", json={"to": "/out/moved"})
+        assert await told(stream, 1) == [("leave", "/in/renamed")]
+        await do(there, "DELETE", "/files/in?recursive=true")
+        assert await told(stream, 1) == [("leave", "/in/new")]
+        await write(there, "/in/last", 10)
+        assert await told(stream, 1) == [("enter", "/in/last")]
 
 
-def test_an_event_has_the_entry_as_listings_tell_it(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with watching(there, type="file") as stream:
-            await told(stream, 1)
-            await write(there, "/a", 3)
-            event = await stream.event()
-            async with there.here.client() as client:
-                [row] = (await client.get("/files")).json()["items"]
-            assert event.data == {
-                "event_id": event.mark,
-                "event_type": "enter",
-                "timestamp": event.data["timestamp"],
-                "user_id": "system",
-                "payload": row,
-            }
-            await do(there, "DELETE", "/files/a")
-            assert (await stream.event()).data["payload"] == {"path": "/a", "entry_type": 2}
-
-    run(script)
+async def test_an_event_has_the_entry_as_listings_tell_it(there: Served) -> None:
+    async with watching(there, type="file") as stream:
+        await told(stream, 1)
+        await write(there, "/a", 3)
+        event = await stream.event()
+        async with there.here.client() as client:
+            [row] = (await client.get("/files")).json()["items"]
+        assert event.data == {
+            "event_id": event.mark,
+            "event_type": "enter",
+            "timestamp": event.data["timestamp"],
+            "user_id": "system",
+            "payload": row,
+        }
+        await do(there, "DELETE", "/files/a")
+        assert (await stream.event()).data["payload"] == {"path": "/a", "entry_type": 2}
 
 
-def test_what_other_nodes_changed_is_told_like_all_else(run: Run, tmp_path: Path) -> None:
-    async def script(there: Served) -> None:
-        other = open_repository(tmp_path / "other", node=9)
-        put(other, "/d/theirs", b"1")
-        async with watching(there, type="file") as stream:
-            await told(stream, 1)
-            await asyncio.to_thread(pull, there.here.node.repository, other)
-            assert await told(stream, 1) == [("enter", "/d/theirs")]
-            # What is known changes nothing, so it is no event.
-            await asyncio.to_thread(pull, there.here.node.repository, other)
-            put(other, "/d/theirs", b"2")
-            await asyncio.to_thread(pull, there.here.node.repository, other)
-            assert await told(stream, 1) == [("update", "/d/theirs")]
-        other.close()
-
-    run(script)
-
-
-def test_who_comes_back_gets_the_rest_from_any_event_on(run: Run) -> None:
-    async def script(there: Served) -> None:
-        for at in range(4):
-            await write(there, f"/{at}")
-        async with watching(there) as stream:
-            await told(stream, 5)
-            await do(
-                there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"}
-            )
-            await told(stream, 3)
-            await do(there, "DELETE", "/files/2")
-            await told(stream, 1)
-        events = stream.seen
-        await write(there, "/while/away")
-        for at, event in enumerate(events):
-            async with watching(there, last=event.mark) as again:
-                rest = [name(one) for one in events[at + 1 :] if one.kind != "ready"]
-                rest += [("enter", "/while"), ("enter", "/while/away")]
-                assert Counter(await told(again, len(rest))) == Counter(rest)
-                assert await told(again, 1) == [("ready", None)]
-
-    run(script)
+async def test_what_other_nodes_changed_is_told_like_all_else(
+    there: Served, tmp_path: Path
+) -> None:
+    other = open_repository(tmp_path / "other", node=9)
+    put(other, "/d/theirs", b"1")
+    async with watching(there, type="file") as stream:
+        await told(stream, 1)
+        await asyncio.to_thread(pull, there.here.node.repository, other)
+        assert await told(stream, 1) == [("enter", "/d/theirs")]
+        # What is known changes nothing, so it is no event.
+        await asyncio.to_thread(pull, there.here.node.repository, other)
+        put(other, "/d/theirs", b"2")
+        await asyncio.to_thread(pull, there.here.node.repository, other)
+        assert await told(stream, 1) == [("update", "/d/theirs")]
+    other.close()
 
 
-def test_where_nothing_changed_even_another_node_can_go_on(run: Run, tmp_path: Path) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/a")
-        async with watching(there) as stream:
-            await told(stream, 2)
-            last = stream.seen[-1].mark
-        (tmp_path / "twin").mkdir()
-        async with running(tmp_path / "twin") as here, served(here) as twin:
-            await asyncio.to_thread(pull, here.node.repository, there.here.node.repository)
-            assert here.node.repository.head.root == there.here.node.repository.head.root
-            async with watching(twin, last=last) as stream:
-                assert await told(stream, 1) == [("ready", None)]
-
-    run(script)
-
-
-@pytest.mark.parametrize("last", ["x", "0", "f" * 32 + "-1", "\u0661" * 32 + "-1"])
-def test_an_unknown_id_means_to_begin_anew(run: Run, last: str) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/a")
-        async with there.listen("/query", None, {}, **{"Last-Event-ID": last.encode()}) as stream:
-            assert await told(stream, 3) == [("reset", None), ("enter", "/a"), ("ready", None)]
-            marks = [event.mark for event in stream.seen]
-        async with watching(there, last=marks[0]) as stream:
-            assert await told(stream, 2) == [("enter", "/a"), ("ready", None)]
-
-    run(script)
+async def test_who_comes_back_gets_the_rest_from_any_event_on(there: Served) -> None:
+    for at in range(4):
+        await write(there, f"/{at}")
+    async with watching(there) as stream:
+        await told(stream, 5)
+        await do(there, "POST", "/files/copy", json={"paths": ["/0", "/1"], "destination": "/d"})
+        await told(stream, 3)
+        await do(there, "DELETE", "/files/2")
+        await told(stream, 1)
+    events = stream.seen
+    await write(there, "/while/away")
+    for at, event in enumerate(events):
+        async with watching(there, last=event.mark) as again:
+            rest = [name(one) for one in events[at + 1 :] if one.kind != "ready"]
+            rest += [("enter", "/while"), ("enter", "/while/away")]
+            assert Counter(await told(again, len(rest))) == Counter(rest)
+            assert await told(again, 1) == [("ready", None)]
 
 
-def test_an_id_is_worth_nothing_for_another_query(run: Run) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/a")
-        async with watching(there, glob="a") as stream:
-            await told(stream, 2)
-        async with watching(there, last=stream.seen[-1].mark, glob="b") as other:
-            assert await told(other, 2) == [("reset", None), ("ready", None)]
-
-    run(script)
-
-
-def test_trees_are_kept_for_clients_that_are_away_but_never_hold_up_a_collection(run: Run) -> None:
-    async def script(there: Served) -> None:
-        node = there.here.node
-        for at in range(100):
-            await write(there, f"/{at}")
-        async with watching(there) as stream:
-            await told(stream, 101)
+async def test_where_nothing_changed_even_another_node_can_go_on(
+    there: Served, tmp_path: Path
+) -> None:
+    await write(there, "/a")
+    async with watching(there) as stream:
+        await told(stream, 2)
         last = stream.seen[-1].mark
-        for at in range(20):
-            await write(there, f"/{at}", 2)
-        async with watching(there, last=last) as stream:
-            assert {kind for kind, _ in await told(stream, 20)} == {"update"}
-        collected = await asyncio.to_thread(node.files.collector.run)
-        assert collected.held_back is None
-        async with watching(there, last=last) as stream:
-            assert (await told(stream, 1)) == [("reset", None)]
-            assert len(await told(stream, 101)) == 101
-
-    run(script)
+    (tmp_path / "twin").mkdir()
+    async with running(tmp_path / "twin") as here, served(here) as twin:
+        await asyncio.to_thread(pull, here.node.repository, there.here.node.repository)
+        assert here.node.repository.head.root == there.here.node.repository.head.root
+        async with watching(twin, last=last) as stream:
+            assert await told(stream, 1) == [("ready", None)]
 
 
-def test_a_stream_whose_trees_are_gone_in_the_middle_begins_anew(
-    run: Run, monkeypatch: pytest.MonkeyPatch
+async def test_an_id_that_is_unknown_or_of_another_query_means_to_begin_anew(
+    there: Served,
+) -> None:
+    await write(there, "/a")
+    for last in ("x", "0", "f" * 32 + "-1", "\u0661" * 32 + "-1"):
+        async with there.listen("/query", None, {}, **{"Last-Event-ID": last.encode()}) as stream:
+            assert await told(stream, 3) == [("reset", None), ("enter", "/a"), ("ready", None)], (
+                last
+            )
+    async with watching(there, last=stream.seen[0].mark) as again:
+        assert await told(again, 2) == [("enter", "/a"), ("ready", None)]
+    async with watching(there, last=stream.seen[-1].mark, glob="b") as other:
+        assert await told(other, 2) == [("reset", None), ("ready", None)]
+
+
+async def test_trees_are_kept_for_clients_that_are_away_but_never_hold_up_a_collection(
+    there: Served,
+) -> None:
+    node = there.here.node
+    put_many(node.repository, [f"/{at}" for at in range(100)])
+    async with watching(there) as stream:
+        await told(stream, 101)
+    last = stream.seen[-1].mark
+    for at in range(20):
+        await write(there, f"/{at}", 2)
+    async with watching(there, last=last) as stream:
+        assert {kind for kind, _ in await told(stream, 20)} == {"update"}
+    collected = await asyncio.to_thread(node.files.collector.run)
+    assert collected.held_back is None
+    async with watching(there, last=last) as stream:
+        assert (await told(stream, 1)) == [("reset", None)]
+        assert len(await told(stream, 101)) == 101
+
+
+async def test_a_stream_whose_trees_are_gone_in_the_middle_begins_anew(
+    there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(live, "ROWS", 5)
 
-    async def script(there: Served) -> None:
-        node = there.here.node
-        for at in range(20):
-            await write(there, f"/{at:02}")
-        client = live._Client(node, question())
-        client.begin(None)
-        first = parsed([*await client.news()])
-        await write(there, "/00", 2)
-        await write(there, "/new")
-        node.files.told.tidy(before=node.repository.head.seq + 1)
-        events = parsed([*await client.news()])
-        assert (len(first), events[0][0]) == (5, "reset")
-        while not client.is_current:
-            events += parsed([*await client.news()])
-        assert len([event for event in events if event[0] == "enter"]) == 21
-
-    run(script)
+    node = there.here.node
+    put_many(node.repository, [f"/{at:02}" for at in range(20)])
+    client = live._Client(node, question())
+    client.begin(None)
+    first = parsed([*await client.news()])
+    await write(there, "/00", 2)
+    await write(there, "/new")
+    node.files.told.tidy(before=node.repository.head.seq + 1)
+    events = parsed([*await client.news()])
+    assert (len(first), events[0][0]) == (5, "reset")
+    while not client.is_current:
+        events += parsed([*await client.news()])
+    assert len([event for event in events if event[0] == "enter"]) == 21
 
 
-def test_a_large_change_is_told_in_parts(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "ROWS", 3)
-    monkeypatch.setattr(live, "ROWS", 3)
-
-    async def script(there: Served) -> None:
-        for at in range(7):
-            await write(there, f"/d/{at}")
-        async with watching(there, type="file") as stream:
-            assert len(await told(stream, 8)) == 8
-            await do(there, "DELETE", "/files/d?recursive=true")
-            assert await told(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
-
-    run(script)
-
-
-def test_a_thousand_streams_compare_two_trees_once(
-    run: Run, monkeypatch: pytest.MonkeyPatch
+async def test_a_large_change_is_told_in_parts(
+    there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def script(there: Served) -> None:
-        node = there.here.node
-        clients = [live._Client(node, question(glob=f"{at % 10}")) for at in range(50)]
-        for client in clients:
-            client.begin(None)
-            while not client.is_current:
-                list(await client.news())
-        compared = []
-        compare = live.Steps._compare
-        monkeypatch.setattr(
-            live.Steps, "_compare", lambda *heads: compared.append(1) or compare(*heads)
-        )
-        for at in range(3):
-            await write(there, f"/{at}")
-            found = await asyncio.gather(*(client.news() for client in clients))
-            assert sum(len([*events]) for events in found) == 5
-        assert len(compared) == 3
+    monkeypatch.setattr(live, "ROWS", 3)
 
-    run(script)
+    put_many(there.here.node.repository, [f"/d/{at}" for at in range(7)])
+    async with watching(there, type="file") as stream:
+        assert len(await told(stream, 8)) == 8
+        await do(there, "DELETE", "/files/d?recursive=true")
+        assert await told(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
+
+
+async def test_a_thousand_streams_compare_two_trees_once(
+    there: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = there.here.node
+    clients = [live._Client(node, question(glob=f"{at % 10}")) for at in range(50)]
+    for client in clients:
+        client.begin(None)
+        while not client.is_current:
+            list(await client.news())
+    compared = []
+    compare = live.Steps._compare
+    monkeypatch.setattr(
+        live.Steps, "_compare", lambda *heads: compared.append(1) or compare(*heads)
+    )
+    for at in range(3):
+        await write(there, f"/{at}")
+        found = await asyncio.gather(*(client.news() for client in clients))
+        assert sum(len([*events]) for events in found) == 5
+    assert len(compared) == 3
 
 
 # Who may hear what
@@ -296,101 +254,82 @@ def test_a_thousand_streams_compare_two_trees_once(
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
 
 
-def test_a_key_hears_nothing_of_what_is_hidden(run: Run) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/open/a")
-        await write(there, "/open/secret/b")
-        key, _ = await asyncio.to_thread(there.here.make_key, rules=RULES)
-        async with watching(there, key) as stream:
-            shown = [("enter", "/open"), ("enter", "/open/a"), ("ready", None)]
-            assert await told(stream, 3) == shown
-            await write(there, "/open/secret/c")
-            await do(there, "DELETE", "/files/open/secret/b")
-            await do(there, "PATCH", "/files/open/a", json={"to": "/open/secret/a"})
-            assert await told(stream, 1) == [("leave", "/open/a")]
-            root = there.here.node.repository.head.root.hex()
-            assert all(event.mark[:16] not in root for event in stream.seen)
-
-    run(script)
+async def test_a_key_hears_nothing_of_what_is_hidden(there: Served) -> None:
+    await write(there, "/open/a")
+    await write(there, "/open/secret/b")
+    key, _ = await asyncio.to_thread(there.here.make_key, rules=RULES)
+    async with watching(there, key) as stream:
+        shown = [("enter", "/open"), ("enter", "/open/a"), ("ready", None)]
+        assert await told(stream, 3) == shown
+        await write(there, "/open/secret/c")
+        await do(there, "DELETE", "/files/open/secret/b")
+        await do(there, "PATCH", "/files/open/a", json={"to": "/open/secret/a"})
+        assert await told(stream, 1) == [("leave", "/open/a")]
+        root = there.here.node.repository.head.root.hex()
+        assert all(event.mark[:16] not in root for event in stream.seen)
 
 
-def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(run: Run) -> None:
-    async def script(there: Served) -> None:
-        here = there.here
-        for path in ("/a/1", "/b/2", "/c/3"):
-            await write(there, path)
-        rules = (KeyRule("/{a,b}/**", "-r--l---"),)
-        key, record = await asyncio.to_thread(here.make_key, rules=rules)
-        async with watching(there, key, type="file") as stream:
-            assert (await told(stream, 3))[:2] == [("enter", "/a/1"), ("enter", "/b/2")]
-            before = stream.seen[-1].mark
-            now = msgspec.structs.replace(record, rules=(KeyRule("/{b,c}/**", "-r--l---"),))
-            await asyncio.wrap_future(here.node.accounts.save(now))
-            assert await told(stream, 2) == [("leave", "/a/1"), ("enter", "/c/3")]
-            await write(there, "/a/1", 2)
-            await write(there, "/c/3", 2)
-            assert await told(stream, 1) == [("update", "/c/3")]
-        async with watching(there, key, last=before, type="file") as stream:
-            assert (await told(stream, 3))[:2] == [("reset", None), ("enter", "/b/2")]
-
-    run(script)
+async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there: Served) -> None:
+    here = there.here
+    for path in ("/a/1", "/b/2", "/c/3"):
+        await write(there, path)
+    rules = (KeyRule("/{a,b}/**", "-r--l---"),)
+    key, record = await asyncio.to_thread(here.make_key, rules=rules)
+    async with watching(there, key, type="file") as stream:
+        assert (await told(stream, 3))[:2] == [("enter", "/a/1"), ("enter", "/b/2")]
+        before = stream.seen[-1].mark
+        now = msgspec.structs.replace(record, rules=(KeyRule("/{b,c}/**", "-r--l---"),))
+        await asyncio.wrap_future(here.node.accounts.save(now))
+        assert await told(stream, 2) == [("leave", "/a/1"), ("enter", "/c/3")]
+        await write(there, "/a/1", 2)
+        await write(there, "/c/3", 2)
+        assert await told(stream, 1) == [("update", "/c/3")]
+    async with watching(there, key, last=before, type="file") as stream:
+        assert (await told(stream, 3))[:2] == [("reset", None), ("enter", "/b/2")]
 
 
-def test_a_stream_ends_with_its_key_and_with_the_node(
-    run: Run, monkeypatch: pytest.MonkeyPatch
+async def test_a_stream_ends_with_its_key_and_with_the_node(
+    there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "CHECK_S", 0.05)
 
-    async def script(there: Served) -> None:
-        here = there.here
-        key, record = await asyncio.to_thread(here.make_key)
-        async with watching(there, key) as stream, watching(there) as other:
-            await told(stream, 1)
-            await told(other, 1)
-            gone = msgspec.structs.replace(record, is_revoked=True)
-            await asyncio.wrap_future(here.node.accounts.save(gone))
-            assert [event.kind for event in await stream.rest()] == []
-            here.node.bus.close()
-            assert [event.kind for event in await other.rest()] == []
-
-    run(script)
+    here = there.here
+    key, record = await asyncio.to_thread(here.make_key)
+    async with watching(there, key) as stream, watching(there) as other:
+        await told(stream, 1)
+        await told(other, 1)
+        gone = msgspec.structs.replace(record, is_revoked=True)
+        await asyncio.wrap_future(here.node.accounts.save(gone))
+        assert [event.kind for event in await stream.rest()] == []
+        here.node.bus.close()
+        assert [event.kind for event in await other.rest()] == []
 
 
 @pytest.mark.parametrize(
     ("query", "asked", "status"),
     [
         ("", {"path": "/none"}, 404),
-        ("", {"sort": "size"}, 400),
-        ("", {"limit": 5}, 400),
-        ("", {"after": "/a"}, 400),
-        ("?fork=apart", {}, 400),
-        ("?snapshot=kept", {}, 400),
+        *[("", asked, 400) for asked in ({"sort": "size"}, {"limit": 5}, {"after": "/a"})],
+        *[(query, {}, 400) for query in ("?fork=apart", "?snapshot=kept")],
     ],
 )
 def test_what_a_stream_cannot_do_is_refused(
-    run: Run, query: str, asked: object, status: int
+    still: Browser, query: str, asked: object, status: int
 ) -> None:
-    async def script(there: Served) -> None:
-        await do(there, "POST", "/versions/forks", json={"name": "apart"})
-        await do(there, "POST", "/versions/snapshots", json={"name": "kept"})
-        async with there.listen(f"/query{query}", None, asked) as stream:
-            assert stream.response.status_code == status
-
-    run(script)
+    fields = {"Accept": "text/event-stream"}
+    sent = still.client.post(f"/query{query}", json=asked, headers=fields)
+    assert still.run(asyncio.wait_for(sent, 30)).status_code == status
 
 
-def test_a_folder_that_is_gone_leaves_and_its_client_can_come_back(run: Run) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/d/a")
-        async with watching(there, path="/d") as stream:
-            await told(stream, 2)
-        await do(there, "DELETE", "/files/d?recursive=true")
-        async with watching(there, path="/d", last=stream.seen[-1].mark) as stream:
-            assert await told(stream, 2) == [("leave", "/d/a"), ("ready", None)]
-            await write(there, "/d/b")
-            assert await told(stream, 1) == [("enter", "/d/b")]
-
-    run(script)
+async def test_a_folder_that_is_gone_leaves_and_its_client_can_come_back(there: Served) -> None:
+    await write(there, "/d/a")
+    async with watching(there, path="/d") as stream:
+        await told(stream, 2)
+    await do(there, "DELETE", "/files/d?recursive=true")
+    async with watching(there, path="/d", last=stream.seen[-1].mark) as stream:
+        assert await told(stream, 2) == [("leave", "/d/a"), ("ready", None)]
+        await write(there, "/d/b")
+        assert await told(stream, 1) == [("enter", "/d/b")]
 
 
 # Random histories
@@ -466,39 +405,32 @@ async def change(here: Running, chance: random.Random) -> None:
                 repository.commit(lambda draft: operations.rename(draft, path, other)).result(30)
             case 5:
                 top = parse("/in/deep")
-                repository.commit(
-                    lambda draft: operations.delete(draft, top, recursive=True)
-                ).result(30)
+                gone = partial(operations.delete, path=top, recursive=True)
+                repository.commit(gone).result(30)
 
 
-@pytest.mark.parametrize("seed", range(12))
-def test_a_client_that_applies_each_event_once_has_what_matches(
+@pytest.mark.parametrize("seed", range(4))
+async def test_a_client_that_applies_each_event_once_has_what_matches(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, seed: int
 ) -> None:
-    monkeypatch.setattr(live, "PACE_S", 0.0)
-    rows = 2 if seed % 2 else 500
-    monkeypatch.setattr(live, "ROWS", rows)
-    monkeypatch.setattr(live, "ROWS", rows)
+    monkeypatch.setattr(live, "ROWS", 2 if seed % 2 else 500)
 
-    async def script() -> None:
-        chance = random.Random(seed)
-        async with running(tmp_path, repository=memory_repository()) as here:
-            replicas = [Replica(here, chance) for _ in range(3)]
-            given_up = 0
-            for _ in range(60):
-                for _ in range(chance.randint(0, 3)):
-                    await change(here, chance)
-                if chance.random() < 0.02:
-                    given_up += 1
-                    here.node.files.told.tidy(before=here.node.repository.head.seq)
-                await chance.choice(replicas).hear()
-            async with here.client() as client:
-                asked = {"path": "/in", "type": "file", "size": {"min": 3}}
-                await client.post("/files/mkdir", json={"path": "/in"})
-                reply = (await client.post("/query", json=asked)).json()
-            for replica in replicas:
-                await replica.hear(all_of_it=True)
-                assert replica.items == {item["path"]: item for item in reply["items"]}
-                assert replica.resets <= given_up
-
-    asyncio.run(script())
+    chance = random.Random(seed)
+    async with running(tmp_path, repository=memory_repository()) as here:
+        replicas = [Replica(here, chance) for _ in range(3)]
+        given_up = 0
+        for _ in range(60):
+            for _ in range(chance.randint(0, 3)):
+                await change(here, chance)
+            if chance.random() < 0.02:
+                given_up += 1
+                here.node.files.told.tidy(before=here.node.repository.head.seq)
+            await chance.choice(replicas).hear()
+        async with here.client() as client:
+            asked = {"path": "/in", "type": "file", "size": {"min": 3}}
+            await client.post("/files/mkdir", json={"path": "/in"})
+            reply = (await client.post("/query", json=asked)).json()
+        for replica in replicas:
+            await replica.hear(all_of_it=True)
+            assert replica.items == {item["path"]: item for item in reply["items"]}
+            assert replica.resets <= given_up

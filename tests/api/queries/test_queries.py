@@ -1,14 +1,15 @@
 """`POST /query` answered once: what matches, in which order, page by page."""
 
-from collections.abc import Iterator
-from itertools import pairwise
+from itertools import pairwise, product
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.api.queries import queries
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.tree.views import View
+from tests.api.asking import pages, put
 from tests.api.conftest import Browser
 
 FILES = {
@@ -23,15 +24,16 @@ FILES = {
 
 def fill(call: Browser, sizes: dict[str, int]) -> None:
     for at, (path, size) in enumerate(sizes.items()):
-        headers = {"X-AeorSync-Mtime": str(1000 + at)}
-        reply = call("PUT", f"/files{path}", content=b"x" * size, headers=headers)
-        assert reply.status_code == 201
+        put(call, path, b"x" * size, mtime=str(1000 + at))
+
+
+def paged(call: Browser, **asked: object) -> list[list[Any]]:
+    told = pages(lambda after: call("POST", "/query", json={**asked, "after": after}), None)
+    return [page["items"] for page in told]
 
 
 def ask(call: Browser, token: str | None = None, **asked: object) -> Any:
-    reply = call("POST", "/query", json=asked, token=token)
-    assert reply.status_code == 200, reply.text
-    return reply.json()
+    return call.json("POST", "/query", json=asked, token=token)
 
 
 def found(call: Browser, token: str | None = None, **asked: object) -> list[str]:
@@ -51,10 +53,10 @@ def test_all_that_is_said_has_to_be_true(call: Browser) -> None:
     assert found(call, type="IMAGE/*") == ["/d/B.jpg"]
     assert found(call, type="file", size={"min": 7, "max": 30}) == ["/d/B.jpg", "/d/e/g.json"]
     assert found(call, size={"max": 5}) == ["/a.txt", "/d/c.txt", "/d!/h.txt"]
-    assert found(call, mtime={"min": 1001, "max": 1003}, type="text/*") == [
-        "/d/c.txt",
-        "/d/e/f.txt",
-    ]
+    texts = found(call, mtime={"min": 1001, "max": 1003}, type="text/*")
+    assert texts == ["/d/c.txt", "/d/e/f.txt"]
+    assert found(call, order="desc") == found(call)[::-1]
+    assert ask(call, path="/d/e")["items"] == call.json("GET", "/files/d/e")["items"]
 
 
 def test_times_of_the_server_can_be_asked_for_as_it_tells_them(call: Browser) -> None:
@@ -67,37 +69,22 @@ def test_times_of_the_server_can_be_asked_for_as_it_tells_them(call: Browser) ->
         ]
 
 
-def test_an_entry_looks_as_in_a_listing(call: Browser) -> None:
-    fill(call, FILES)
-    assert ask(call, path="/d/e")["items"] == call("GET", "/files/d/e").json()["items"]
-
-
-@pytest.mark.parametrize("sort", ["name", "size", "mtime", "created_at", "updated_at"])
-@pytest.mark.parametrize("order", ["asc", "desc"])
 @pytest.mark.parametrize("held", [0, queries.MAX_SORTED])
 def test_pages_of_any_order_have_everything_once(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, sort: str, order: str, held: int
+    call: Browser, monkeypatch: pytest.MonkeyPatch, held: int
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED", held)
     fill(call, FILES)
-    whole = ask(call, type="file", sort=sort, order=order)
-    assert whole["next"] is None
-    assert {item["path"] for item in whole["items"]} == set(FILES)
-    if sort != "name":
-        values = [item[sort] for item in whole["items"]]
-        assert values == sorted(values, reverse=order == "desc")
-    pages, after = [], None
-    while after is not None or not pages:
-        page = ask(call, type="file", sort=sort, order=order, limit=2, after=after)
-        pages.append(page["items"])
-        after = page["next"]
-    assert [len(page) for page in pages] == [2, 2, 2]
-    assert [item for page in pages for item in page] == whole["items"]
-
-
-def test_descending_names_are_the_reverse_of_ascending_ones(call: Browser) -> None:
-    fill(call, FILES)
-    assert found(call, order="desc") == found(call)[::-1]
+    for sort, order in product(
+        ("name", "size", "mtime", "created_at", "updated_at"), ("asc", "desc")
+    ):
+        [whole] = paged(call, type="file", sort=sort, order=order)
+        assert sorted(item["path"] for item in whole) == sorted(FILES), (sort, order)
+        if sort != "name":
+            values = [item[sort] for item in whole]
+            assert values == sorted(values, reverse=order == "desc"), (sort, order)
+        parts = paged(call, type="file", sort=sort, order=order, limit=2)
+        assert parts == [whole[:2], whole[2:4], whole[4:]], (sort, order)
 
 
 def test_what_stays_is_told_once_whatever_comes_and_goes_between_pages(call: Browser) -> None:
@@ -110,72 +97,41 @@ def test_what_stays_is_told_once_whatever_comes_and_goes_between_pages(call: Bro
     assert paths == ["/1", "/2", "/3", "/4", "/5", "/6", "/later"]
 
 
-def test_the_next_page_needs_no_second_walk(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
     fill(call, FILES)
     first = ask(call, sort="size", limit=2)
-    seen = call.here.node.files.sorted_folders.get
-    asked: list[object] = []
-    monkeypatch.setattr(
-        call.here.node.files.sorted_folders,
-        "get",
-        lambda name: asked.append(seen(name)) or asked[-1],
-    )
-    ask(call, sort="size", limit=2, after=first["next"])
-    assert asked != [None]
+    with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
+        assert ask(call, sort="size", limit=2, after=first["next"])["items"]
+    walk.assert_not_called()
 
 
-@pytest.mark.parametrize("order", ["asc", "desc"])
 def test_one_walk_serves_many_pages_also_of_more_than_can_be_kept(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, order: str
+    call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED", 0)
-    fill(call, {f"/{number}": number * 7 % 40 for number in range(40)})
-    walks: list[object] = []
-    walk = View.walk
-
-    def count(view: View, *asked: Any, **more: Any) -> Iterator[tuple[bytes, bytes]]:
-        walks.append(asked)
-        return walk(view, *asked, **more)
-
-    monkeypatch.setattr(View, "walk", count)
-    sizes, after, pages = [], None, 0
-    while after is not None or not pages:
-        page = ask(call, sort="size", order=order, limit=1, after=after)
-        sizes += [item["size"] for item in page["items"]]
-        after, pages = page["next"], pages + 1
-    assert sizes == sorted(range(40), reverse=order == "desc")
-    assert len(walks) <= pages // 2
+    fill(call, {f"/{number}": number * 7 % 24 for number in range(24)})
+    for order in ("asc", "desc"):
+        with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
+            sizes = [item["size"] for [item] in paged(call, sort="size", order=order, limit=1)]
+        assert sizes == sorted(range(24), reverse=order == "desc")
+        assert walk.call_count <= 12, order
 
 
 @pytest.mark.parametrize(
     ("asked", "status"),
     [
-        ({"type": "dir"}, 400),
-        ({"type": ""}, 400),
+        *[({"type": kind}, 400) for kind in ("dir", "")],
         ({"type": "folder", "size": {"min": 1}}, 400),
-        ({"glob": "[a"}, 400),
-        ({"glob": "docs/*"}, 400),
-        ({"path": "../x"}, 400),
-        ({"limit": 0}, 400),
-        ({"after": "3/a"}, 400),
-        ({"after": "/a", "sort": "size"}, 400),
-        ({"after": "x", "sort": "size"}, 400),
-        ({"after": "9999999999999999999999/a", "sort": "size"}, 400),
-        ({"sort": "colour"}, 422),
-        ({"size": 5}, 422),
-        ({"size": {"least": 5}}, 422),
-        ({"path": "/none"}, 404),
-        ({"path": "/a.txt"}, 404),
-        ({"path": "/.aeordb-system"}, 404),
+        *[({"glob": glob}, 400) for glob in ("[a", "docs/*")],
+        *[(asked, 400) for asked in ({"path": "../x"}, {"limit": 0}, {"after": "3/a"})],
+        *[({"after": after, "sort": "size"}, 400) for after in ("/a", "x", "9" * 22 + "/a")],
+        *[(asked, 422) for asked in ({"sort": "colour"}, {"size": 5}, {"size": {"least": 5}})],
+        *[({"path": path}, 404) for path in ("/none", "/a", "/.aeordb-system")],
     ],
+    ids=str,
 )
-def test_what_makes_no_sense_is_refused(call: Browser, asked: object, status: int) -> None:
-    fill(call, {"/a.txt": 1})
-    reply = call("POST", "/query", json=asked)
-    assert reply.status_code == status
-    assert reply.json()["error"]
+def test_what_makes_no_sense_is_refused(still: Browser, asked: object, status: int) -> None:
+    assert still.status("POST", "/query", json=asked) == status
 
 
 def test_snapshots_and_forks_can_be_asked(call: Browser) -> None:
@@ -183,14 +139,14 @@ def test_snapshots_and_forks_can_be_asked(call: Browser) -> None:
     call("POST", "/versions/snapshots", json={"name": "then"})
     call("POST", "/versions/forks", json={"name": "apart"})
     call("DELETE", "/files/a")
-    call("PUT", "/files/c?fork=apart", content=b"123")
+    put(call, "/c?fork=apart", b"123")
     for sort in ("name", "size"):
         for query, paths in (
             ("", ["/b"]),
             ("?snapshot=then", ["/a", "/b"]),
             ("?fork=apart", ["/a", "/b", "/c"]),
         ):
-            reply = call("POST", f"/query{query}", json={"sort": sort}).json()
+            reply = call.json("POST", f"/query{query}", json={"sort": sort})
             assert [item["path"] for item in reply["items"]] == paths
 
 

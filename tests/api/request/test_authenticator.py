@@ -1,10 +1,8 @@
 """Who is let in, and as whom."""
 
-import asyncio
-from pathlib import Path
+from typing import Any
 from uuid import UUID, uuid4
 
-import httpx
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -13,118 +11,106 @@ from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC, SigningKey
-from tests.api.conftest import KEY, Browser, MakeNode
+from tests.api.asking import later, problem, put
+from tests.api.conftest import KEY, Browser, Start
 
-HOUR_MS = 3_600_000
 PRIVATE = Ed25519PrivateKey.from_private_bytes(KEY.seed)
 
 
 def status(call: Browser, token: str, url: str = "/files") -> int:
-    return call("GET", url, token=token).status_code
+    return call.status("GET", url, token=token)
 
 
 def now(call: Browser) -> int:
     return call.here.node.wall.now_ms() // 1000
 
 
-def forge(
-    call: Browser, algorithm: str, key: Ed25519PrivateKey | bytes | str, **changes: object
-) -> str:
-    claims = {
-        "sub": str(tokens.ROOT),
-        "iss": "aeordb",
-        "iat": now(call),
-        "exp": now(call) + 600,
-        **changes,
-    }
-    return jwt.encode({k: v for k, v in claims.items() if v is not None}, key, algorithm)
-
-
-def test_a_root_token_is_let_in(call: Browser) -> None:
-    assert status(call, call.here.token) == 200
-
-
-@pytest.mark.parametrize(
-    "header", [None, "", "Bearer", "Bearer ", "Basic cm9vdDpyb290", "Bearer  ", "bearer"]
-)
-def test_who_says_nothing_is_not_known(call: Browser, header: str | None) -> None:
-    call.client.headers.pop("authorization")
-    reply = call("GET", "/files", headers={} if header is None else {"Authorization": header})
-    assert reply.status_code == 401
-    assert reply.json()["code"] == "AUTH_REQUIRED"
-    assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'
-
-
-def test_a_token_that_is_not_ours_is_refused(call: Browser) -> None:
-    good = call.here.token
-    head, body, signature = good.split(".")
-    foreign = SigningKey(b"x" * 32)
-    refused = {
-        "expired": call.here.mint(life=-120),
-        "foreign": tokens.mint(foreign, tokens.ROOT, issued=now(call), expires=now(call) + 600),
-        "alg none": forge(call, "none", ""),
-        "hmac with the seed": forge(call, "HS256", KEY.seed),
-        "no signature": f"{head}.{body}.",
-        "other body": f"{head}.{body[:-2]}AA.{signature}",
-        "wrong issuer": forge(call, "EdDSA", PRIVATE, iss="someone"),
-        "no subject": forge(call, "EdDSA", PRIVATE, sub=None),
-        "strange subject": forge(call, "EdDSA", PRIVATE, sub="share:x"),
-        "no expiry": forge(call, "EdDSA", PRIVATE, exp=None),
-        "nonsense": "nonsense",
-        "too long": good + "A" * 5000,
-    }
-    assert {name: status(call, bad) for name, bad in refused.items()} == dict.fromkeys(
-        refused, 401
+def forge(call: Browser, algorithm: str, key: Any, **changes: object) -> str:
+    claims = {"sub": str(tokens.ROOT), "iss": "aeordb", "iat": now(call), "exp": now(call) + 600}
+    return jwt.encode(
+        {k: v for k, v in (claims | changes).items() if v is not None}, key, algorithm
     )
 
 
-def test_bytes_that_are_no_ascii_are_refused(call: Browser) -> None:
-    reply = call("GET", "/files", headers={"Authorization": b"Bearer \xff\xfe.\xff.\xff"})
-    assert reply.status_code == 401
+@pytest.mark.parametrize(
+    "header",
+    [
+        *("", "Bearer", "Bearer ", "Bearer  ", "bearer", b"Bearer \xff\xfe.\xff.\xff"),
+        *(f"Basic{rest}" for rest in ("", " ", " !", " OmE", " YQ==", " Og==", " OmE=")),
+    ],
+)
+def test_who_says_nothing_of_worth_is_not_known(still: Browser, header: str | bytes) -> None:
+    reply = still("GET", "/files", headers={"Authorization": header})
+    assert problem(reply) == (401, "AUTH_REQUIRED")
+    assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'
+
+
+def test_a_token_that_is_not_ours_is_refused(still: Browser) -> None:
+    good = still.here.token
+    head, body, signature = good.split(".")
+    foreign = SigningKey(b"x" * 32)
+    refused = {
+        "expired": still.here.mint(life=-120),
+        "foreign": tokens.mint(foreign, tokens.ROOT, issued=now(still), expires=now(still) + 600),
+        "alg none": forge(still, "none", ""),
+        "hmac with the seed": forge(still, "HS256", KEY.seed),
+        "no signature": f"{head}.{body}.",
+        "other body": f"{head}.{body[:-2]}AA.{signature}",
+        "wrong issuer": forge(still, "EdDSA", PRIVATE, iss="someone"),
+        "no subject": forge(still, "EdDSA", PRIVATE, sub=None),
+        "strange subject": forge(still, "EdDSA", PRIVATE, sub="share:x"),
+        "no expiry": forge(still, "EdDSA", PRIVATE, exp=None),
+        "nonsense": "nonsense",
+        "too long": good + "A" * 5000,
+    }
+    for name, bad in refused.items():
+        assert status(still, bad) == 401, name
+    assert status(still, forge(still, "EdDSA", PRIVATE)) == 200
 
 
 def test_a_token_dies_when_it_expires_even_if_it_was_seen_before(call: Browser) -> None:
     token = call.here.mint(life=600)
     assert status(call, token) == 200
-    call.here.node.wall.now += (600 + tokens.LEEWAY + 1) * 1000  # type: ignore[attr-defined]
+    later(call, 600 + tokens.LEEWAY + 1)
     assert status(call, token) == 401
 
 
-def test_a_token_may_come_in_the_url(call: Browser) -> None:
-    assert call("GET", f"/files?token={call.here.token}", token="").status_code == 200
-    assert call("GET", "/files?token=", token="").status_code == 401
-    assert call("GET", f"/files?token={call.here.token}", token="nonsense").status_code == 401
+def test_a_token_may_come_in_the_url(still: Browser) -> None:
+    assert still.status("GET", f"/files?token={still.here.token}", token="") == 200
+    assert still.status("GET", "/files?token=", token="") == 401
+    assert still.status("GET", "/files", token="") == 401
+    assert still.status("GET", f"/files?token={still.here.token}", token="nonsense") == 401
 
 
 def test_to_a_user_of_whom_no_key_speaks_nothing_is_there(call: Browser) -> None:
-    call("PUT", "/files/a", content=b"1")
+    put(call, "/a", b"1")
     token = call.here.mint(subject=uuid4())
     for method, url in (("GET", "/files"), ("PUT", "/files/a"), ("DELETE", "/links/a")):
         reply = call(method, url, token=token)
         assert (reply.status_code, reply.json()["code"]) == (404, "NOT_FOUND")
 
 
-def test_a_sync_token_is_for_sync_only(call: Browser) -> None:
-    token = call.here.mint(scope=SYNC)
+def test_a_sync_token_is_for_sync_only(still: Browser) -> None:
+    token = still.here.mint(scope=SYNC)
     for method, url in (("GET", "/files"), ("GET", "/files/a"), ("PUT", "/files/a")):
-        reply = call(method, url, token=token)
+        reply = still(method, url, token=token)
         assert reply.status_code == 403
         assert "sync" in reply.json()["error"]
-    assert call("GET", "/sync/status", token=token).status_code in {200, 403, 404}
+    assert still.status("GET", "/sync/status", token=token) in {200, 403, 404}
 
 
 @pytest.mark.parametrize("scope", ["admin", "SYNC", ""])
-def test_a_scope_that_means_nothing_here_opens_nothing(call: Browser, scope: str) -> None:
-    token = call.here.mint(scope=scope)
-    assert [status(call, token) for _ in range(2)] == [401, 401]
+def test_a_scope_that_means_nothing_here_opens_nothing(still: Browser, scope: str) -> None:
+    token = still.here.mint(scope=scope)
+    assert [status(still, token) for _ in range(2)] == [401, 401]
 
 
 @pytest.mark.parametrize("url", ["/sync/diff", "/sync/chunks"])
-def test_the_tree_is_not_synced_with_a_token_in_the_url(call: Browser, url: str) -> None:
+def test_the_tree_is_not_synced_with_a_token_in_the_url(still: Browser, url: str) -> None:
     body: dict[str, list[str]] = {"hashes": []}
-    token = call.here.mint(scope=SYNC)
-    assert call("POST", f"{url}?token={token}", json=body, token="").status_code == 401
-    assert call("POST", f"{url}?token=x", json=body, token=token).status_code == 200
+    token = still.here.mint(scope=SYNC)
+    assert still.status("POST", f"{url}?token={token}", json=body, token="") == 401
+    assert still.status("POST", f"{url}?token=x", json=body, token=token) == 200
 
 
 # API keys
@@ -157,7 +143,7 @@ def test_a_root_key_with_rules_is_not_root(call: Browser) -> None:
     assert status(call, text) == 200
     assert status(call, text, "/sync/peers") == 403
     assert status(call, sync, "/sync/peers") == 403
-    assert call("POST", "/sync/nodes", json={"ids": []}, token=sync).status_code == 403
+    assert call.status("POST", "/sync/nodes", json={"ids": []}, token=sync) == 403
 
 
 def test_a_revoked_key_stops_at_the_next_request(call: Browser) -> None:
@@ -169,11 +155,10 @@ def test_a_revoked_key_stops_at_the_next_request(call: Browser) -> None:
 
 
 def test_an_expired_key_and_its_tokens_are_refused(call: Browser) -> None:
-    clock = call.here.node.wall
-    text, record = call.here.make_key(expires_at=clock.now_ms() + HOUR_MS)
+    text, record = call.here.make_key(expires_at=(now(call) + 3600) * 1000)
     token = call.here.mint(key_id=record.key_id, life=9000)
     assert (status(call, text), status(call, token)) == (200, 200)
-    clock.now += HOUR_MS  # type: ignore[attr-defined]
+    later(call, 3600)
     assert (status(call, text), status(call, token)) == (401, 401)
 
 
@@ -186,7 +171,7 @@ def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: Brows
 
 
 def test_the_rules_are_those_of_the_record_however_the_key_is_shown(call: Browser) -> None:
-    call("PUT", "/files/public/a", content=b"1")
+    put(call, "/public/a", b"1")
     rules = (KeyRule("/public/**", "-r--l---"),)
     text, record = call.here.make_key(rules=rules)
     token = call.here.mint(key_id=record.key_id)
@@ -217,60 +202,29 @@ def test_what_is_remembered_is_bounded(call: Browser, monkeypatch: pytest.Monkey
 # Auth disabled
 
 
-def test_without_auth_everybody_is_root(
-    call: Browser, make_node: MakeNode, tmp_path: Path
-) -> None:
-    async def visit() -> list[int]:
-        async with make_node(tmp_path / "open", is_open=True) as here:
-            client = here.client("", host="localhost:1")
-            return [
-                (await client.put("/files/a", content=b"1")).status_code,
-                (await client.get("/files/a")).status_code,
-                (await client.get("/files/.aeordb-system/x")).status_code,
-            ]
-
-    assert call.run(visit()) == [201, 200, 404]
-
-
-LOCAL = ["localhost", "LocalHost:80", "127.0.0.1:6830", "127.9.9.9", "[::1]:1", "[::1]"]
-REMOTE = ["", "evil.example", "localhost.evil.example:80", "127.0.0.1.evil.example", "192.0.2.1"]
-REMOTE += ["10.0.0.1", "[::]", "[::1", "localhost:x@evil.example"]
-
-
-@pytest.mark.parametrize(
-    ("host", "origin", "expected"),
-    [(host, None, 200) for host in LOCAL]
-    + [(host, None, 403) for host in REMOTE]
-    + [("localhost", f"http://{host}", 200) for host in LOCAL]
-    + [("localhost", f"http://{host}", 403) for host in REMOTE]
-    + [("localhost", "null", 403), ("localhost", "", 403)],
-)
-def test_without_auth_a_web_page_of_elsewhere_is_nobody(
-    loop: asyncio.Runner,
-    make_node: MakeNode,
-    tmp_path: Path,
-    host: str,
-    origin: str | None,
-    expected: int,
-) -> None:
-    fields = {"host": host} if origin is None else {"host": host, "origin": origin}
-
-    async def visit() -> httpx.Response:
-        async with make_node(tmp_path, is_open=True) as here:
-            return await here.client("", **fields).get("/sync/status")
-
-    reply = loop.run(visit())
-    assert reply.status_code == expected
-    if expected == 403:
-        assert "auth is disabled" in reply.json()["error"]
-
-
-def test_with_auth_any_host_and_origin_will_do(call: Browser) -> None:
+def test_with_auth_any_host_and_origin_will_do(still: Browser) -> None:
     fields = {"Host": "evil.example", "Origin": "http://evil.example"}
-    assert call("GET", "/files", headers=fields).status_code == 200
+    assert still.status("GET", "/files", headers=fields) == 200
+
+
+def test_without_auth_everybody_is_root_but_a_web_page_of_elsewhere(start: Start) -> None:
+    call = start(is_open=True)
+    call.client = call.here.client("", host="localhost:1")
+    put(call, "/a")
+    assert (call.read("/a"), call.read("/.aeordb-system/x")) == (b"x", None)
+
+    local = ["localhost", "LocalHost:80", "127.0.0.1:6830", "127.9.9.9", "[::1]:1", "[::1]"]
+    remote = ["", "evil.example", "localhost.evil.example:80", "127.0.0.1.evil.example"]
+    remote += ["192.0.2.1", "10.0.0.1", "[::]", "[::1", "localhost:x@evil.example"]
+    for host in local + remote:
+        for fields in ({"host": host}, {"origin": f"http://{host}"}):
+            reply = call("GET", "/sync/status", headers=fields)
+            assert reply.status_code == (200 if host in local else 403), fields
+            assert host in local or "auth is disabled" in reply.text
+    for origin in ("null", ""):
+        assert call.status("GET", "/sync/status", headers={"origin": origin}) == 403
 
 
 def test_nobody_is_not_root() -> None:
-    assert not auth.NOBODY.is_root
-    assert not auth.NOBODY.is_peer
+    assert (auth.NOBODY.is_root, auth.NOBODY.is_peer) == (False, False)
     assert auth.NOBODY.user != UUID(int=0)

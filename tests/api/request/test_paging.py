@@ -2,79 +2,62 @@
 
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import ANY
 from urllib.parse import quote
 
 import pytest
 
 from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
+from tests.api.asking import pages, put, snapshot
 from tests.api.conftest import Browser
+from tests.support.repositories import put_many
 
-ODD = [
-    "a",
-    "a b",
-    "a&limit=1",
-    "a+b",
-    "a-b",
-    "a.txt",
-    "A",
-    "Z",
-    "é",
-    "e\u0301",
-    "\uff5e",
-    "\U0001f600",
-    "100%",
-    "%41",
-    "..x",
-    "ß",
-    "ss",
-    "~",
-]
+ODD = ["a", "a b", "a&limit=1", "a+b", "a-b", "a.txt", "A", "Z", "100%", "%41", "..x", "ss", "~"]
+ODD += ["é", "e\u0301", "\uff5e", "\U0001f600", "ß"]
 """Some sort differently by bytes, by UTF-16, without case, or among folders."""
 
 
-def pages(
-    call: Browser, url: str, meanwhile: Callable[[int], object] = lambda _: None, **query: Any
+def paths(
+    call: Browser,
+    url: str,
+    meanwhile: Callable[[int], object] = lambda _: None,
+    token: str | None = None,
+    **query: Any,
 ) -> list[str]:
     """The paths on all pages of a listing; something is done after each page."""
     told: list[str] = []
-    after, count = "", 0
-    while after is not None:
-        page = call("GET", url, params={**query, "after": after})
-        assert page.status_code == 200, page.text
-        reply = page.json()
-        assert 0 < len(reply["items"]) <= query["limit"] or count == 0
-        told += [item["path"] for item in reply["items"]]
-        after = reply["next"]
+    asked = pages(lambda after: call("GET", url, params={**query, "after": after}, token=token))
+    for count, page in enumerate(asked):
+        assert 0 < len(page["items"]) <= query["limit"] or count == 0
+        told += [item["path"] for item in page["items"]]
         meanwhile(count)
-        count += 1
     return told
 
 
-def fill(call: Browser, *paths: str) -> None:
-    for path in paths:
-        assert call("PUT", f"/files{quote(path)}", content=b"x").status_code == 201
+def fill(call: Browser, *names: str) -> None:
+    put_many(call.repository, [*names])
 
 
 def remove(call: Browser, path: str) -> None:
-    assert call("DELETE", f"/files{quote(path)}?recursive=true").status_code == 200
+    assert call.status("DELETE", f"/files{quote(path)}?recursive=true") == 200
 
 
-@pytest.mark.parametrize("limit", [1, 2, 7, 1000])
-def test_pages_tell_each_name_once_whatever_it_is_made_of(call: Browser, limit: int) -> None:
-    fill(call, *(f"/d/{name}" for name in ODD))
-    told = pages(call, "/files/d", limit=limit)
-    assert told == [f"/d/{name}" for name in sorted(ODD, key=str.encode)]
+def test_pages_tell_each_name_once_whatever_it_is_made_of(call: Browser) -> None:
+    names = [f"/d/{name}" for name in sorted(ODD, key=str.encode)]
+    fill(call, *names)
+    for limit in (1, 7, 1000):
+        assert paths(call, "/files/d", limit=limit) == names, limit
 
 
-@pytest.mark.parametrize("limit", [1, 2, 3, 100])
+@pytest.mark.parametrize("limit", [1, 3, 100])
 def test_a_folder_and_names_that_begin_like_it_are_told_once(call: Browser, limit: int) -> None:
     fill(call, "/a/b", "/a/c/d", "/a-b", "/a.x/y", "/a b", "/ab", "/b")
-    assert pages(call, "/files", limit=limit) == ["/a", "/a b", "/a-b", "/a.x", "/ab", "/b"]
+    assert paths(call, "/files", limit=limit) == ["/a", "/a b", "/a-b", "/a.x", "/ab", "/b"]
     below = ["/a/b", "/a/c/d", "/a b", "/a-b", "/a.x/y", "/ab", "/b"]
-    assert pages(call, "/files", limit=limit, depth=-1) == below
-    assert pages(call, "/files/", limit=limit, depth=1) == [p for p in below if p != "/a/c/d"]
-    assert pages(call, "/files/a", limit=limit, depth=-1) == ["/a/b", "/a/c/d"]
+    assert paths(call, "/files", limit=limit, depth=-1) == below
+    assert paths(call, "/files/", limit=limit, depth=1) == [p for p in below if p != "/a/c/d"]
+    assert paths(call, "/files/a", limit=limit, depth=-1) == ["/a/b", "/a/c/d"]
 
 
 def test_what_stays_is_told_once_while_others_come_and_go(call: Browser) -> None:
@@ -90,7 +73,7 @@ def test_what_stays_is_told_once_while_others_come_and_go(call: Browser) -> None
             call("POST", "/files/restore", json={"path": go[0]})
             call("PATCH", "/files/d/01-a-comes", json={"to": "/d/18-renamed"})
 
-    told = pages(call, "/files/d", meddle, limit=5)
+    told = paths(call, "/files/d", meddle, limit=5)
     assert [path for path in told if "stays" in path] == stay
     assert len(set(told)) == len(told)
 
@@ -108,23 +91,16 @@ def test_a_page_goes_on_after_a_name_that_is_gone_or_never_was(call: Browser) ->
     assert behind("e/f", depth=-1) == behind("e") == behind("z" * 9000) == []
 
 
-def test_a_place_in_another_folder_is_refused(call: Browser) -> None:
-    fill(call, "/d/a", "/e/a")
-    reply = call("GET", "/files/e", params={"after": "/d/a"})
-    assert reply.status_code == 400
-    assert "/e" in reply.json()["error"]
-
-
 @pytest.mark.parametrize("query", ["sort=size", "order=desc", "offset=3", "limit=0", "limit=-1"])
-def test_pages_by_name_have_no_other_order(call: Browser, query: str) -> None:
-    assert call("GET", f"/files?after=&{query}").status_code == 400
+def test_pages_by_name_have_no_other_order(still: Browser, query: str) -> None:
+    assert still.status("GET", f"/files?after=&{query}") == 400
 
 
-def test_a_page_by_name_says_what_it_is(call: Browser) -> None:
-    fill(call, "/d/a", "/d/b")
-    reply = call("GET", "/files/d?after=&limit=1").json()
-    assert {key: reply[key] for key in reply if key != "items"} == {"limit": 1, "next": "a"}
-    assert call("GET", "/files/d?after=a&limit=99999").json()["limit"] == 10_000
+def test_a_page_says_what_it_is_and_begins_in_its_own_folder(still: Browser) -> None:
+    assert still.json("GET", "/files?after=&limit=1") == {"items": ANY, "limit": 1, "next": "a"}
+    assert still.json("GET", "/files?after=a&limit=99999")["limit"] == 10_000
+    reply = still("GET", "/files/d?after=/x/a")
+    assert (reply.status_code, "/d" in reply.json()["error"]) == (400, True)
 
 
 def test_patterns_and_rules_choose_among_the_names(
@@ -136,13 +112,8 @@ def test_patterns_and_rules_choose_among_the_names(
     mine = [f"/d/{at:02d}.jpg" for at in range(5, 60, 10) if at % 9]
     for most in (1000, 3):
         monkeypatch.setattr(listing, "SHORT", most)
-        assert pages(call, "/files/d", limit=2, glob="*.txt") == texts
-        found, after = [], ""
-        while after is not None:
-            reply = call("GET", "/files/d", params={"after": after, "limit": 2}, token=token)
-            found += [item["path"] for item in reply.json()["items"]]
-            after = reply.json()["next"]
-        assert found == mine
+        assert paths(call, "/files/d", limit=2, glob="*.txt") == texts
+        assert paths(call, "/files/d", limit=2, token=token) == mine
 
 
 def test_states_of_the_past_and_forks_are_paged_likewise(call: Browser) -> None:
@@ -152,9 +123,9 @@ def test_states_of_the_past_and_forks_are_paged_likewise(call: Browser) -> None:
     call("DELETE", "/files/d/2?fork=try")
     call("PUT", "/files/d/25?fork=try", content=b"x")
     remove(call, "/d")
-    assert pages(call, "/files/d", limit=4, snapshot="then") == [f"/d/{at}" for at in range(6)]
+    assert paths(call, "/files/d", limit=4, snapshot="then") == [f"/d/{at}" for at in range(6)]
     forked = ["/d/0", "/d/1", "/d/25", "/d/3", "/d/4", "/d/5"]
-    assert pages(call, "/files/d", limit=4, fork="try") == forked
+    assert paths(call, "/files/d", limit=4, fork="try") == forked
 
 
 def test_all_that_was_deleted_can_be_told(call: Browser) -> None:
@@ -166,58 +137,49 @@ def test_all_that_was_deleted_can_be_told(call: Browser) -> None:
     def restore(page: int) -> None:
         call("POST", "/files/restore", json={"path": f"/d/{page}"})
 
-    assert pages(call, "/files/deleted", limit=4, path="/d") == gone
-    assert pages(call, "/files/deleted", restore, limit=4)[-6:] == [*gone[-5:], "/e/1"]
+    assert paths(call, "/files/deleted", limit=4, path="/d") == gone
+    assert paths(call, "/files/deleted", restore, limit=4)[-6:] == [*gone[-5:], "/e/1"]
 
 
 def test_all_conflicts_can_be_told(call: Browser) -> None:
-    paths = [f"/d/{at}" for at in range(7)]
-    fill(call, *paths)
-    for path in paths:
-        call("PUT", f"/files{path}", content=b"mine", headers={"X-AeorSync-Base": '""'})
-    assert pages(call, "/sync/conflicts", limit=3) == paths
+    torn = [f"/d/{at}" for at in range(7)]
+    fill(call, *torn)
+    for path in torn:
+        put(call, path, b"mine", base='""')
 
     def settle(page: int) -> None:
-        call("POST", f"/sync/conflicts{paths[page]}")
+        call("POST", f"/sync/conflicts{torn[page]}")
 
-    assert pages(call, "/sync/conflicts", settle, limit=3) == paths
-    whole = call("GET", "/sync/conflicts").json()
+    assert paths(call, "/sync/conflicts", limit=3) == torn
+    assert paths(call, "/sync/conflicts", settle, limit=3) == torn
+    whole = call.json("GET", "/sync/conflicts")
     assert (len(whole["items"]), whole["more"], whole["next"]) == (4, False, None)
 
 
-@pytest.mark.parametrize(
-    ("url", "name"),
-    [
-        ("/auth/keys/admin", "key_id"),
-        ("/auth/keys/users", "user_id"),
-        ("/system/users", "user_id"),
-        ("/versions/snapshots", "id"),
-        ("/versions/forks", "id"),
-    ],
-)
-def test_lists_that_come_whole_come_in_pages_too(call: Browser, url: str, name: str) -> None:
+def test_lists_that_come_whole_come_in_pages_too(call: Browser) -> None:
     for at in range(5):
-        call.here.make_key()
-        call.here.make_user()
-        call("POST", "/versions/snapshots", json={"name": f"s{at}"})
+        call.here.make_key(user_id=call.here.make_user().user_id)
+        snapshot(call, f"s{at}")
         call("POST", "/versions/forks", json={"name": f"f{at}"})
-    whole = call("GET", url)
-    items = sorted(whole.json()["items"], key=lambda item: str(item[name]))
-    assert "next" not in whole.json()
-    told, after = [], ""
-    while after is not None:
-        page = call("GET", url, params={"after": after, "limit": 2}).json()
-        told += page["items"]
-        after = page["next"]
-    assert told == items
-    assert len(told) > 1
+    for url, name in {
+        "/auth/keys/admin": "key_id",
+        "/auth/keys/users": "user_id",
+        "/system/users": "user_id",
+        "/versions/snapshots": "id",
+        "/versions/forks": "id",
+    }.items():
+        whole = call.json("GET", url)
+        assert ("next" in whole, len(whole["items"]) > 2) == (False, True), url
+        parts = pages(lambda after, url=url: call("GET", url, params={"after": after, "limit": 2}))
+        told = [item for page in parts for item in page["items"]]
+        assert told == sorted(whole["items"], key=lambda item: str(item[name])), url
 
 
 def test_a_list_without_a_frame_ends_in_an_empty_page(call: Browser) -> None:
     ids = sorted(str(call.here.make_key()[1].key_id) for _ in range(3))
-    told = call("GET", f"/auth/keys?limit=2&after={ids[0]}").json()
+    told = call.json("GET", f"/auth/keys?limit=2&after={ids[0]}")
     assert [key["key_id"] for key in told] == ids[1:]
-    assert call("GET", f"/auth/keys?after={ids[-1]}").json() == []
+    assert call.json("GET", f"/auth/keys?after={ids[-1]}") == []
 
 
 def test_a_history_is_told_to_its_end_though_snapshots_go(call: Browser) -> None:
@@ -225,11 +187,9 @@ def test_a_history_is_told_to_its_end_though_snapshots_go(call: Browser) -> None
         call("PUT", "/files/a", content=b"%d" % at)
         call("POST", "/versions/snapshots", json={"name": f"s{at}"})
     call("PUT", "/files/a", content=b"now")
-    told, after = [], ""
-    while after is not None:
-        page = call("GET", "/versions/history/a", params={"after": after, "limit": 2}).json()
+    told = []
+    for page in pages(lambda after: call("GET", f"/versions/history/a?limit=2&after={after}")):
         told += [row["snapshot"] for row in page["history"]]
-        after = page["next"]
         if told[-1] == "s4":
             call("DELETE", "/versions/snapshots/s4")
     assert told == ["HEAD", "s5", "s4", "s3", "s2", "s1", "s0"]

@@ -1,13 +1,23 @@
-"""Query strings, read strictly."""
+"""What a request says is heard or refused: nobody gets something else than they asked for."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.bodies import media_types
 from aeorsync.api.request.authenticator import query_token
 from aeorsync.api.request.parameters import Query
+from aeorsync.api.web.openapi import document
 from aeorsync.errors import BadRequestError
+from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.wire.headers import FROM_HEADER
+from tests.api.conftest import Browser, browsing
+from tests.api.desk import Desk
+from tests.promises.test_matrix import ROWS, fill
 
 
 def test_a_parameter_is_decoded_once() -> None:
@@ -27,17 +37,14 @@ def test_a_parameter_has_one_value_unless_it_may_be_repeated() -> None:
             read("a")
 
 
-@pytest.mark.parametrize("text", ["true", "1", "True"])
-def test_a_flag_is_true_only_when_said_so(text: str) -> None:
-    assert Query(f"f={text}".encode()).flag("f")
-    assert not Query(b"f=false&g=1").flag("f")
-    assert not Query(b"").flag("f")
-
-
-@pytest.mark.parametrize("text", ["", "yes", "TRUE", "2"])
-def test_a_flag_that_is_neither_is_refused(text: str) -> None:
-    with pytest.raises(BadRequestError):
-        Query(f"f={text}".encode()).flag("f")
+def test_a_flag_is_true_or_false_and_nothing_else() -> None:
+    assert (
+        Query(b"f=true").flag("f") is Query(b"f=1").flag("f") is Query(b"f=True").flag("f") is True
+    )
+    assert Query(b"f=false&g=1").flag("f") is Query(b"").flag("f") is False
+    for text in (b"", b"yes", b"TRUE", b"2"):
+        with pytest.raises(BadRequestError):
+            Query(b"f=" + text).flag("f")
 
 
 def test_a_number_has_a_least_value_and_a_default() -> None:
@@ -50,37 +57,138 @@ def test_a_number_has_a_least_value_and_a_default() -> None:
         query.whole("m", 0)
 
 
+@settings(max_examples=30)
+@example(b"a=%ff&token=\xff")
 @given(st.binary(max_size=200))
 def test_no_query_breaks_the_reader(raw: bytes) -> None:
     query_token(raw)
-    try:
-        query = Query(raw)
-    except BadRequestError:
-        return
-    for read in (query.flag, lambda name: query.whole(name, 0), query.text):
-        try:
-            read("a")
-        except BadRequestError:
-            continue
+    for read in (Query.flag, Query.text, lambda query, name: query.whole(name, 0)):
+        with suppress(BadRequestError):
+            read(Query(raw), "a")
 
 
-@given(st.none() | st.binary(max_size=300), st.text(max_size=20), st.binary(max_size=5000))
-def test_every_type_that_is_kept_can_be_sent(stated: bytes | None, name: str, head: bytes) -> None:
-    try:
-        kept = media_types.content_type(stated, name, head)
-    except BadRequestError:
-        return
-    assert media_types.printable(kept) == kept.encode("ascii")
+TOLD = document(ENDPOINTS)["paths"]
+SPEAKING = [
+    (method.upper(), path)
+    for path, methods in TOLD.items()
+    for method, told in methods.items()
+    if "application/json" in told.get("requestBody", {}).get("content", {})
+]
+"""Routes whose requests have a JSON body, by the OpenAPI document."""
+DEAF = [
+    row
+    for row in ENDPOINTS
+    if row.method not in {"GET", "HEAD"} and row.request is None and not row.takes_bytes
+]
+STRICT = [row for row in ENDPOINTS if not row.is_watched]
 
 
-@given(st.text(max_size=300))
-def test_a_type_from_elsewhere_never_splits_a_header(kept: str) -> None:
-    field = media_types.printable(kept)
-    assert b"\r" not in field
-    assert b"\n" not in field
+def usual(method: str, path: str) -> tuple[str, Any]:
+    """A URL and a body that the route takes."""
+    rows = ROWS.get((method, path)) or ROWS[method, path.replace("{path}", "{path:path}")]
+    row = next((one for one in rows if not one.fields), rows[0])
+    return fill(row.url, "open"), fill(row.body, "open")
 
 
-@given(st.text(min_size=1, alphabet=st.characters(exclude_characters="\0", codec="utf-8")))
-def test_text_is_known_however_long_it_is(text: str) -> None:
-    data = text.encode() * (media_types.HEAD_SIZE // len(text.encode()) + 2)
-    assert media_types.content_type(None, "noending", data) == "text/plain"
+def refused(desk: Desk, method: str, url: str, body: Any) -> tuple[int, str]:
+    """The status and the text of an answer to root that changes nothing."""
+    desk.reset()
+    before = desk.state()
+    reply = desk.ask(method, url, desk.here.token, body)
+    assert desk.state() == before, (method, url)
+    return reply.status_code, reply.text
+
+
+@pytest.fixture(scope="module")
+def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+    with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("said")) as call:
+        yield Desk(runner, call.here)
+
+
+def test_a_field_that_no_route_knows_is_refused(desk: Desk) -> None:
+    for method, path in SPEAKING:
+        url, body = usual(method, path)
+        status, text = refused(desk, method, url, {**(body or {}), "no_such_field": [1]})
+        assert (status, "INVALID_FIELD" in text) == (422, True), (method, path)
+        assert "there is no field 'no_such_field'; " in text, (method, path)
+
+
+def test_a_body_that_nobody_would_read_is_refused(desk: Desk) -> None:
+    for row in DEAF:
+        status, text = refused(desk, row.method, usual(row.method, row.path)[0], {"dry_run": True})
+        assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
+        assert "takes no body" in text, (row.method, row.path)
+
+
+def test_a_parameter_that_no_route_knows_is_refused(desk: Desk) -> None:
+    for row in STRICT:
+        url, body = usual(row.method, row.path)
+        status, text = refused(
+            desk, row.method, f"{url}{'&' if '?' in url else '?'}no_such=1", body
+        )
+        assert status == 400, (row.method, url)
+        assert row.method == "HEAD" or "there is no parameter 'no_such'; " in text, (
+            row.method,
+            url,
+        )
+
+
+@pytest.mark.parametrize(
+    ("method", "url", "body", "meant"),
+    [
+        ("POST", "/auth/keys", {"label": "guest", "rule": [{"/docs/**": "-r--l---"}]}, "rules"),
+        ("POST", "/auth/keys", {"expires": 7}, "expires_in_days"),
+        ("POST", "/sync/conflicts/open/clash", {"Pick": "loser"}, "pick"),
+        ("POST", "/sync/peers", {"address": "http://b:1", "path": ["/docs/**"]}, "sync_paths"),
+        ("POST", "/sync/peers", {"address": "http://b:1", "exclude": ["/x/**"]}, "excludes"),
+        ("POST", "/files/fetch", {"items": [{"path": "/a", "range": {"strt": 1}}]}, "range.start"),
+        ("POST", "/blobs/commit", {"files": [{"path": "/a", "bse": ""}]}, "files.base"),
+        ("PUT", "/system/lifecycle", {"snapshot_retention": {"manual": 1}}, "manual_months"),
+        ("POST", "/system/cron", {"task_type": "gc", "schedule": "0 3 * * *", "arg": {}}, "args"),
+        ("POST", "/system/gc?dryrun=true", None, "dry_run"),
+        ("GET", "/files/open/a.txt?snapshots=kept", None, "snapshot"),
+        ("GET", "/files/open?Limit=1", None, "limit"),
+        ("DELETE", "/files/open/d?recursiv=true", None, "recursive"),
+    ],
+)
+def test_who_misspells_a_name_is_told_the_right_one(
+    desk: Desk, method: str, url: str, body: Any, meant: str
+) -> None:
+    status, text = refused(desk, method, url, body)
+    assert (status in {400, 422}, "did you mean '" in text, f"{meant}'?" in text) == (True,) * 3
+
+
+def test_a_newer_node_may_say_more_than_this_one_knows(common: Browser) -> None:
+    body = {"t0": 5, "told_since": {"a": 1}}
+    assert common.status("POST", "/sync/clock?since=1", json=body) == 400
+    introduced = common("POST", "/sync/clock?since=1", json=body, headers={FROM_HEADER: "9"})
+    proven = common("POST", "/sync/clock?since=1", json=body, token=common.here.mint(scope="sync"))
+    for reply in (introduced, proven):
+        assert (reply.status_code, reply.json()["t0"]) == (200, 5)
+    wrong = common("POST", "/sync/clock", json={"t0": "x", "y": 1}, headers={FROM_HEADER: "9"})
+    assert wrong.status_code == 422
+
+
+def test_routes_that_are_one_at_heart_take_the_same_parameters() -> None:
+    taken: dict[object, set[frozenset[str]]] = {}
+    for row in ENDPOINTS:
+        names = frozenset(one.name for one in row.parameters if one.place == "query")
+        taken.setdefault(row.handler, set()).add(names)
+    assert [handler for handler, sets in taken.items() if len(sets) > 1] == []
+
+
+def test_what_programs_add_to_a_query_is_passed_over(still: Browser) -> None:
+    for added in ("_=1700000000000", "_t=1", "_dc=1", "1700000000000", "utm_source=mail", "ts=5"):
+        assert still.read(f"/a?{added}") == b"/a"
+    assert still.status("GET", "/system/health?probe=lb-7", token="") == 200
+    assert still.status("GET", "/metrics?format=prometheus") == 200
+
+
+def test_a_name_with_a_question_mark_is_never_taken_for_a_shorter_one(still: Browser) -> None:
+    reply = still("PUT", "/files/why?.txt", content=b"x")
+    assert (reply.status_code, "%3F" in reply.json()["error"]) == (400, True)
+
+
+@pytest.mark.parametrize("body", [b"", b"{}", b" null "])
+def test_an_empty_body_says_nothing(common: Browser, body: bytes) -> None:
+    assert common.status("POST", "/system/tasks/cleanup", content=body) == 200

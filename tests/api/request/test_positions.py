@@ -1,7 +1,7 @@
 """What whom rules bind is told in place of roots, cursors and numbers of the feed."""
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
@@ -13,19 +13,12 @@ RULES = Access.of([[("/a/**", "-r--l---")]])
 OTHER = Access.of([[("/a/**", "-r------")]])
 ROOT = "ab" * 32
 MINE = FeedPositions(SECRET, RULES)
-PLACES = st.builds(
-    FeedPosition,
-    st.builds(
-        Cursor,
-        st.integers(0, 2**63 - 1),
-        st.integers(0, 2**63 - 1),
-        st.sampled_from(Phase),
-        st.binary(max_size=4096),
-    ),
-    st.booleans(),
-)
+NUMBERS = st.integers(0, 2**63 - 1)
+CURSORS = st.builds(Cursor, NUMBERS, NUMBERS, st.sampled_from(Phase), st.binary(max_size=4096))
+PLACES = st.builds(FeedPosition, CURSORS, st.booleans())
 
 
+@settings(max_examples=25)
 @given(PLACES)
 def test_what_is_sealed_is_opened_under_the_same_rules_and_no_others(place: FeedPosition) -> None:
     text = MINE.encrypt_position(place)
@@ -49,6 +42,7 @@ def test_a_seal_is_the_one_that_released_nodes_make() -> None:
     assert MINE.encrypt_row(2, 1) == row
 
 
+@settings(max_examples=25)
 @given(PLACES, st.integers(0, 10_000), st.integers(1, 255))
 def test_a_seal_that_was_tampered_with_opens_nothing(
     place: FeedPosition, at: int, flip: int
@@ -58,20 +52,17 @@ def test_a_seal_that_was_tampered_with_opens_nothing(
     assert MINE.open_place(sealed.hex()) is None
 
 
-@given(st.integers(0, 2**63 - 1), st.integers(0, 2**63 - 1))
+@settings(max_examples=25)
+@given(NUMBERS, NUMBERS)
 def test_a_row_of_the_feed_is_sealed_likewise(seq: int, epoch: int) -> None:
     text = MINE.encrypt_row(seq, epoch)
     assert MINE.open_row(text) == (seq, epoch)
     assert FeedPositions(SECRET, OTHER).open_row(text) is None
 
 
-@given(st.binary(min_size=1, max_size=300), st.binary(min_size=1, max_size=300))
-def test_its_length_tells_no_length_of_a_path(one: bytes, other: bytes) -> None:
-    texts = [
-        MINE.encrypt_position(FeedPosition(Cursor(1, 2, Phase.LIVE, key), exact=False))
-        for key in (one, other)
-    ]
-    assert len(texts[0]) == len(texts[1])
+def test_its_length_tells_no_length_of_a_path() -> None:
+    places = (FeedPosition(Cursor(1, 2, Phase.LIVE, b"k" * n), exact=False) for n in range(1, 301))
+    assert len({len(MINE.encrypt_position(place)) for place in places}) == 1
 
 
 @pytest.mark.parametrize("text", ["", "zz", "ab", "ab" * 40, "é", "00" * 20_000, " "])

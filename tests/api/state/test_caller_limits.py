@@ -1,16 +1,27 @@
-"""Long walks take turns, and end with their clients."""
+"""Callers share walks and memory fairly, and who guesses has to wait."""
 
 import asyncio
+import sys
 import threading
 from collections.abc import Callable
 
+import msgspec
 import pytest
 from starlette.requests import ClientDisconnect
 from starlette.types import Message
 
-from aeorsync.api.state.caller_limits import CALLERS, FEW, WAITING, WALKS, WalkLimit
+from aeorsync.api.state.caller_limits import (
+    CALLERS,
+    FEW,
+    WAITING,
+    WALKS,
+    Budget,
+    RateLimit,
+    WalkLimit,
+    weigh,
+)
 from aeorsync.core.auth.access import EVERYTHING, Access
-from aeorsync.errors import OverloadedError
+from aeorsync.errors import OverloadedError, RateLimitedError
 from aeorsync.runtime.bridge import wait_for_end
 
 
@@ -29,92 +40,74 @@ async def begun(
     return task
 
 
-def test_who_asks_for_much_waits_for_himself() -> None:
-    async def play() -> None:
-        limit, order, gate = WalkLimit(), list[str](), threading.Event()
-        first = [await begun(limit, b"much", gate.wait) for _ in range(WALKS)]
-        more = [await begun(limit, b"much", lambda: order.append("much")) for _ in range(9)]
-        other = await begun(limit, b"other", lambda: order.append("other"))
+async def test_who_asks_for_much_waits_for_himself() -> None:
+    limit, order, gate = WalkLimit(), list[str](), threading.Event()
+    first = [await begun(limit, b"much", gate.wait) for _ in range(WALKS)]
+    more = [await begun(limit, b"much", lambda: order.append("much")) for _ in range(9)]
+    other = await begun(limit, b"other", lambda: order.append("other"))
+    gate.set()
+    await asyncio.gather(*first, *more, other)
+    assert order.index("other") <= WALKS
+    assert len(order) == 10
+
+
+async def test_a_walk_ends_when_its_client_leaves() -> None:
+    limit, leaves = WalkLimit(), asyncio.Event()
+
+    async def receive() -> Message:
+        await leaves.wait()
+        return {"type": "http.disconnect"}
+
+    for _ in range(WALKS + 1):
+        begun = threading.Event()
+        walk = asyncio.create_task(limit.run(lambda begun=begun: endless(begun), b"", receive))
+        await asyncio.to_thread(begun.wait)
+        leaves.set()
+        with pytest.raises(ClientDisconnect):
+            await walk
+        leaves.clear()
+    assert await limit.run(lambda: "free") == "free"
+
+
+async def test_who_waits_and_leaves_gives_his_turn_to_the_next() -> None:
+    limit, gate = WalkLimit(), threading.Event()
+    first = [await begun(limit, b"a", gate.wait) for _ in range(WALKS)]
+    gone = await begun(limit, b"b", lambda: "gone")
+    last = await begun(limit, b"b", lambda: "last")
+    gone.cancel()
+    gate.set()
+    assert await last == "last"
+    await asyncio.gather(*first)
+
+
+async def test_one_caller_may_ask_for_so_many_and_others_still_may() -> None:
+    limit, gate = WalkLimit(), threading.Event()
+    many = [await begun(limit, b"a", gate.wait) for _ in range(WAITING)]
+    with pytest.raises(OverloadedError):
+        await limit.run(gate.wait, b"a")
+    other = await begun(limit, b"b", lambda: "other")
+    gate.set()
+    assert await other == "other"
+    await asyncio.gather(*many)
+
+
+async def test_the_walk_of_somebody_else_begins_while_those_of_one_caller_go_on() -> None:
+    limit, gate = WalkLimit(), threading.Event()
+    much = [await begun(limit, b"much", gate.wait) for _ in range(3 * WALKS)]
+    try:
+        assert await asyncio.wait_for(limit.run(lambda: "done", b"other"), 30) == "done"
+    finally:
         gate.set()
-        await asyncio.gather(*first, *more, other)
-        assert order.index("other") <= WALKS
-        assert len(order) == 10
-
-    asyncio.run(play())
+    await asyncio.gather(*much)
 
 
-def test_a_walk_ends_when_its_client_leaves() -> None:
-    async def play() -> None:
-        limit, leaves = WalkLimit(), asyncio.Event()
-
-        async def receive() -> Message:
-            await leaves.wait()
-            return {"type": "http.disconnect"}
-
-        for _ in range(WALKS + 1):
-            begun = threading.Event()
-            walk = asyncio.create_task(limit.run(lambda begun=begun: endless(begun), b"", receive))
-            await asyncio.to_thread(begun.wait)
-            leaves.set()
-            with pytest.raises(ClientDisconnect):
-                await walk
-            leaves.clear()
-        assert await limit.run(lambda: "free") == "free"
-
-    asyncio.run(play())
-
-
-def test_who_waits_and_leaves_gives_his_turn_to_the_next() -> None:
-    async def play() -> None:
-        limit, gate = WalkLimit(), threading.Event()
-        first = [await begun(limit, b"a", gate.wait) for _ in range(WALKS)]
-        gone = await begun(limit, b"b", lambda: "gone")
-        last = await begun(limit, b"b", lambda: "last")
-        gone.cancel()
-        gate.set()
-        assert await last == "last"
-        await asyncio.gather(*first)
-
-    asyncio.run(play())
-
-
-def test_one_caller_may_ask_for_so_many_and_others_still_may() -> None:
-    async def play() -> None:
-        limit, gate = WalkLimit(), threading.Event()
-        many = [await begun(limit, b"a", gate.wait) for _ in range(WAITING)]
-        with pytest.raises(OverloadedError):
-            await limit.run(gate.wait, b"a")
-        other = await begun(limit, b"b", lambda: "other")
-        gate.set()
-        assert await other == "other"
-        await asyncio.gather(*many)
-
-    asyncio.run(play())
-
-
-def test_the_walk_of_somebody_else_begins_while_those_of_one_caller_go_on() -> None:
-    async def play() -> None:
-        limit, gate = WalkLimit(), threading.Event()
-        much = [await begun(limit, b"much", gate.wait) for _ in range(3 * WALKS)]
-        try:
-            assert await asyncio.wait_for(limit.run(lambda: "done", b"other"), 30) == "done"
-        finally:
-            gate.set()
-        await asyncio.gather(*much)
-
-    asyncio.run(play())
-
-
-def test_only_so_many_callers_walk_at_a_time() -> None:
-    async def play() -> None:
-        limit, gate = WalkLimit(), threading.Event()
-        first = [await begun(limit, b"%d" % number, gate.wait) for number in range(CALLERS)]
-        last = await begun(limit, b"last", gate.is_set)
-        await asyncio.to_thread(gate.set)
-        assert await last
-        await asyncio.gather(*first)
-
-    asyncio.run(play())
+async def test_only_so_many_callers_walk_at_a_time() -> None:
+    limit, gate = WalkLimit(), threading.Event()
+    first = [await begun(limit, b"%d" % number, gate.wait) for number in range(CALLERS)]
+    last = await begun(limit, b"last", gate.is_set)
+    await asyncio.to_thread(gate.set)
+    assert await last
+    await asyncio.gather(*first)
 
 
 def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() -> None:
@@ -130,3 +123,54 @@ def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() 
         assert (one, two, three, other) == (999, 999, FEW, 999)
     with limit.at_once(b"a", plain, 999) as again, limit.at_once(b"c", slow, 999) as slowly:
         assert (again, slowly) == (999, FEW)
+
+
+def test_the_window_slides_for_each_name_and_no_refusal_prolongs_the_wait() -> None:
+    attempts = RateLimit(limit=2, window_s=10)
+    attempts.take("a", 0.0)
+    attempts.take("a", 5.0)
+    with pytest.raises(RateLimitedError) as refused:
+        attempts.take("a", 9.0)
+    assert refused.value.retry_after == 2
+    attempts.take("b", 9.0)
+    attempts.take("a", 10.0)
+    with pytest.raises(RateLimitedError):
+        attempts.take("a", 14.9)
+    attempts.take("a", 15.0)
+
+
+def test_memory_is_bounded_and_the_idlest_go_first() -> None:
+    attempts = RateLimit(limit=1, window_s=1000, max_names=3)
+    for at, name in enumerate("abc"):
+        attempts.take(name, float(at))
+    with pytest.raises(RateLimitedError):
+        attempts.take("a", 3.0)
+    attempts.take("d", 4.0)
+    with pytest.raises(RateLimitedError):
+        attempts.take("a", 5.0)
+    attempts.take("b", 6.0)
+    assert len(attempts._times) == 3
+
+
+def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
+    budget = Budget(1000)
+    with budget.share(b"a") as first, budget.share(b"a") as second, budget.share(b"b") as other:
+        first.take(300)
+        second.take(200)
+        assert not second.try_take(1)
+        with pytest.raises(OverloadedError):
+            first.take(1)
+        other.take(500)
+        assert budget.left == 0
+    assert budget.left == 1000
+
+
+def test_json_weighs_at_least_what_it_takes() -> None:
+    def size(value: object) -> int:
+        parts = [*value, *value.values()] if isinstance(value, dict) else value
+        return sys.getsizeof(value) + (sum(map(size, parts)) if isinstance(parts, list) else 0)
+
+    words = ['"a"', '"é"', f'"{"x" * 99}"', '{"a":"b"}', '{"a":{}}']
+    for piece in (*words, "[]", "{}", "1.5", "[[]]"):
+        text = f"[{','.join([piece] * 2000)}]".encode()
+        assert weigh(text) * 1.1 > size(msgspec.json.decode(text)), piece

@@ -7,7 +7,7 @@ from aeorsync.api.state.caretaker import Caretaker
 from aeorsync.errors import UnavailableError
 
 
-def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
+async def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
     asked: list[int] = []
     goes_on = threading.Event()
 
@@ -17,39 +17,25 @@ def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
         if len(asked) == 1:
             raise UnavailableError("away")
 
-    async def requests() -> None:
-        caretaker = Caretaker(learn)
-        waiting = [asyncio.create_task(caretaker.catch_up()) for _ in range(50)]
-        await asyncio.sleep(0.05)
-        goes_on.set()
-        answers = await asyncio.gather(*waiting, return_exceptions=True)
-        assert {type(answer) for answer in answers} == {UnavailableError}
-        assert len(asked) == 1
-        await caretaker.catch_up()
-        assert len(asked) == 2
-
-    asyncio.run(requests())
+    caretaker = Caretaker(learn)
+    waiting = [asyncio.create_task(caretaker.catch_up()) for _ in range(50)]
+    await asyncio.sleep(0.05)
+    goes_on.set()
+    answers = await asyncio.gather(*waiting, return_exceptions=True)
+    assert {type(answer) for answer in answers} == {UnavailableError}
+    assert len(asked) == 1
+    await caretaker.catch_up()
+    assert len(asked) == 2
 
 
-def test_an_answer_covers_only_what_was_asked_before_it() -> None:
-    known = 0
-
-    def learn() -> None:
-        nonlocal known
-        known = written
-
-    written = 0
-
-    async def requests() -> None:
-        nonlocal written
-        caretaker = Caretaker(learn)
-        for number in range(20):
-            written = number
-            await asyncio.gather(*(caretaker.catch_up() for _ in range(3)))
-            assert known == number
-
-    asyncio.run(requests())
+async def test_an_answer_covers_only_what_was_asked_before_it() -> None:
+    written, known = [0], [0]
+    caretaker = Caretaker(lambda: known.append(written[-1]))
+    for number in range(20):
+        written.append(number)
+        await asyncio.gather(*(caretaker.catch_up() for _ in range(3)))
+        assert known[-1] == number
 
 
-def test_a_node_alone_asks_nobody() -> None:
-    asyncio.run(Caretaker().catch_up())
+async def test_a_node_alone_asks_nobody() -> None:
+    await Caretaker().catch_up()

@@ -1,9 +1,7 @@
 """Web pages of other origins."""
 
 import asyncio
-from base64 import b64encode
 from collections.abc import Iterator
-from pathlib import Path
 
 import httpx
 import pytest
@@ -12,21 +10,20 @@ from aeorsync.api.app import App
 from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.conftest import Browser, running
+from tests.api.asking import basic
+from tests.api.conftest import Browser, browsing
 
 APP = "https://app.example"
 
 
-@pytest.fixture
-def open_call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
+@pytest.fixture(scope="module")
+def open_call(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     """A node that pages of one origin may call."""
-    context = running(tmp_path)
-    here = loop.run(context.__aenter__())
-    gate = StartupGate(here.node.wall)
-    gate.open(here.node)
-    here.app = App(gate, ENDPOINTS, cors=Cors(frozenset({APP})))
-    yield Browser(loop, here)
-    loop.run(context.__aexit__(None, None, None))
+    with asyncio.Runner() as loop, browsing(loop, tmp_path_factory.mktemp("cors")) as call:
+        gate = StartupGate(call.here.node.wall)
+        gate.open(call.here.node)
+        call.here.app = App(gate, ENDPOINTS, cors=Cors(frozenset({APP})))
+        yield Browser(loop, call.here)
 
 
 def ask(call: Browser, origin: str = APP, method: str = "PUT", names: str = "") -> httpx.Response:
@@ -73,13 +70,12 @@ def test_the_page_may_read_the_answer_errors_included(open_call: Browser) -> Non
     other = open_call("GET", "/files/a", headers={"origin": "https://evil.example"})
     assert (other.status_code, other.headers["vary"]) == (200, "Origin")
     assert "access-control-allow-origin" not in other.headers
-    assert open_call("GET", "/files/a", headers={"origin": APP}, token="").status_code == 401
+    assert open_call.status("GET", "/files/a", headers={"origin": APP}, token="") == 401
 
 
-def test_without_origins_nothing_is_said(call: Browser) -> None:
-    assert ask(call).status_code == 405
-    call("PUT", "/files/a", content=b"1")
-    reply = call("GET", "/files/a", headers={"origin": APP})
+def test_without_origins_nothing_is_said(still: Browser) -> None:
+    assert ask(still).status_code == 405
+    reply = still("GET", "/files/a", headers={"origin": APP})
     assert not {"vary", "access-control-allow-origin"} & set(reply.headers)
 
 
@@ -93,16 +89,11 @@ def test_an_allowed_page_may_use_webdav_with_a_password(open_call: Browser) -> N
     """KeeWeb is such a page."""
     reply = ask(open_call, method="PROPFIND", names="authorization,depth")
     assert "PROPFIND" in reply.headers["access-control-allow-methods"]
-    key, _ = open_call.here.make_key()
-    page = {
-        "authorization": f"Basic {b64encode(f'me:{key}'.encode()).decode()}",
-        "origin": APP,
-        "sec-fetch-site": "cross-site",
-        "sec-fetch-dest": "empty",
-    }
+    page = {"origin": APP, "sec-fetch-site": "cross-site", "sec-fetch-dest": "empty"}
+    page |= basic(open_call.here.make_key()[0])
     for method, status in (("PUT", 201), ("PROPFIND", 207), ("GET", 200)):
-        reply = open_call(method, "/dav/a", headers=page)
+        reply = open_call(method, "/dav/b", headers=page)
         assert (reply.status_code, reply.headers["access-control-allow-origin"]) == (status, APP)
     assert "Last-Modified" in reply.headers["access-control-expose-headers"]
     script = {**page, "sec-fetch-dest": "script"}
-    assert open_call("GET", "/dav/a", headers=script).status_code == 401
+    assert open_call.status("GET", "/dav/b", headers=script) == 401

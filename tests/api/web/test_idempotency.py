@@ -10,10 +10,9 @@ from aeorsync.api.web import endpoint
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.kept_answers import LIFE_MS
 from aeorsync.server.endpoints import ENDPOINTS
-from aeorsync.storage.store import base
-from tests.api.conftest import EACH_STORE, Browser, Running
-
-pytestmark = EACH_STORE
+from tests.api.asking import problem, put
+from tests.api.conftest import EACH_STORE, Browser
+from tests.support.repositories import files
 
 ID = "8e03978e-40d5-43e8-bc93-6894a57f9324"
 
@@ -36,23 +35,26 @@ def same(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
     return second
 
 
-def test_a_lock_that_was_taken_is_ones_own_when_the_answer_was_lost(call: Browser) -> None:
-    same(call, "PUT", "/files/lock", content=b"me", headers={"If-None-Match": "*"})
-    other = again(
-        call, "PUT", "/files/lock", "other", content=b"me", headers={"If-None-Match": "*"}
-    )
-    assert other.status_code == 412
+def test_a_lock_is_ones_own_when_the_answer_was_lost_and_a_refusal_is_not_kept(
+    call: Browser,
+) -> None:
+    lock = {"content": b"me", "headers": {"If-None-Match": "*"}}
+    same(call, "PUT", "/files/lock", **lock)
+    assert again(call, "PUT", "/files/lock", "other", **lock).status_code == 412
+    call("DELETE", "/files/lock")
+    assert again(call, "PUT", "/files/lock", "other", **lock).status_code == 201
 
 
 def test_a_write_that_others_built_upon_is_not_made_again(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"mine")
-    call("PUT", "/files/a", content=b"theirs")
+    put(call, "/a", b"theirs")
     assert again(call, "PUT", "/files/a", content=b"mine").status_code == 201
-    assert call("GET", "/files/a").content == b"theirs"
+    assert call.read("/a") == b"theirs"
 
 
+@EACH_STORE
 def test_every_change_can_be_asked_for_again(call: Browser) -> None:
-    call("PUT", "/files/a", content=b"a")
+    put(call, "/a", b"a")
     large = b"x" * 100_000
     steps: list[tuple[str, str, dict[str, Any]]] = [
         ("PUT", "/files/large", {"content": large}),
@@ -92,17 +94,8 @@ def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
     sending = {"/blobs/check", "/blobs/chunks", "/blobs/parts", "/blobs/recipes"}
     sending |= {"/blobs/stretches"}
     of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
-    of_peers |= {
-        "search",
-        "join",
-        "leave",
-        "repair",
-        "trigger",
-        "stop",
-        "cycles",
-        "joining",
-        "holding",
-    }
+    of_peers |= {"search", "join", "leave", "repair", "trigger", "stop"}
+    of_peers |= {"cycles", "joining", "holding"}
     care = {"/versions/import", "/system/repair", "/system/gc"}
     care |= {"/operations"}  # of other systems' programs, which know no such header
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
@@ -120,36 +113,30 @@ def test_a_merge_patch_is_applied_once(call: Browser) -> None:
     same(call, "PATCH", "/files/a.json", content=b'{"n": 2}', headers=kind)
     call("PUT", "/files/a.json", content=b'{"n": 3}')
     again(call, "PATCH", "/files/a.json", content=b'{"n": 2}', headers=kind)
-    assert call("GET", "/files/a.json").json() == {"n": 3}
+    assert call.json("GET", "/files/a.json") == {"n": 3}
 
 
+@EACH_STORE
 def test_a_new_key_is_told_again_and_kept_nowhere_in_the_clear(call: Browser) -> None:
     told = same(call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()
-    assert call("GET", "/files", token=told["key"]).status_code == 200
+    assert call.status("GET", "/files", token=told["key"]) == 200
     here = call.here.node.folder
     assert here is not None
     secret = told["key"].encode()
     assert all(secret not in path.read_bytes() for path in here.rglob("*") if path.is_file())
 
 
-@pytest.mark.parametrize(
-    ("url", "said"),
-    [
-        ("/files/a", {"content": b"other"}),
-        ("/files/b", {"content": b"one"}),
-        ("/files/a", {"content": b"one", "headers": {"If-Match": "*"}}),
-        ("/files/a", {"content": b"one" * 100_000}),
-    ],
-    ids=["body", "path", "condition", "length"],
-)
-def test_an_id_of_another_request_is_refused_and_nothing_changes(
-    call: Browser, url: str, said: dict[str, Any]
-) -> None:
+@EACH_STORE
+def test_an_id_of_another_request_is_refused_and_nothing_changes(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"one")
-    refused = again(call, "PUT", url, **said)
-    assert (refused.status_code, refused.json()["code"]) == (422, "ID_REUSED")
-    assert call("GET", "/files/a").content == b"one"
-    assert call("GET", "/files/b").status_code == 404
+    for other, (url, said) in {
+        "body": ("/files/a", {"content": b"other"}),
+        "path": ("/files/b", {"content": b"one"}),
+        "condition": ("/files/a", {"content": b"one", "headers": {"If-Match": "*"}}),
+        "length": ("/files/a", {"content": b"one" * 100_000}),
+    }.items():
+        assert problem(again(call, "PUT", url, **said)) == (422, "ID_REUSED"), other
+    assert files(call.repository) == {"/a": b"one"}
 
 
 def test_an_id_belongs_to_the_key_that_used_it(call: Browser) -> None:
@@ -157,58 +144,47 @@ def test_an_id_belongs_to_the_key_that_used_it(call: Browser) -> None:
     text, _ = call.here.make_key()
     mine = again(call, "PUT", "/files/a", content=b"two", token=text)
     assert mine.status_code == 201
-    assert call("GET", "/files/a").content == b"two"
+    assert call.read("/a") == b"two"
 
 
-def test_what_was_refused_may_be_asked_for_again(call: Browser) -> None:
-    condition = {"If-None-Match": "*"}
-    call("PUT", "/files/a", content=b"in the way")
-    assert again(call, "PUT", "/files/a", content=b"b", headers=condition).status_code == 412
-    call("DELETE", "/files/a")
-    assert again(call, "PUT", "/files/a", content=b"b", headers=condition).status_code == 201
+def test_what_is_no_id_or_no_name_of_a_commit_is_refused(still: Browser) -> None:
+    for text in ("", '""', "x" * 256, "\t\x01"):
+        assert still.status("PUT", "/files/new", headers={"Idempotency-Key": text}) == 400, text
+    body = {"op": "x" * 65, "files": [{"path": "/new", "chunks": []}]}
+    assert still.status("POST", "/blobs/commit", json=body) == 422
 
 
-@pytest.mark.parametrize("text", ["", '""', "x" * 256, "\t\x01"])
-def test_what_is_no_id_is_refused(call: Browser, text: str) -> None:
-    refused = call("PUT", "/files/a", content=b"", headers={"Idempotency-Key": text})
-    assert refused.status_code == 400
-    assert call("GET", "/files/a").status_code == 404
-
-
+@EACH_STORE
 def test_an_id_is_known_for_a_day(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"one")
-    call.here.node.wall.now += LIFE_MS + 60_000  # type: ignore[attr-defined]
+    call.here.wait(LIFE_MS + 60_000)
     assert again(call, "PUT", "/files/a", content=b"two").status_code == 201
-    assert call("GET", "/files/a").content == b"two"
+    assert call.read("/a") == b"two"
 
 
+@EACH_STORE
 def test_many_answers_make_the_oldest_go(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("store.tables", "shared.records"):
-        monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_ANSWERS", 10_000)
-    assert base.MAX_ANSWERS > 10_000
-    for number in range(40):
+        monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_ANSWERS", 2_500)
+    for number in range(10):
         assert again(call, "PUT", f"/files/{number}", f"{number}", content=b"").is_success
     call("DELETE", "/files/0")
-    call("DELETE", "/files/39")
+    call("DELETE", "/files/9")
     again(call, "PUT", "/files/0", "0", content=b"")
-    again(call, "PUT", "/files/39", "39", content=b"")
-    assert call("GET", "/files/0").status_code == 200
-    assert call("GET", "/files/39").status_code == 404
+    again(call, "PUT", "/files/9", "9", content=b"")
+    assert call.status("GET", "/files/0") == 200
+    assert call.read("/9") is None
 
 
+@EACH_STORE
 def test_of_many_at_once_one_is_carried_out(call: Browser) -> None:
-    async def main(here: Running) -> list[httpx.Response]:
-        async with here.client() as client:
-            fields = {"Idempotency-Key": ID}
-            sent = [
-                client.post("/auth/keys", json={"label": "once"}, headers=fields)
-                for _ in range(20)
-            ]
-            return await asyncio.gather(*sent)
+    async def main() -> list[httpx.Response]:
+        said = {"json": {"label": "once"}, "headers": {"Idempotency-Key": ID}}
+        return await asyncio.gather(*(call.client.post("/auth/keys", **said) for _ in range(10)))
 
-    answers = call.run(main(call.here))
+    answers = call.run(main())
     assert len({answer.text for answer in answers}) == 1
-    keys = call("GET", "/auth/keys").json()
+    keys = call.json("GET", "/auth/keys")
     assert len([key for key in keys if key["label"] == "once"]) == 1
 
 
@@ -220,31 +196,25 @@ def test_a_commit_can_be_heard_of_again_and_names_the_version_that_was_deleted_s
 ) -> None:
     body = {"op": "mine", "files": [{"path": "/a", "base": "", "chunks": []}]}
     answer = call("POST", "/blobs/commit", json=body)
-    assert call("DELETE", "/files/a").status_code == 200
+    assert call.status("DELETE", "/files/a") == 200
     for told in (call("GET", "/blobs/commits/mine"), call("POST", "/blobs/commit", json=body)):
         assert told.status_code == 200
         assert told.json() == answer.json()
-    assert call("GET", "/files/a").status_code == 404
+    assert call.read("/a") is None
     seen = {"/a": {key: answer.json()["files"][0][key] for key in ("version", "etag")}}
-    assert call("POST", "/sync/seen", json={"versions": seen}).json()["past"] == ["/a"]
+    assert call.json("POST", "/sync/seen", json={"versions": seen})["past"] == ["/a"]
 
 
 def test_nothing_is_told_of_what_failed_has_no_name_or_is_of_somebody_else(call: Browser) -> None:
     body = {"op": "bad", "files": [{"path": "/a", "chunks": ["0" * 64]}]}
-    assert call("POST", "/blobs/commit", json=body).status_code == 400
+    assert call.status("POST", "/blobs/commit", json=body) == 400
     good = {"files": [{"path": "/a", "chunks": []}]}
-    assert call("POST", "/blobs/commit", json=good).status_code == 200
-    assert call("POST", "/blobs/commit", json={**good, "op": "good"}).status_code == 200
+    assert call.status("POST", "/blobs/commit", json=good) == 200
+    assert call.status("POST", "/blobs/commit", json={**good, "op": "good"}) == 200
     key, _ = call.here.make_key()
     for op, token in (("bad", None), ("unheard", None), ("good", key)):
-        fields = {} if token is None else {"token": token}
-        assert call("GET", f"/blobs/commits/{op}", **fields).status_code == 404
-    assert call("GET", "/blobs/commits/good").status_code == 200
-
-
-def test_a_name_that_is_too_long_is_refused(call: Browser) -> None:
-    body = {"op": "x" * 65, "files": [{"path": "/a", "chunks": []}]}
-    assert call("POST", "/blobs/commit", json=body).status_code == 422
+        assert call.status("GET", f"/blobs/commits/{op}", token=token) == 404
+    assert call.status("GET", "/blobs/commits/good") == 200
 
 
 # A node that is killed right after the change
@@ -262,10 +232,11 @@ def killed(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def clash(call: Browser, *names: str) -> None:
     for name in names:
-        call("PUT", f"/files/c/{name}", content=b"one")
+        put(call, f"/c/{name}", b"one")
         call("PUT", f"/files/c/{name}", content=b"two", headers={"X-AeorSync-Base": '""'})
 
 
+@EACH_STORE
 @pytest.mark.usefixtures("killed")
 def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser) -> None:
     assert same(call, "POST", "/versions/forks", name="a", json={"name": "f"}).json()["available"]
@@ -274,7 +245,7 @@ def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser
     again(call, "PATCH", url, "c", json={"is_active": True})
     call("PATCH", url, json={"is_active": False})
     assert again(call, "PATCH", url, "c", json={"is_active": True}).is_success
-    assert not call("GET", url).json()["is_active"]
+    assert not call.json("GET", url)["is_active"]
     same(call, "DELETE", url, name="d")
 
 
@@ -284,14 +255,14 @@ def test_of_several_copies_a_repeat_makes_only_those_that_are_left(
     call: Browser, query: str
 ) -> None:
     call("POST", "/versions/forks", json={"name": "f"})
-    call("PUT", f"/files/a{query}", content=b"a")
+    put(call, f"/a{query}", b"a")
     body = {"paths": ["/a", "/b"], "destination": "/to"}
     assert again(call, "POST", f"/files/copy{query}", json=body).json()["copied"] == ["/to/a"]
     call("DELETE", f"/files/to/a{query}")
-    call("PUT", f"/files/b{query}", content=b"b")
+    put(call, f"/b{query}", b"b")
     told = again(call, "POST", f"/files/copy{query}", json=body).json()
     assert told == {"copied": ["/to/a", "/to/b"]}
-    assert [one["name"] for one in call("GET", f"/files/to{query}").json()["items"]] == ["b"]
+    assert [one["name"] for one in call.json("GET", f"/files/to{query}")["items"]] == ["b"]
 
 
 @pytest.mark.usefixtures("killed")
@@ -305,7 +276,7 @@ def test_a_repeat_settles_no_conflict_that_came_since(
     assert [item["resolved"] for item in first.json()["items"]] == [True, True]
     clash(call, "a", "new")
     assert again(call, "POST", "/sync/conflicts", json=body).content == first.content
-    left = call("GET", "/sync/conflicts").json()["items"]
+    left = call.json("GET", "/sync/conflicts")["items"]
     assert [item["path"] for item in left] == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
     assert same(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]

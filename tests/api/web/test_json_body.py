@@ -8,11 +8,7 @@ from aeorsync.errors import InvalidFieldError
 
 
 @pytest.mark.parametrize(
-    "body",
-    [
-        b'{"label": "a", "label": "b"}',
-        b'{"rules": [{"/a": "--------", "/a": "crudl---"}]}',
-    ],
+    "body", [b'{"label": "a", "label": "b"}', b'{"rules": [{"/a": "--------", "/a": "crudl---"}]}']
 )
 def test_a_name_with_two_values_is_refused(body: bytes) -> None:
     with pytest.raises(InvalidFieldError, match="has two values"):

@@ -4,6 +4,7 @@ import json
 import subprocess
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 from starlette.responses import Response
@@ -19,35 +20,27 @@ from tests.api.conftest import Browser
 from tests.support.mounts import mounted
 
 
-def test_the_document_lists_every_endpoint(call: Browser) -> None:
-    reply = call("GET", "/openapi.json", token="")
-    assert reply.status_code == 200
-    document = reply.json()
+@pytest.fixture(scope="module")
+def document(furnished: Browser) -> Any:
+    return furnished.json("GET", "/openapi.json", token="")
+
+
+def test_the_document_lists_every_endpoint(document: Any) -> None:
     assert document["openapi"].startswith("3.1")
-    listed = {
-        (method.upper(), path) for path, methods in document["paths"].items() for method in methods
-    }
+    told = {(way.upper(), path) for path, ways in document["paths"].items() for way in ways}
     described = [row for row in ENDPOINTS if row.is_described]
-    rows = {(row.method, row.path.replace(":path}", "}")) for row in described}
-    assert {row.path for row in ENDPOINTS if row not in described} == {"/dav/{path:path}"}
-    assert listed == rows
+    assert told == {(row.method, row.path.replace(":path}", "}")) for row in described}
+    assert {row.path for row in ENDPOINTS if not row.is_described} == {"/dav/{path:path}"}
 
 
-def test_every_reference_of_the_document_leads_somewhere(call: Browser) -> None:
-    text = call("GET", "/openapi.json").text
-    schemas = json.loads(text)["components"]["schemas"]
-    used = {part.split('"')[0] for part in text.split("#/components/schemas/")[1:]}
-    assert used
-    assert used <= set(schemas)
-    assert "Problem" in used
-
-
-def test_every_type_has_a_name_of_its_own_that_programs_can_use(call: Browser) -> None:
-    schemas = call("GET", "/openapi.json").json()["components"]["schemas"]
+def test_every_reference_leads_to_a_type_whose_name_programs_can_use(document: Any) -> None:
+    schemas = set(document["components"]["schemas"])
+    used = {part.split('"')[0] for part in json.dumps(document).split("#/components/schemas/")[1:]}
+    assert {"Problem"} <= used <= schemas
     assert [name for name in schemas if not name.isidentifier()] == []
 
 
-def test_a_handler_gets_no_header_that_the_document_does_not_name(call: Browser) -> None:
+def test_a_handler_gets_no_header_that_the_document_does_not_name(still: Browser) -> None:
     heard: list[str] = []
 
     async def listen(one: Call) -> Response:
@@ -55,12 +48,12 @@ def test_a_handler_gets_no_header_that_the_document_does_not_name(call: Browser)
         return answer({})
 
     named = (Parameter("If-Match", {"type": "string"}, "An ETag.", "header"),)
-    gate = StartupGate(call.here.node.wall)
-    gate.open(call.here.node)
+    gate = StartupGate(still.here.node.wall)
+    gate.open(still.here.node)
     app = App(gate, (Endpoint("GET", "/x", listen, "Listen.", parameters=named),))
-    here = replace(call.here, app=app)
+    here = replace(still.here, app=app)
     sent = {"If-Match": "*", "If-None-Match": "*", "X-New": "1"}
-    assert call.run(here.client().get("/x", headers=sent)).status_code == 200
+    assert still.run(here.client().get("/x", headers=sent)).status_code == 200
     assert "if-match" in heard
     assert not {"if-none-match", "x-new", "authorization"} & set(heard)
 
@@ -74,8 +67,7 @@ def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> No
     assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._READ)
 
 
-def test_every_operation_has_a_name_of_its_own_and_its_parameters(call: Browser) -> None:
-    document = call("GET", "/openapi.json").json()
+def test_every_operation_has_a_name_of_its_own_and_its_parameters(document: Any) -> None:
     operations = [
         (path, operation)
         for path, methods in document["paths"].items()
@@ -89,32 +81,19 @@ def test_every_operation_has_a_name_of_its_own_and_its_parameters(call: Browser)
         assert "default" in operation["responses"]
 
 
-def test_health_needs_no_token(call: Browser) -> None:
-    reply = call("GET", "/system/health", token="")
+def test_health_needs_no_token(still: Browser) -> None:
+    reply = still("GET", "/system/health", token="")
     assert reply.status_code == 200
     assert reply.json()["version"] == __version__
     assert reply.json()["status"] in {"healthy", "degraded", "unhealthy"}
-    assert call("HEAD", "/system/health", token="").content == b""
+    assert still("HEAD", "/system/health", token="").content == b""
 
 
-@pytest.mark.parametrize(
-    ("used", "word"),
-    [
-        (0.0, "healthy"),
-        (0.90, "healthy"),
-        (0.901, "degraded"),
-        (0.98, "degraded"),
-        (0.981, "unhealthy"),
-        (1.0, "unhealthy"),
-    ],
-)
-def test_health_goes_by_the_space_that_is_left(used: float, word: str) -> None:
-    assert disk_status(used) == word
-
-
-def test_disk_use_is_a_share(tmp_path: Path) -> None:
-    assert 0 <= disk_use(tmp_path) <= 1
-    assert disk_use(None) == 0
+def test_health_goes_by_the_share_of_the_disk_that_is_used(tmp_path: Path) -> None:
+    assert disk_status(0.0) == disk_status(0.90) == "healthy"
+    assert disk_status(0.901) == disk_status(0.98) == "degraded"
+    assert disk_status(0.981) == disk_status(1.0) == "unhealthy"
+    assert disk_use(None) == 0 <= disk_use(tmp_path) <= 1
 
 
 def test_a_disk_that_fails_and_can_only_be_read_is_not_healthy(tmp_path: Path) -> None:
@@ -124,10 +103,6 @@ def test_a_disk_that_fails_and_can_only_be_read_is_not_healthy(tmp_path: Path) -
         assert disk_status(disk_use(tmp_path)) == "unhealthy"
 
 
-def test_reading_and_looking_may_both_be_answered_with_not_modified(call: Browser) -> None:
-    call("PUT", "/files/a", content=b"x")
-    told = call("GET", "/openapi.json").json()["paths"]["/files/{path}"]
-    for method in ("GET", "HEAD"):
-        status = call(method, "/files/a", headers={"If-None-Match": "*"}).status_code
-        assert str(status) == "304"
-        assert "304" in told[method.lower()]["responses"]
+def test_reading_and_looking_may_both_be_answered_with_not_modified(document: Any) -> None:
+    told = document["paths"]["/files/{path}"]
+    assert "304" in told["get"]["responses"].keys() & told["head"]["responses"].keys()

@@ -26,7 +26,7 @@ ROUTER = Router(
         row("GET", "/things/found", needs="name"),
         row("DELETE", "/peers/{node_id}"),
         row("GET", "/peers/all"),
-        row("PUT", "/rooms/{room}/seats/{seat}"),
+        row("PUT", "/r/{room}/s/{seat}"),
     ]
 )
 
@@ -43,13 +43,7 @@ REAL = Router(ENDPOINTS)
         ("GET", b"/things/make", "/things/{path:path}", b"/things/", {}),
         ("GET", b"/peers/all", "/peers/all", b"/peers/all", {}),
         ("DELETE", b"/peers/a%20b", "/peers/{node_id}", b"/peers/a%20b", {"node_id": "a b"}),
-        (
-            "PUT",
-            b"/rooms/1/seats/2",
-            "/rooms/{room}/seats/{seat}",
-            b"/rooms/1/seats/2",
-            {"room": "1", "seat": "2"},
-        ),
+        ("PUT", b"/r/1/s/2", "/r/{room}/s/{seat}", b"/r/1/s/2", {"room": "1", "seat": "2"}),
     ],
 )
 def test_the_most_exact_row_answers(
@@ -61,7 +55,7 @@ def test_the_most_exact_row_answers(
 
 
 @pytest.mark.parametrize(
-    "raw", [b"/", b"/thing", b"/thingsx", b"/peers", b"/peers/", b"/peers/a/b", b"/rooms/1/seats/"]
+    "raw", [b"/", b"/thing", b"/thingsx", b"/peers", b"/peers/", b"/peers/a/b", b"/r/1/s/"]
 )
 def test_no_row_answers_what_none_was_made_for(raw: bytes) -> None:
     with pytest.raises(RouteError):
@@ -80,13 +74,17 @@ def test_a_row_may_need_a_parameter(query: bytes, path: str) -> None:
     assert ROUTER.find("GET", b"/things/found", query).endpoint.path == path
 
 
+def allowed(router: Router, method: str, path: str) -> str:
+    try:
+        router.find(method, path.encode())
+    except MethodError as refused:
+        return refused.allowed
+    pytest.fail(f"{method} {path} is answered")
+
+
 def test_the_methods_of_all_fitting_rows_are_allowed() -> None:
-    with pytest.raises(MethodError) as refused:
-        ROUTER.find("PUT", b"/things/make")
-    assert refused.value.allowed == "GET, HEAD, POST"
-    with pytest.raises(MethodError) as refused:
-        ROUTER.find("PUT", b"/peers/all")
-    assert refused.value.allowed == "GET, HEAD"
+    assert allowed(ROUTER, "PUT", "/things/make") == "GET, HEAD, POST"
+    assert allowed(ROUTER, "PUT", "/peers/all") == "GET, HEAD"
 
 
 def test_a_segment_that_is_not_text_is_refused() -> None:
@@ -94,16 +92,25 @@ def test_a_segment_that_is_not_text_is_refused() -> None:
         ROUTER.find("DELETE", b"/peers/%ff")
 
 
-@pytest.mark.parametrize("path", sorted({row.path for row in ENDPOINTS if "{" not in row.path}))
-def test_an_endpoint_that_is_asked_with_a_wrong_method_says_which_are_right(path: str) -> None:
-    rows = [row for row in ENDPOINTS if row.path == path]
-    right = {row.method for row in rows}
-    # What is short enough is told to HEAD as well.
-    right |= {"HEAD" for row in rows if row.method == "GET" and set(row.media) <= {"text/plain"}}
-    for method in {"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "PURGE"} - right:
-        if path.startswith("/files/") and method in {"GET", "HEAD", "PUT", "PATCH", "DELETE"}:
-            assert REAL.find(method, path.encode()).endpoint.path.endswith(":path}")
-            continue
-        with pytest.raises(MethodError) as refused:
-            REAL.find(method, path.encode())
-        assert right <= set(refused.value.allowed.split(", "))
+def test_an_endpoint_that_is_asked_with_a_wrong_method_says_which_are_right() -> None:
+    for path in {row.path for row in ENDPOINTS if "{" not in row.path}:
+        rows = [row for row in ENDPOINTS if row.path == path]
+        right = {row.method for row in rows}
+        # What is short enough is told to HEAD as well.
+        right |= {
+            "HEAD" for row in rows if row.method == "GET" and set(row.media) <= {"text/plain"}
+        }
+        for method in {
+            "GET",
+            "HEAD",
+            "POST",
+            "PUT",
+            "PATCH",
+            "DELETE",
+            "OPTIONS",
+            "PURGE",
+        } - right:
+            if path.startswith("/files/") and method not in {"POST", "OPTIONS", "PURGE"}:
+                assert REAL.find(method, path.encode()).endpoint.path.endswith(":path}"), path
+            else:
+                assert right <= set(allowed(REAL, method, path).split(", ")), (method, path)

@@ -1,0 +1,57 @@
+"""The type of a file is the stated one, or guessed by its name and its beginning."""
+
+from contextlib import suppress
+
+import pytest
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from aeorsync.api.bodies.media_types import HEAD_SIZE, UNKNOWN, content_type, printable
+from aeorsync.errors import BadRequestError
+
+STRING = b"text/plain;charset=UTF-8"
+"""What a web page says of every string."""
+
+
+@pytest.mark.parametrize(
+    ("name", "stated", "kept"),
+    [
+        ("a.bin", b"image/x-mine", "image/x-mine"),
+        ("a.HTML", b"application/octet-stream", "text/html"),
+        ("a.png", b"application/octet-stream; x=y", "image/png"),
+        ("a.json", b"application/x-www-form-urlencoded", "application/json"),
+        ("a.tar.gz", None, "application/gzip"),
+        ("a.woff2", None, "font/woff2"),
+        ("a.odt", None, "application/vnd.oasis.opendocument.text"),
+        (".html", None, UNKNOWN),
+        ("a.css", STRING, "text/css;charset=UTF-8"),
+        ("a.js", b"text/plain; charset=utf-8", "application/javascript"),
+        ("a.svg", STRING, "image/svg+xml"),
+        ("a.json", STRING, "application/json"),
+        ("a.png", STRING, STRING.decode()),
+        ("noending", STRING, STRING.decode()),
+        ("source.html", b"text/plain", "text/plain"),
+    ],
+)
+def test_a_name_tells_what_the_client_does_not(name: str, stated: bytes | None, kept: str) -> None:
+    assert content_type(stated, name, b"\0") == kept
+
+
+def test_without_either_the_beginning_tells_text_from_other_bytes() -> None:
+    full = b"a" * HEAD_SIZE
+    cut = [full[at:] + "😀".encode() for at in (1, 2, 3)]
+    for data in (b"", "plain é".encode(), full + b"\0", *cut):
+        assert content_type(None, "noending", data) == "text/plain", data[-9:]
+    for data in (b"nul \0 inside", b"\xff\xfe", b"cut \xc3"):
+        assert content_type(None, "noending", data) == UNKNOWN, data
+
+
+@settings(max_examples=30)
+@example("text/x\r\nSet-Cookie: a")
+@example("text/x\n")
+@given(st.text(max_size=300))
+def test_every_type_that_is_kept_can_be_sent_and_no_other_splits_a_header(text: str) -> None:
+    assert not set(printable(text)) & set(b"\r\n")
+    with suppress(BadRequestError):
+        kept = content_type(text.encode(), "a", b"")
+        assert printable(kept) == kept.encode("ascii")
