@@ -41,9 +41,8 @@ def test_many_plain_chunks_come_whole_through_gzip(call: Browser) -> None:
     for text in texts:
         call.repository.store_small(text)
     frames, _ = chunk_frames(call, "gzip", *map(chunk_id, texts))
-    assert [
-        framing.parse_chunk(one.payload).stored for one in frames if one.kind == Kind.CHUNK
-    ] == texts
+    chunks = [framing.parse_chunk(one.payload) for one in frames if one.kind == Kind.CHUNK]
+    assert [chunk.stored for chunk in chunks] == texts
 
 
 def test_who_asks_for_gzip_gets_entries_so_and_json_as_it_is(call: Browser) -> None:

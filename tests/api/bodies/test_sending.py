@@ -19,6 +19,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
+from tests.api.asking import problem
 from tests.api.conftest import Browser, NoMember, Start
 from tests.support.repositories import put
 
@@ -83,7 +84,7 @@ def test_without_help_it_is_an_error_that_says_what_was_tried(
 ) -> None:
     helper.holds = False
     reply = call("GET", "/files/a")
-    assert (reply.status_code, reply.json()["code"]) == (500, "CORRUPT")
+    assert problem(reply) == (500, "CORRUPT")
     assert "no peer" in reply.json()["error"]
     assert call.status("HEAD", "/files/a") == 200
     helper.holds = True

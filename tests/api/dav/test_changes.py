@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.asking import put
+from tests.api.asking import link, put
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK, Dav, conflicts, rows
 
@@ -152,7 +152,7 @@ def test_a_move_behind_a_proxy_is_one_whatever_its_scheme(call: Browser, dav: Da
 
 def test_a_deletion_or_move_of_a_symlink_leaves_what_it_leads_to(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    call("PUT", "/links/l", json={"target": "a"})
+    link(call, "/l", "a")
     assert dav("MOVE", "/l", destination="/m").status_code == 201
     assert dav("GET", "/m").content == b"1"
     assert dav("DELETE", "/m").status_code == 204
@@ -161,7 +161,7 @@ def test_a_deletion_or_move_of_a_symlink_leaves_what_it_leads_to(call: Browser, 
 
 def test_who_writes_or_locks_a_symlink_means_what_it_leads_to(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    call("PUT", "/links/l", json={"target": "a"})
+    link(call, "/l", "a")
     token = dav("LOCK", "/l", LOCK).headers["lock-token"]
     assert dav("PUT", "/a", b"2").status_code == 423
     assert dav("PUT", "/l", b"2", holds=token).status_code == 204

@@ -131,10 +131,10 @@ async def _pieces(text: bytes) -> AsyncIterator[bytes]:
 
 def test_finder_reads_again_what_another_file_replaced(call: Browser, dav: Dav) -> None:
     finder = Program(dav, FINDER)
-    call("PUT", "/files/a", content=b"new", headers={"x-aeorsync-mtime": "1700000000000"})
+    put(call, "/a", b"new", mtime="1700000000000")
     date = finder(200, "GET", "/a").headers["last-modified"]
     finder(304, "GET", "/a", if_modified_since=date)
-    call("PUT", "/files/a", content=b"older", headers={"x-aeorsync-mtime": "1600000000000"})
+    put(call, "/a", b"older", mtime="1600000000000")
     assert finder(200, "GET", "/a", if_modified_since=date).content == b"older"
 
 

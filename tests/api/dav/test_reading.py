@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.api.dav import reading
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.asking import basic, fill
+from tests.api.asking import basic, fill, link
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, rows
 
@@ -43,12 +43,8 @@ def test_a_listing_has_every_name_once_as_deep_as_asked(
     for at_once in (100, 1, 2, 3):
         monkeypatch.setattr(reading, "_ROWS", at_once)
         assert list(rows(dav("PROPFIND", "/"))) == [f"/dav/{one}" for one in deep], at_once
-        assert list(rows(dav("PROPFIND", "/", depth=1))) == [
-            "/dav/",
-            "/dav/a",
-            "/dav/d/",
-            "/dav/x",
-        ]
+        top = list(rows(dav("PROPFIND", "/", depth=1)))
+        assert top == ["/dav/", "/dav/a", "/dav/d/", "/dav/x"], at_once
     assert len(rows(dav("PROPFIND", "/", depth="infinity"))) == len(deep)
     assert set(rows(dav("PROPFIND", "/", depth=0))) == {"/dav/"}
     assert dav("PROPFIND", "/", depth=2).status_code == 400
@@ -112,7 +108,7 @@ def test_a_file_is_read_whole_in_part_and_not_again(call: Browser, dav: Dav) -> 
 def test_symlinks_are_what_they_lead_to(call: Browser, dav: Dav) -> None:
     fill(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
-        call("PUT", f"/links/{name}", json={"target": target})
+        link(call, f"/{name}", target)
     found = rows(dav("PROPFIND", "/", depth=1))
     assert set(found) == {"/dav/", "/dav/b", "/dav/real/", "/dav/to_file", "/dav/to_folder/"}
     inside = rows(dav("PROPFIND", "/to_folder", depth=1))

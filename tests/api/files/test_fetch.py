@@ -8,7 +8,7 @@ import pytest
 from httpx import Response
 
 from aeorsync.wire import limits
-from tests.api.asking import put
+from tests.api.asking import link, put, snapshot
 from tests.api.conftest import Browser
 
 TEXT = "one\ntwo\nthré\nfour"
@@ -44,12 +44,8 @@ def test_items_say_what_they_are_and_how_much_of_it(call: Browser) -> None:
     assert found["range"] == {"mode": "full", "start": 0, "end": 18, "pointer": None}
     assert (found["size"], found["source_size"], found["status"]) == (18, 18, 200)
     cut = one(call, {"path": "/a", "max_bytes": 5})
-    assert (cut["id"], cut["content"], cut["truncated"], cut["status"]) == (
-        "/a",
-        "one\nt",
-        True,
-        206,
-    )
+    assert (cut["id"], cut["content"]) == ("/a", "one\nt")
+    assert (cut["truncated"], cut["status"]) == (True, 206)
     for span, content, at in (
         ({"mode": "bytes", "start": 4, "end": 7}, "two", (4, 7)),
         ({"mode": "bytes", "start": 14}, "four", (14, 18)),
@@ -79,7 +75,7 @@ def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
 
 
 def test_long_texts_and_other_bytes_come_whole_wherever_pieces_end(call: Browser) -> None:
-    text, data = 'é€😀\\"\nx' * 90_000, random.Random(1).randbytes(limits.MIB + 300_001)
+    text, data = 'é€😀\\"\n' * 100_000, random.Random(1).randbytes(2 * limits.MIB + 1)
     put(call, "/text", text.encode())
     put(call, "/data", data)
     for item, content, lossy in (
@@ -150,8 +146,8 @@ def test_what_is_looked_through_is_bounded_although_little_is_sent(
 
 def test_links_are_followed_and_the_past_can_be_fetched(call: Browser) -> None:
     put(call, "/d/a", b"old")
-    call("PUT", "/links/l", json={"target": "/d/a"})
-    assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
+    link(call, "/l", "/d/a")
+    snapshot(call, "s")
     put(call, "/d/a", b"new")
     body = {"paths": ["/l"]}
     assert call.json("POST", "/files/fetch", json=body)["/l"]["content"] == "new"

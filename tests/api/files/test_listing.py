@@ -14,7 +14,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
 from aeorsync.wire.limits import MIB
-from tests.api.asking import fill, link, listed, pages, problem, put
+from tests.api.asking import fill, link, listed, pages, problem, put, snapshot
 from tests.api.conftest import Browser
 from tests.support import repositories
 from tests.support.repositories import memory_repository, put_many
@@ -166,7 +166,7 @@ def test_words_are_found_in_any_order_and_stars_stand_for_anything(call: Browser
 
 def test_a_search_can_be_combined_and_asked_of_the_past(call: Browser) -> None:
     fill(call, "/a/note.txt", "/a/note.md")
-    assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
+    snapshot(call, "s")
     assert call.status("DELETE", "/files/a/note.md") == 200
     assert listed(call, name="note", glob="*.md") == []
     assert listed(call, name="note", glob="*.md", snapshot="s", after="") == ["/a/note.md"]

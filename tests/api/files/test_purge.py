@@ -5,14 +5,14 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.maintenance.purging import Purging
-from tests.api.asking import put
+from tests.api.asking import put, snapshot
 from tests.api.conftest import EACH_STORE, Browser
 
 
 def test_a_dry_run_tells_and_changes_nothing(call: Browser) -> None:
     put(call, "/a/secret", b"hunter2")
     put(call, "/copy", b"hunter2")
-    call("POST", "/versions/snapshots", json={"name": "monday"})
+    snapshot(call, "monday")
     reply = call.json("POST", "/system/purges", json={"path": "/a", "dry_run": True})
     assert reply.pop("seen")
     assert reply == {
@@ -75,7 +75,7 @@ def test_the_bytes_of_what_was_purged_go_and_no_others(call: Browser) -> None:
         call("PUT", "/files/a/secret", content=text)
         wall.now += 5000  # type: ignore[attr-defined]
     put(call, "/a/other", b"stays")
-    call("POST", "/versions/snapshots", json={"name": "monday"})
+    snapshot(call, "monday")
     call("POST", "/system/purges", json={"path": "/a/secret"})
     purging = Purging(repository, Collector(repository, wall), wall, lambda: None)
     assert any(purging.carry_out() for _ in range(4))

@@ -108,7 +108,7 @@ def test_what_is_brought_back_is_what_was_looked_at(
 
     monkeypatch.setattr(trash, "with_recovery", overtaken)
     reply = call("POST", "/files/restore", json={"path": "/a"})
-    assert (reply.status_code, reply.json()["code"]) == (409, "STALE")
+    assert problem(reply) == (409, "STALE")
     assert call.read("/a") is None
     monkeypatch.undo()
     assert call.status("POST", "/files/restore", json={"path": "/a"}) == 200

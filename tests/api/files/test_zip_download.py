@@ -16,7 +16,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
 from aeorsync.wire.headers import print_attachment
-from tests.api.asking import damage, fill, link, put
+from tests.api.asking import damage, fill, link, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -89,7 +89,7 @@ def test_an_archive_is_saved_by_its_url(call: Browser) -> None:
     query = {"path": ["/d/a b", "/d/c&path=e", "/f"]}
     reply = call("GET", "/files/download", params=query)
     assert unpacked(reply).namelist() == ["a b", "c&path=e", "f"]
-    assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
+    snapshot(call, "s")
     put(call, "/f", b"new")
     reply = call("GET", "/files/download?path=/f&snapshot=s")
     assert unpacked(reply).read("f") == b"/f"
@@ -154,7 +154,7 @@ def test_what_no_longer_fits_the_old_format_is_written_in_the_new_one(
 def test_a_link_that_may_go_by_the_name_of_a_folder_is_left_out(call: Browser) -> None:
     put(call, "/d/é/x")
     for name in ("É", "e\u0301", "other"):
-        call("PUT", f"/links/d/{name}", json={"target": "/etc"})
+        link(call, f"/d/{name}", "/etc")
     archive = unpacked(download(call, "/d"))
     assert sorted(archive.namelist()) == ["d/", "d/other", "d/é/", "d/é/x"]
 

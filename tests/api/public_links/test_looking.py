@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.api.state.node import Sharing
 from aeorsync.core.auth.tokens import ROOT
-from tests.api.asking import fill, later, link, pages, put, unchanged
+from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import CURL, JSON, PAGE, Make, ask, newest
 
@@ -56,11 +56,8 @@ def test_a_program_gets_the_bytes_of_a_file_or_an_archive(call: Browser, share: 
     url = share("/d")["url"]
     whole = zipfile.ZipFile(io.BytesIO(ask(call, url).content))
     assert sorted(whole.namelist()) == ["d/", "d/a.txt", "d/deep/", "d/deep/b"]
-    assert (
-        ask(call, f"{url}/a.txt").content
-        == ask(call, share("/d/a.txt")["url"]).content
-        == b"hello"
-    )
+    assert ask(call, f"{url}/a.txt").content == b"hello"
+    assert ask(call, share("/d/a.txt")["url"]).content == b"hello"
     assert ask(call, f"{url}/a.txt", headers={"range": "bytes=1-2"}).content == b"el"
     link(call, "/d/latest", "deep")
     reply = ask(call, f"{url}/latest")
@@ -145,7 +142,7 @@ def test_a_link_ends_as_keys_do(call: Browser, share: Make) -> None:
     assert ask(call, made["url"]).status_code == 200
     assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
     gone = ask(call, made["url"])
-    assert (gone.status_code, gone.json()["code"]) == (410, "ENDED")
+    assert problem(gone) == (410, "ENDED")
     page = ask(call, made["url"], PAGE)
     assert (page.status_code, 'data-state="ended"' in page.text) == (410, True)
     late = share("/a", days=1)["url"]
@@ -174,9 +171,8 @@ def test_a_link_that_is_taken_over_outlives_its_maker_and_shows_no_more_than_bef
     made, patch = share("/docs", token=key["key"]), {"user_id": str(ROOT)}
     assert names(ask(call, made["url"], JSON)) == ["open"]
     assert call.status("PATCH", f"/auth/keys/admin/{key['key_id']}", json=patch) == 400
-    assert (
-        call.status("PATCH", f"/auth/keys/{made['key_id']}", token=key["key"], json=patch) == 403
-    )
+    own = f"/auth/keys/{made['key_id']}"
+    assert call.status("PATCH", own, token=key["key"], json=patch) == 403
     assert call.status("PATCH", f"/auth/keys/admin/{made['key_id']}", json=patch) == 200
     assert call.status("DELETE", f"/system/users/{key['user_id']}") == 200
     assert names(ask(call, made["url"], JSON)) == ["open"]
@@ -297,7 +293,7 @@ def test_links_and_keys_of_minutes_end_on_time_with_their_tokens(call: Browser) 
 def test_a_folder_is_listed_page_by_page_for_who_asks_so(call: Browser, share: Make) -> None:
     for path in ("a", "b/1", "b/2", "b.txt", "c/1", "d"):
         put(call, f"/d/{path}")
-    assert call.status("PUT", "/links/d/bb", json={"target": "/elsewhere"}) == 201
+    link(call, "/d/bb", "/elsewhere")
     url = share("/d")["url"]
     told = pages(lambda after: ask(call, f"{url}?limit=2&after={after}", JSON))
     found = [[(one["name"], one["files"]) for one in page["items"]] for page in told]

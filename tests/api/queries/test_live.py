@@ -168,9 +168,8 @@ async def test_an_id_that_is_unknown_or_of_another_query_means_to_begin_anew(
     await write(there, "/a")
     for last in ("x", "0", "f" * 32 + "-1", "\u0661" * 32 + "-1"):
         async with there.listen("/query", None, {}, **{"Last-Event-ID": last.encode()}) as stream:
-            assert await told(stream, 3) == [("reset", None), ("enter", "/a"), ("ready", None)], (
-                last
-            )
+            anew = await told(stream, 3)
+            assert anew == [("reset", None), ("enter", "/a"), ("ready", None)], last
     async with watching(there, last=stream.seen[0].mark) as again:
         assert await told(again, 2) == [("enter", "/a"), ("ready", None)]
     async with watching(there, last=stream.seen[-1].mark, glob="b") as other:
@@ -214,6 +213,21 @@ async def test_a_stream_whose_trees_are_gone_in_the_middle_begins_anew(
     while not client.is_current:
         events += parsed([*await client.news()])
     assert len([event for event in events if event[0] == "enter"]) == 21
+
+
+async def test_a_stream_that_lags_takes_no_step_to_a_tree_that_is_gone(there: Served) -> None:
+    node = there.here.node
+    first, second = clients = [live._Client(node, question()) for _ in range(2)]
+    for client in clients:
+        client.begin(None)
+        while not client.is_current:
+            list(await client.news())
+        assert list(await client.news()) == []
+    await write(there, "/a")
+    assert [kind for kind, *_ in parsed([*await first.news()])] == ["enter"]
+    await write(there, "/b")
+    node.files.told.tidy(before=node.repository.head.seq + 1)
+    assert [kind for kind, *_ in parsed([*await second.news()])] == ["reset"]
 
 
 async def test_a_large_change_is_told_in_parts(

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.api.queries import queries
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.tree.views import View
-from tests.api.asking import pages, put
+from tests.api.asking import link, pages, put, snapshot
 from tests.api.conftest import Browser
 
 FILES = {
@@ -42,7 +42,7 @@ def found(call: Browser, token: str | None = None, **asked: object) -> list[str]
 
 def test_all_that_is_said_has_to_be_true(call: Browser) -> None:
     fill(call, FILES)
-    call("PUT", "/links/d/l", json={"target": "c.txt"})
+    link(call, "/d/l", "c.txt")
     assert found(call, glob="/d*") == ["/d", "/d!"]
     assert set(found(call)) == {*FILES, "/d", "/d/e", "/d/l", "/d!"}
     assert found(call, path="/d/e") == ["/d/e/f.txt", "/d/e/g.json"]
@@ -136,7 +136,7 @@ def test_what_makes_no_sense_is_refused(still: Browser, asked: object, status: i
 
 def test_snapshots_and_forks_can_be_asked(call: Browser) -> None:
     fill(call, {"/a": 1, "/b": 2})
-    call("POST", "/versions/snapshots", json={"name": "then"})
+    snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "apart"})
     call("DELETE", "/files/a")
     put(call, "/c?fork=apart", b"123")

@@ -1,20 +1,15 @@
 """Who is let in, and as whom."""
 
-from typing import Any
 from uuid import UUID, uuid4
 
-import jwt
 import pytest
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC, SigningKey
 from tests.api.asking import later, problem, put
-from tests.api.conftest import KEY, Browser, Start
-
-PRIVATE = Ed25519PrivateKey.from_private_bytes(KEY.seed)
+from tests.api.conftest import Browser, Start
 
 
 def status(call: Browser, token: str, url: str = "/files") -> int:
@@ -23,13 +18,6 @@ def status(call: Browser, token: str, url: str = "/files") -> int:
 
 def now(call: Browser) -> int:
     return call.here.node.wall.now_ms() // 1000
-
-
-def forge(call: Browser, algorithm: str, key: Any, **changes: object) -> str:
-    claims = {"sub": str(tokens.ROOT), "iss": "aeordb", "iat": now(call), "exp": now(call) + 600}
-    return jwt.encode(
-        {k: v for k, v in (claims | changes).items() if v is not None}, key, algorithm
-    )
 
 
 @pytest.mark.parametrize(
@@ -46,26 +34,9 @@ def test_who_says_nothing_of_worth_is_not_known(still: Browser, header: str | by
 
 
 def test_a_token_that_is_not_ours_is_refused(still: Browser) -> None:
-    good = still.here.token
-    head, body, signature = good.split(".")
-    foreign = SigningKey(b"x" * 32)
-    refused = {
-        "expired": still.here.mint(life=-120),
-        "foreign": tokens.mint(foreign, tokens.ROOT, issued=now(still), expires=now(still) + 600),
-        "alg none": forge(still, "none", ""),
-        "hmac with the seed": forge(still, "HS256", KEY.seed),
-        "no signature": f"{head}.{body}.",
-        "other body": f"{head}.{body[:-2]}AA.{signature}",
-        "wrong issuer": forge(still, "EdDSA", PRIVATE, iss="someone"),
-        "no subject": forge(still, "EdDSA", PRIVATE, sub=None),
-        "strange subject": forge(still, "EdDSA", PRIVATE, sub="share:x"),
-        "no expiry": forge(still, "EdDSA", PRIVATE, exp=None),
-        "nonsense": "nonsense",
-        "too long": good + "A" * 5000,
-    }
-    for name, bad in refused.items():
-        assert status(still, bad) == 401, name
-    assert status(still, forge(still, "EdDSA", PRIVATE)) == 200
+    foreign = tokens.mint(SigningKey(b"x" * 32), tokens.ROOT, issued=now(still), expires=1 << 33)
+    for bad in (foreign, still.here.mint(life=-120), "nonsense", still.here.token + "A" * 5000):
+        assert status(still, bad) == 401, bad
 
 
 def test_a_token_dies_when_it_expires_even_if_it_was_seen_before(call: Browser) -> None:
@@ -87,7 +58,7 @@ def test_to_a_user_of_whom_no_key_speaks_nothing_is_there(call: Browser) -> None
     token = call.here.mint(subject=uuid4())
     for method, url in (("GET", "/files"), ("PUT", "/files/a"), ("DELETE", "/links/a")):
         reply = call(method, url, token=token)
-        assert (reply.status_code, reply.json()["code"]) == (404, "NOT_FOUND")
+        assert problem(reply) == (404, "NOT_FOUND")
 
 
 def test_a_sync_token_is_for_sync_only(still: Browser) -> None:

@@ -75,9 +75,8 @@ def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Brow
 def test_a_repeat_after_504_makes_no_second_version_and_waits_for_who_is_missing(
     call: Browser, stream: ExitStack
 ) -> None:
-    write = partial(
-        call, "PUT", "/files/a", content=b"1", headers={"Idempotency-Key": "a", **QUORUM}
-    )
+    fields = {"Idempotency-Key": "a", **QUORUM}
+    write = partial(call, "PUT", "/files/a", content=b"1", headers=fields)
     reply = write()
     assert problem(reply) == (504, "NOT_ACKNOWLEDGED")
     assert (reply.json()["acknowledged_by"], reply.json()["missing_nodes"]) == ([7], [2, 3])

@@ -118,7 +118,7 @@ def test_patterns_and_rules_choose_among_the_names(
 
 def test_states_of_the_past_and_forks_are_paged_likewise(call: Browser) -> None:
     fill(call, *(f"/d/{at}" for at in range(6)))
-    call("POST", "/versions/snapshots", json={"name": "then"})
+    snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "try"})
     call("DELETE", "/files/d/2?fork=try")
     call("PUT", "/files/d/25?fork=try", content=b"x")
@@ -185,7 +185,7 @@ def test_a_list_without_a_frame_ends_in_an_empty_page(call: Browser) -> None:
 def test_a_history_is_told_to_its_end_though_snapshots_go(call: Browser) -> None:
     for at in range(6):
         call("PUT", "/files/a", content=b"%d" % at)
-        call("POST", "/versions/snapshots", json={"name": f"s{at}"})
+        snapshot(call, f"s{at}")
     call("PUT", "/files/a", content=b"now")
     told = []
     for page in pages(lambda after: call("GET", f"/versions/history/a?limit=2&after={after}")):

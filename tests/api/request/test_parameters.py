@@ -38,9 +38,8 @@ def test_a_parameter_has_one_value_unless_it_may_be_repeated() -> None:
 
 
 def test_a_flag_is_true_or_false_and_nothing_else() -> None:
-    assert (
-        Query(b"f=true").flag("f") is Query(b"f=1").flag("f") is Query(b"f=True").flag("f") is True
-    )
+    for text in (b"true", b"1", b"True"):
+        assert Query(b"f=" + text).flag("f"), text
     assert Query(b"f=false&g=1").flag("f") is Query(b"").flag("f") is False
     for text in (b"", b"yes", b"TRUE", b"2"):
         with pytest.raises(BadRequestError):
@@ -123,14 +122,10 @@ def test_a_body_that_nobody_would_read_is_refused(desk: Desk) -> None:
 def test_a_parameter_that_no_route_knows_is_refused(desk: Desk) -> None:
     for row in STRICT:
         url, body = usual(row.method, row.path)
-        status, text = refused(
-            desk, row.method, f"{url}{'&' if '?' in url else '?'}no_such=1", body
-        )
+        url += "&no_such=1" if "?" in url else "?no_such=1"
+        status, text = refused(desk, row.method, url, body)
         assert status == 400, (row.method, url)
-        assert row.method == "HEAD" or "there is no parameter 'no_such'; " in text, (
-            row.method,
-            url,
-        )
+        assert row.method == "HEAD" or "there is no parameter 'no_such'; " in text, url
 
 
 @pytest.mark.parametrize(

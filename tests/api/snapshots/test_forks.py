@@ -1,5 +1,6 @@
 """Forks: written like the tree, seen by nobody else, applied or dropped."""
 
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -21,7 +22,7 @@ from tests.support.repositories import files
 def call(call: Browser) -> Browser:
     """Has a few files, and a fork ``f`` of them."""
     for path in ("/d/a.txt", "/d/b.txt", "/c.txt"):
-        put(call, path, path[-5].encode())
+        put(call, path, Path(path).stem.encode())
     assert call.status("POST", "/versions/forks", json={"name": "f"}) == 201
     return call
 
@@ -74,17 +75,10 @@ def test_each_request_that_may_name_a_fork_is_about_that_fork(call: Browser) -> 
     for method, url, given in CHANGES:
         there = entries(fork)
         call.json(method, f"{url}?fork=f", **given)
-        assert (entries(call.repository) == before, entries(fork) != there) == (True, True), url
-    below = {
-        "/c.txt",
-        "/empty/a.txt",
-        "/here/n.txt",
-        "/l",
-        "/large.bin",
-        "/moved.txt",
-        "/new.json",
-    }
-    assert set(listed(call, depth=-1, fork="f")) == below
+        assert entries(call.repository) == before, url
+        assert entries(fork) != there, url
+    below = ["/c.txt", "/empty/a.txt", "/here/n.txt", "/l", "/large.bin", "/moved.txt"]
+    assert sorted(listed(call, depth=-1, fork="f")) == [*below, "/new.json"]
     assert listed(call, fork="f")[:4] == ["/d", "/empty", "/here", "/c.txt"]
     assert (listed(call, "/d/", fork="f"), call.read("/d/a.txt?fork=f")) == ([], None)
     for method, url, given in READS:
@@ -117,7 +111,7 @@ def test_a_fork_does_not_see_what_the_tree_does_later(call: Browser) -> None:
     put(call, "/later.txt", b"later")
     call("DELETE", "/files/d?recursive=true")
     assert listed(call, depth=-1, fork="f") == ["/d/a.txt", "/d/b.txt", "/c.txt"]
-    assert call("GET", "/files/c.txt?fork=f").text == "c"
+    assert call.read("/c.txt?fork=f") == b"c"
 
 
 def test_what_was_deleted_in_a_fork_can_be_there_again(call: Browser) -> None:
@@ -147,19 +141,14 @@ def test_a_promoted_fork_is_the_tree_and_is_gone(call: Browser) -> None:
     put(call, "/c.txt?fork=f", b"new c")
     call("DELETE", "/files/d/a.txt?fork=f")
     put(call, "/x/y.txt?fork=f", b"y")
-    put(call, "/d/b.txt", b"meanwhile")
+    put(call, "/d/b.txt", b"b, now")
     promoted = call.json("POST", "/versions/forks/f/promote")
     assert call.read(f"/c.txt?snapshot={promoted.pop('auto_snapshot')}") == b"c"
     assert promoted == {"promoted": True, "name": "f", "changed": 4, "conflicts": 0, "private": []}
-    assert files(call.repository) == {
-        "/c.txt": b"new c",
-        "/d/b.txt": b"meanwhile",
-        "/x/y.txt": b"y",
-    }
+    assert files(call.repository) == {"/c.txt": b"new c", "/d/b.txt": b"b, now", "/x/y.txt": b"y"}
     assert call.json("GET", "/versions/forks") == {"items": []}
-    assert (
-        call.status("GET", "/files/c.txt?fork=f") == call.status("PUT", "/files/c?fork=f") == 404
-    )
+    assert call.read("/c.txt?fork=f") is None
+    assert call.status("PUT", "/files/c.txt?fork=f") == 404
     assert call.status("POST", "/versions/forks/f/promote") == 404
     # Bytes that were the fork's are sent to those who may have them.
     told = call.json("POST", "/sync/diff", json={})["changes"]["files_added"]
@@ -182,8 +171,8 @@ def test_where_the_tree_was_changed_too_both_are_kept(call: Browser) -> None:
     assert sorted(found) == ["/c.txt", "/d/a.txt", "/d/b.txt"]
     hrefs = [version["href"] for version in found["/c.txt"]["versions"]]
     assert {call("GET", href).text for href in hrefs} == {"forked", "main"}
-    assert call("GET", "/files/d/a.txt").text == "edited"
-    assert call("GET", "/files/d/b.txt").text == "edited"
+    assert call.read("/d/a.txt") == b"edited"
+    assert call.read("/d/b.txt") == b"edited"
 
 
 def test_what_was_deleted_long_ago_comes_with_a_fork_without_a_conflict(call: Browser) -> None:
@@ -201,7 +190,7 @@ def test_a_folder_in_place_of_a_file_is_kept_beside_it(call: Browser) -> None:
     (conflict,) = call.json("GET", "/sync/conflicts")["items"]
     hrefs = [version["href"] for version in conflict["versions"] if version["href"]]
     assert [call("GET", href).text for href in hrefs] == ["file"]
-    assert call("GET", "/files/x/y").text == "inside"
+    assert call.read("/x/y") == b"inside"
 
 
 def test_an_abandoned_fork_leaves_nothing(call: Browser) -> None:
@@ -215,7 +204,7 @@ def test_an_abandoned_fork_leaves_nothing(call: Browser) -> None:
         left = [key for key, _ in view.walk(system=True) if b"forks\0" in key]
     assert left == []
     call("POST", "/versions/forks", json={"name": "f"})
-    assert call("GET", "/files/c.txt?fork=f").text == "c"
+    assert call.read("/c.txt?fork=f") == b"c"
 
 
 def test_a_fork_may_begin_with_a_snapshot_and_outlives_it(call: Browser) -> None:

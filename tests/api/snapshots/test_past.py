@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.api.snapshots import restores
 from aeorsync.core.hashing import chunk_id
-from tests.api.asking import later, listed, pages, put
+from tests.api.asking import later, listed, pages, put, snapshot
 from tests.api.conftest import Browser
 from tests.support.repositories import files
 
@@ -94,7 +94,7 @@ def test_what_is_deleted_now_is_in_the_list_until_something_is_written_there(
 def test_a_deleted_file_of_a_camera_with_a_wrong_clock_comes_back_with_its_folder(
     call: Browser,
 ) -> None:
-    call("PUT", "/files/d/a.jpg", content=b"a boat", headers={"X-AeorSync-Mtime": str(1 << 42)})
+    put(call, "/d/a.jpg", b"a boat", mtime=str(1 << 42))
     then = later(call, HOUR)
     later(call, HOUR)
     call("DELETE", "/files/d?recursive=true")
@@ -152,7 +152,7 @@ def test_a_long_history_is_told_page_by_page(call: Browser) -> None:
         call("PUT", "/files/log", content=b"%d" % number)
         later(call, 5)
         if number % 3 == 0:
-            call("POST", "/versions/snapshots", json={"name": f"{number}"})
+            snapshot(call, f"{number}")
     whole = call.json("GET", "/versions/history/log")
     assert (len(whole["history"]), len(whole["kept"]), whole["next"]) == (4, 7, None)
     parts = [*pages(lambda after: call("GET", f"/versions/history/log?limit=2&after={after}"))]
@@ -164,7 +164,7 @@ def test_a_long_history_is_told_page_by_page(call: Browser) -> None:
 def test_nothing_is_restored_over_what_the_caller_has_not_seen(
     call: Browser, days: list[int], way: str
 ) -> None:
-    call("POST", "/versions/snapshots", json={"name": "s"})
+    snapshot(call, "s")
     seen = call("HEAD", "/files/d/a.txt").headers["etag"]
     put(call, "/d/a.txt", b"thursday")
     monday = kept(call, "d/a.txt")[-1]["version"]

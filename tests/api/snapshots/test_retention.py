@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import later, put
+from tests.api.asking import later, problem, put, snapshot
 from tests.api.conftest import Browser
 
 
@@ -42,7 +42,7 @@ def test_rules_that_make_no_sense_are_refused(still: Browser) -> None:
 def test_where_snapshots_are_off_none_is_made_and_no_tree_is_replaced(call: Browser) -> None:
     put(call, "/a", b"old")
     put(call, "/d/a", b"old")
-    call("POST", "/versions/snapshots", json={"name": "s"})
+    snapshot(call, "s")
     put(call, "/a", b"new")
     put(call, "/d/a", b"new")
     rules(call, snapshot_writes_enabled=False, snapshot_before_delete=True)
@@ -52,7 +52,7 @@ def test_where_snapshots_are_off_none_is_made_and_no_tree_is_replaced(call: Brow
         ("POST", "/versions/restore/d", {"snapshot": "s"}),
     ):
         reply = call(method, url, json=body)
-        assert (reply.status_code, reply.json()["code"]) == (403, "FORBIDDEN")
+        assert problem(reply) == (403, "FORBIDDEN")
         assert "/system/lifecycle" in reply.json()["error"]
     assert call.read("/a") == b"new"
     assert call.status("DELETE", "/files/a") == 200
@@ -68,7 +68,7 @@ def test_where_snapshots_are_off_one_file_comes_back_and_what_it_replaces_is_kep
 ) -> None:
     put(call, "/a", b"old")
     version = call("HEAD", "/files/a").headers["X-AeorSync-Version"]
-    call("POST", "/versions/snapshots", json={"name": "s"})
+    snapshot(call, "s")
     put(call, "/a", b"new")
     rules(call, snapshot_writes_enabled=False)
     body = {source: "s" if source == "snapshot" else version}
@@ -84,7 +84,7 @@ def test_where_snapshots_are_off_one_file_comes_back_and_what_it_replaces_is_kep
 
 def test_where_snapshots_are_off_a_deleted_file_comes_back(call: Browser) -> None:
     put(call, "/a", b"old")
-    call("POST", "/versions/snapshots", json={"name": "s"})
+    snapshot(call, "s")
     call("DELETE", "/files/a")
     rules(call, snapshot_writes_enabled=False)
     reply = call.json("POST", "/versions/restore/a", json={"snapshot": "s"})
@@ -94,13 +94,13 @@ def test_where_snapshots_are_off_a_deleted_file_comes_back(call: Browser) -> Non
 
 def test_a_cleanup_forgets_what_has_outlived_its_time_and_nothing_else(call: Browser) -> None:
     put(call, "/a", b"1")
-    call("POST", "/versions/snapshots", json={"name": "old"})
+    snapshot(call, "old")
     put(call, "/a", b"2")
     call("POST", "/versions/restore/a", json={"snapshot": "old"})  # makes an automatic one
     automatic = next(name for name in names(call) if name.startswith("auto-"))
     later(call, 40 * 86_400)
     put(call, "/a", b"3")
-    call("POST", "/versions/snapshots", json={"name": "new"})
+    snapshot(call, "new")
     clean = "/system/tasks/cleanup"
     kept = {"tokens_cleaned": 0, "links_cleaned": 0, "snapshots_pruned": 0, "keys_cleaned": 0}
     assert call.json("POST", clean) == kept

@@ -1,5 +1,6 @@
 """Snapshots: kept, read, renamed, forgotten, brought back."""
 
+from itertools import product
 from typing import Any
 
 import pytest
@@ -8,7 +9,7 @@ from aeorsync.api.request import revision
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.api.asking import put, snapshot
+from tests.api.asking import link, put, snapshot
 from tests.api.conftest import EACH_STORE, Browser
 from tests.support import repositories
 from tests.support.repositories import files
@@ -19,7 +20,7 @@ def old(call: Browser) -> dict[str, object]:
     """A snapshot of files that are all different, gone or moved by now."""
     put(call, "/d/a.txt", b"first")
     put(call, "/gone.txt", b"gone")
-    call("PUT", "/links/l", json={"target": "d/a.txt"})
+    link(call, "/l", "d/a.txt")
     made = snapshot(call, "one")
     put(call, "/d/a.txt", b"second")
     put(call, "/new.txt", b"new")
@@ -28,17 +29,20 @@ def old(call: Browser) -> dict[str, object]:
     return made
 
 
-def test_a_snapshot_has_the_fields_that_clients_know(call: Browser) -> None:
+def test_a_snapshot_has_the_fields_that_clients_know_and_a_name_of_its_own(call: Browser) -> None:
+    url, body = "/versions/snapshots", {"name": "one", "metadata": {"why": "a move"}}
     put(call, "/a", b"1")
     root = call.repository.head.root.hex()
-    body = {"name": "one", "metadata": {"why": "before the move"}}
-    made = call("POST", "/versions/snapshots", json=body)
-    assert made.status_code == 201
-    found = made.json()
-    assert found["root_hash"] == root
-    assert found["metadata"] == {"type": "manual", "why": "before the move"}
-    assert found["available"] is True
-    assert call.json("GET", "/versions/snapshots") == {"items": [found]}
+    made = call.json("POST", url, json=body)
+    assert (made["root_hash"], made["available"]) == (root, True)
+    assert made["metadata"] == {"type": "manual", "why": "a move"}
+    assert call.json("GET", url) == {"items": [made]}
+    put(call, "/a", b"2")
+    assert call.status("POST", url, json={"name": "one"}) == 409
+    two = snapshot(call, "two")
+    again = call("POST", url, json={"name": "two"})
+    assert (again.status_code, again.json()) == (200, {**two, "duplicate": True})
+    assert snapshot(call, "three")["id"] != two["id"]
 
 
 @pytest.mark.parametrize("whole", [False, True])
@@ -113,10 +117,8 @@ def test_the_present_root_is_a_version_while_it_is_read_though_others_write(
     "line",
     [
         *(f"{method} /files/a?snapshot=kept" for method in ("PUT", "DELETE", "PATCH")),
-        *(
-            f"POST /{path}?snapshot=kept"
-            for path in ("files/mkdir", "files/restore", "sync/conflicts/a")
-        ),
+        *(f"POST /files/{deed}?snapshot=kept" for deed in ("mkdir", "restore")),
+        "POST /sync/conflicts/a?snapshot=kept",
         "PUT /links/x?snapshot=kept",
         "POST /files/copy?version=" + "ab" * 32,
         "GET /files/deleted?snapshot=kept",
@@ -133,16 +135,6 @@ def test_the_past_is_not_written_and_is_named_in_one_way(still: Browser, line: s
 )
 def test_what_nobody_keeps_is_not_found(still: Browser, which: str) -> None:
     assert still.read(f"/a?{which}") is still.read(f"?{which}") is None
-
-
-@pytest.mark.usefixtures("old")
-def test_a_name_is_taken_once_and_saying_it_again_is_harmless(call: Browser) -> None:
-    assert call.status("POST", "/versions/snapshots", json={"name": "one"}) == 409
-    two = snapshot(call, "two")
-    again = call("POST", "/versions/snapshots", json={"name": "two"})
-    assert again.status_code == 200
-    assert again.json() == {**two, "duplicate": True}
-    assert snapshot(call, "three")["id"] != two["id"]
 
 
 @pytest.mark.parametrize(
@@ -185,10 +177,8 @@ def test_everything_comes_back_and_what_was_replaced_is_kept(
     assert call.read(f"/new.txt?snapshot={auto}") == b"new"
     assert call.read(f"/d/a.txt?snapshot={auto}") == b"second"
     kinds = [one["metadata"]["type"] for one in call.json("GET", "/versions/snapshots")["items"]]
-    assert (kinds, call.here.node.accounts.by_id(key.key_id)) == (
-        ["manual", "manual", "auto"],
-        key,
-    )
+    assert kinds == ["manual", "manual", "auto"]
+    assert call.here.node.accounts.by_id(key.key_id) == key
     again = call.json("POST", "/versions/restore", json={"id": old["id"]})
     assert (again["changed"], again["auto_snapshot"]) == (0, None)
     back = call("POST", "/versions/restore", json={"name": auto})
@@ -285,7 +275,7 @@ def test_a_file_comes_back_where_its_folder_is_gone_or_a_folder_has_come(call: B
 
 def test_what_was_in_conflict_is_in_conflict_again(call: Browser) -> None:
     put(call, "/a", b"mine")
-    call("PUT", "/files/a", content=b"theirs", headers={"X-AeorSync-Base": '""'})
+    put(call, "/a", b"theirs", base='""')
     snapshot(call, "torn")
     call("POST", "/sync/dismiss/a")
     put(call, "/a", b"later")
@@ -326,11 +316,10 @@ def test_the_history_of_a_path_is_what_snapshots_saw(call: Browser) -> None:
 
 
 def test_what_was_written_again_since_a_snapshot_is_a_row_of_its_own(call: Browser) -> None:
-    mtime = {"X-AeorSync-Mtime": "5"}
-    call("PUT", "/files/a", content=b"1", headers=mtime)
+    put(call, "/a", b"1", mtime="5")
     snapshot(call, "one")
-    call("PUT", "/files/a", content=b"2", headers=mtime)
-    call("PUT", "/files/a", content=b"1", headers=mtime)
+    put(call, "/a", b"2", mtime="5")
+    put(call, "/a", b"1", mtime="5")
     now = call("HEAD", "/files/a").headers["x-aeorsync-version"]
     first, *others = call.json("GET", "/versions/history/a")["history"]
     assert (first["snapshot"], first["version"], len(others)) == ("HEAD", now, 1)
@@ -338,9 +327,7 @@ def test_what_was_written_again_since_a_snapshot_is_a_row_of_its_own(call: Brows
 
 def test_who_may_do_nothing_sees_no_versions(still: Browser) -> None:
     user = still.here.mint(subject="11111111-1111-1111-1111-111111111111")
-    lists = [
-        (way, f"/versions/{kind}") for way in ("GET", "POST") for kind in ("snapshots", "forks")
-    ]
+    lists = [*product(("GET", "POST"), ("/versions/snapshots", "/versions/forks"))]
     paths = [("GET", "/files/a?snapshot=kept"), ("GET", "/versions/history/a")]
     for line in lists + paths:
         assert still.status(*line, token=user) == (403 if line in lists else 404), line

@@ -1,12 +1,12 @@
 """What a node has once it has once, whichever revisions of its tree are asked for."""
 
-from tests.api.asking import put
+from tests.api.asking import put, snapshot
 from tests.api.conftest import Browser
 
 
 def test_reading_the_past_or_a_fork_leaves_nothing_behind(call: Browser) -> None:
     put(call, "/a", b"a")
-    assert call.status("POST", "/versions/snapshots", json={"name": "old"}) == 201
+    snapshot(call, "old")
     assert call.status("POST", "/versions/forks", json={"name": "draft"}) == 201
     writer = call.repository._writer
     listeners = list(writer._listeners)

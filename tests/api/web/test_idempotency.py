@@ -233,7 +233,7 @@ def killed(monkeypatch: pytest.MonkeyPatch) -> None:
 def clash(call: Browser, *names: str) -> None:
     for name in names:
         put(call, f"/c/{name}", b"one")
-        call("PUT", f"/files/c/{name}", content=b"two", headers={"X-AeorSync-Base": '""'})
+        put(call, f"/c/{name}", b"two", base='""')
 
 
 @EACH_STORE
