@@ -1,5 +1,6 @@
-"""Short words for uploads by chunks."""
+"""Short words for sending and fetching chunks."""
 
+import base64
 from collections.abc import Sequence
 from typing import Any
 
@@ -7,13 +8,27 @@ import httpx
 import msgspec
 
 from aeorsync.core.hashing import chunk_id, content_hash
-from aeorsync.storage.store.compression import pack
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.compression import pack, unpack
 from aeorsync.wire.blobs import CommitRequest
-from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
-from aeorsync.wire.sync import FRAMES_TYPE
+from aeorsync.wire.framing import (
+    Codec,
+    Decoder,
+    Frame,
+    Kind,
+    encode,
+    encode_chunk,
+    parse_chunk,
+    parse_missing,
+)
+from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.conftest import Browser
 
 FRAMES = {"Content-Type": FRAMES_TYPE}
+
+
+def names(*chunks: bytes) -> list[str]:
+    return [chunk_id(data).hex() for data in chunks]
 
 
 def framed(*chunks: bytes, header: object = None, squeezed: bool = False) -> bytes:
@@ -32,39 +47,33 @@ def framed(*chunks: bytes, header: object = None, squeezed: bool = False) -> byt
 
 def upload(call: Browser, *chunks: bytes, **fields: Any) -> dict[str, int]:
     """Send chunks in one batch."""
-    reply = call("POST", "/blobs/chunks", content=framed(*chunks), headers=FRAMES, **fields)
-    assert reply.status_code == 200, reply.text
-    counts: dict[str, int] = reply.json()
-    return counts
+    return call.json("POST", "/blobs/chunks", content=framed(*chunks), headers=FRAMES, **fields)
 
 
 def check(call: Browser, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
     """Ask which chunks are here."""
-    hashes = {"hashes": [chunk_id(data).hex() for data in chunks]}
-    reply = call("POST", "/blobs/check", json=hashes, **fields)
-    assert reply.status_code == 200, reply.text
-    return reply.json()["have"], reply.json()["needed"]
+    told = call.json("POST", "/blobs/check", json={"hashes": names(*chunks)}, **fields)
+    return told["have"], told["needed"]
 
 
 def file(path: str, *chunks: bytes, **fields: object) -> dict[str, object]:
     """One file of a commit, made of these chunks."""
     whole = b"".join(chunks)
     stated = {"size": len(whole), "content_hash": content_hash(whole).hex()}
-    return {"path": path, "chunks": [chunk_id(c).hex() for c in chunks], **stated, **fields}
+    return {"path": path, "chunks": names(*chunks), **stated, **fields}
 
 
 def commit(call: Browser, *files: dict[str, object], **fields: Any) -> httpx.Response:
     """Commit, in JSON; ``fields`` are further ones of the request, or ``token``."""
-    token = {"token": fields.pop("token")} if "token" in fields else {}
-    return call("POST", "/blobs/commit", json={"files": list(files), **fields}, **token)
+    token = fields.pop("token", None)
+    return call("POST", "/blobs/commit", json={"files": list(files), **fields}, token=token)
 
 
 def committed(call: Browser, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
     """Commit; returns what is told of each file."""
     reply = commit(call, *files, **fields)
     assert reply.status_code == 200, reply.text
-    told: list[dict[str, Any]] = reply.json()["files"]
-    return told
+    return reply.json()["files"]
 
 
 def commit_framed(
@@ -74,3 +83,35 @@ def commit_framed(
     header = msgspec.convert({"files": list(files), **fields}, CommitRequest)
     body = framed(*chunks, header=header)
     return call("POST", "/blobs/commit", content=body, headers=FRAMES)
+
+
+def frames_of(reply: httpx.Response) -> list[Frame]:
+    """The frames of an answer, which has to be whole."""
+    assert (reply.status_code, reply.headers["content-type"]) == (200, FRAMES_TYPE), reply.text
+    decoder = Decoder()
+    frames = decoder.feed(reply.content)
+    decoder.finish()
+    return frames
+
+
+def in_json(call: Browser, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
+    """Fetch chunks as AeorDB does."""
+    chunks = call.json("POST", "/sync/chunks", json={"hashes": hashes}, **fields)["chunks"]
+    assert all(set(chunk) == {"hash", "data", "size"} for chunk in chunks)
+    found = [(chunk["hash"], base64.b64decode(chunk["data"])) for chunk in chunks]
+    assert [chunk["size"] for chunk in chunks] == [len(data) for _, data in found]
+    return found
+
+
+def in_frames(
+    call: Browser, ids: list[bytes], **fields: object
+) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
+    """Fetch chunks as nodes do; returns them, and the ids that are told to be missing."""
+    headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
+    fields = {"content": b"".join(ids), "headers": headers, **fields}
+    header, *frames = frames_of(call("POST", "/sync/chunks", **fields))
+    assert (header.kind, msgspec.msgpack.decode(header.payload)) == (Kind.HEADER, {})
+    chunks = [parse_chunk(one.payload) for one in frames if one.kind == Kind.CHUNK]
+    missing = [parse_missing(one.payload) for one in frames if one.kind == Kind.MISSING]
+    plain = [(chunk.id, bytes(unpack(StoredChunk(*chunk)))) for chunk in chunks]
+    return plain, [name for some in missing for name in some]

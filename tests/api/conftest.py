@@ -402,6 +402,12 @@ class Browser:
         return httpx.Response(sent[0]["status"], headers=sent[0]["headers"], content=content)
 
 
+def client_of(app: App, address: str = "127.0.0.1") -> httpx.AsyncClient:
+    """A client without a bearer, at an address, of an application that a test put together."""
+    door = httpx.ASGITransport(app, raise_app_exceptions=False, client=(address, 123))
+    return httpx.AsyncClient(transport=door, base_url="http://node")
+
+
 @contextmanager
 def browsing(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[Browser]:
     """`running`, for those who are not async."""
@@ -430,6 +436,13 @@ def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
         yield browser
 
 
+@pytest.fixture
+def few_tries(start: Start) -> Browser:
+    """A node that lets each key log in or greet three times, and an address fail ten times."""
+    with patch.multiple("aeorsync.wire.limits", MAX_LOGINS=3, MAX_HELLOS=3, MAX_ADDRESS_LOGINS=10):
+        return start()
+
+
 @pytest.fixture(scope="module")
 def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     with asyncio.Runner() as runner, browsing(runner, tmp_path_factory.mktemp("node")) as browser:
@@ -438,7 +451,7 @@ def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse
 
 @pytest.fixture
 def common(request: pytest.FixtureRequest, kept_in: str) -> Browser:
-    """As `call`, but one node for the module: for refusals and others that leave it as it is."""
+    """As `call`, but one node for the module: for tests that do not get in each other's way."""
     return request.getfixturevalue("_node_of_module" if kept_in == "embedded" else "call")
 
 

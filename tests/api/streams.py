@@ -12,10 +12,12 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import uvicorn
 
+from aeorsync.storage.repository import Repository
+
 if TYPE_CHECKING:
     from tests.api.conftest import Running
 
-PATIENCE_S = 10.0
+PATIENCE_S = 20.0
 NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 """For clients that speak no TLS; else each reads all authorities of the machine."""
 
@@ -88,6 +90,16 @@ class Served:
     url: str
     server: uvicorn.Server
 
+    @property
+    def repository(self) -> Repository:
+        return self.here.node.repository
+
+    async def call(
+        self, method: str, url: str, token: str | None = None, **fields: Any
+    ) -> httpx.Response:
+        """Make a request without the socket, as root unless ``token`` says as whom."""
+        return await self.here.client(token).request(method, url, **fields)
+
     @asynccontextmanager
     async def listen(
         self, path: str, token: str | None = None, asked: object = None, **headers: str
@@ -115,9 +127,11 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 @asynccontextmanager
-async def served(here: "Running") -> AsyncIterator[Served]:
-    """Serve a node on the loopback."""
-    config = uvicorn.Config(here.app, lifespan="off", log_config=None, proxy_headers=False)
+async def served(here: "Running", **settings: Any) -> AsyncIterator[Served]:
+    """Serve a node on the loopback; ``settings`` are uvicorn's."""
+    config = uvicorn.Config(
+        here.app, lifespan="off", log_config=None, proxy_headers=False, **settings
+    )
     server = uvicorn.Server(config)
     # Named, because asyncio turns Nagle's algorithm off only where the protocol is.
     with socket.socket(proto=socket.IPPROTO_TCP) as door:

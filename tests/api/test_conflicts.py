@@ -1,241 +1,542 @@
-"""Conflicts as people see and settle them."""
+"""Conflicts as people and clients see them, settle them and undo that."""
 
-import json
+import base64
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
-from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.core.hashing import chunk_id, content_hash, file_identity
-from aeorsync.core.paths import parse
+from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes import operations
+from aeorsync.storage.commit.past import MAX_BASE
 from aeorsync.storage.repository import Repository
+from tests.api.blob_calls import commit, commit_framed, committed, file, names, upload
+from tests.api.conflicted import conflict, conflicts, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
-from tests.support.repositories import exchange, files, get, open_repository, put
+from tests.support.repositories import (
+    exchange,
+    files,
+    get,
+    memory_repository,
+    put,
+    put_many,
+)
 
 
 @pytest.fixture
-def other(tmp_path: Path) -> Iterator[Repository]:
+def other() -> Iterator[Repository]:
     """Another node, whose clock is late, so that it loses."""
-    slow = FakeClock(1_600_000_000_000)
-    repository = open_repository(tmp_path / "other", node=9, wall=slow)
-    yield repository
-    repository.close()
+    with closing(memory_repository(9, FakeClock(1_600_000_000_000))) as repository:
+        yield repository
 
 
-def disagree(call: Browser, other: Repository, path: str = "/a.txt") -> None:
-    """Let both nodes change a file at once."""
-    ours = call.here.node.repository
-    put(ours, path, b"base")
-    exchange(ours, other)
-    put(other, path, b"theirs")
-    put(ours, path, b"ours")
-    exchange(ours, other)
+def disagree(call: Browser, other: Repository, *paths: str) -> None:
+    """Let both nodes change files at once."""
+    put_many(call.repository, list(paths), b"base")
+    exchange(call.repository, other)
+    put_many(other, list(paths), b"theirs")
+    put_many(call.repository, list(paths), b"ours")
+    exchange(call.repository, other)
 
 
-def delete(repository: Repository, path: str) -> None:
-    repository.commit(lambda draft: operations.delete(draft, parse(path))).result()
-
-
+# Seeing
+@pytest.mark.parametrize(
+    ("path", "url"), [("/a.txt", "/a.txt"), ("/ä b%25#?.txt", "/%C3%A4%20b%2525%23%3F.txt")]
+)
 def test_a_conflict_is_told_in_the_shape_of_aeordb_and_more(
-    call: Browser, other: Repository
+    call: Browser, other: Repository, path: str, url: str
 ) -> None:
-    disagree(call, other)
-    [meta] = call("GET", "/sync/conflicts").json()["items"]
-    alone = call("GET", "/sync/conflicts/a.txt").json()
+    disagree(call, other, path)
+    [meta] = call.json("GET", "/sync/conflicts")["items"]
+    alone = show(call, url)
     assert call("GET", alone["base"].pop("href")).content == b"base"
     assert meta["base"].pop("href") is None
-    assert alone == meta
-    assert (meta["path"], meta["conflict_type"]) == ("/a.txt", "ConcurrentModify")
+    assert (alone, meta["base"]) == (meta, {"content_hash": content_hash(b"base").hex()})
+    assert (meta["path"], meta["conflict_type"]) == (path, "ConcurrentModify")
     assert meta["auto_winner"] == "winner"
-    texts = {side: get(call.here.node.repository, "/a.txt") for side in ("winner",)}
-    texts["loser"] = b"theirs" if texts["winner"] == b"ours" else b"ours"
-    for side, version in zip(("winner", "loser"), meta["versions"], strict=True):
-        text = texts[side] or b""
-        identity = file_identity("/a.txt", "text/plain", chunk_id(text)).hex()
+    shown = get(call.repository, path)
+    texts = {"winner": shown, "loser": b"theirs" if shown == b"ours" else b"ours"}
+    for (side, text), version in zip(texts.items(), meta["versions"], strict=True):
         assert set(meta[side]) == {"hash", "virtual_time", "node_id", "size", "content_type"}
-        assert meta[side]["hash"] == identity
+        assert meta[side]["hash"] == file_identity(path, "text/plain", chunk_id(text)).hex()
         assert meta[side]["size"] == version["size"] == len(text)
         assert meta[side]["content_type"] == "text/plain"
-        assert meta[side]["node_id"] in {7, 9}
+        assert meta[side]["node_id"] == (7 if text == b"ours" else 9)
         assert version["content_hash"] == content_hash(text).hex()
         assert version["is_winner"] is (side == "winner")
-        assert version["href"] == f"/files/a.txt?version={version['id']}"
+        assert version["href"] == f"/files{url}?version={version['id']}"
         assert call("GET", version["href"]).content == text
     assert meta["created_at"] == max(version["updated_at"] for version in meta["versions"])
 
 
-@pytest.mark.parametrize("pick", ["winner", "loser", 0, 1, None])
-@pytest.mark.parametrize("route", ["conflicts", "resolve"])
-def test_a_conflict_is_settled_for_all_nodes(
-    call: Browser, other: Repository, pick: str | int | None, route: str
+@pytest.mark.parametrize("has_snapshot", [True, False])
+def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
+    call: Browser, *, has_snapshot: bool
 ) -> None:
-    disagree(call, other)
-    ours = call.here.node.repository
-    meta = call("GET", "/sync/conflicts/a.txt").json()
-    chosen = meta["versions"][pick if isinstance(pick, int) else int(pick == "loser")]
-    wanted = call("GET", chosen["href"]).content
-    word = chosen["id"] if isinstance(pick, int) else pick
-    if word is None and route == "resolve":
-        assert call("POST", "/sync/resolve/a.txt", json={}).status_code == 422
-        return
-    body: dict[str, Any] = {} if word is None else {"json": {"pick": word}}
-    reply = call("POST", f"/sync/{route}/a.txt", **body)
-    assert reply.status_code == 200
-    told = reply.json()
-    assert (told["resolved"], told["path"], told["pick"]) == (True, "/a.txt", word or "winner")
-    exchange(ours, other)
-    assert call("GET", "/sync/conflicts").json()["items"] == []
-    assert not list(other.conflicts())
-    assert get(ours, "/a.txt") == get(other, "/a.txt") == wanted
-    assert ours.head.root == other.head.root
+    base = bytes(MAX_BASE + 1)
+    put(call.repository, "/a", base)
+    tag = call("HEAD", "/files/a").headers["etag"]
+    if has_snapshot:
+        call.json("POST", "/versions/snapshots", json={"name": "kept"})
+    for text in (b"theirs", b"mine"):
+        commit_framed(call, [file("/a", text, base=tag)], [text])
+    told = show(call)["base"]
+    assert told["content_hash"] == content_hash(base).hex()
+    assert call("GET", told["href"]).content == base if has_snapshot else told["href"] is None
 
 
-@pytest.mark.parametrize("body", [{"json": {}}, {"json": {"pick": None}}, {"content": b" "}])
-def test_without_a_word_the_winner_stays(
-    call: Browser, other: Repository, body: dict[str, Any]
+def test_nothing_is_shown_without_a_conflict_or_of_the_system(
+    call: Browser, other: Repository
 ) -> None:
-    disagree(call, other)
-    before = get(call.here.node.repository, "/a.txt")
-    assert call("POST", "/sync/conflicts/a.txt", **body).json()["pick"] == "winner"
-    assert get(call.here.node.repository, "/a.txt") == before
+    put(call.repository, "/kept.txt", b"1")
+    path = parse("/.aeordb-system/k", allow_system=True)
+    for repository, text in ((call.repository, b"1"), (other, b"2")):
+        state = operations.FileState(repository.store_small(text), "text/plain")
+        repository.commit(partial(operations.put_file, path=path, file=state)).result()
+    exchange(call.repository, other)
+    assert [one.path for one in call.repository.conflicts()] == [path]
+    assert call.json("GET", "/sync/conflicts") == {"items": [], "more": False, "next": None}
+    for url in ("/nothing", "/kept.txt", path):
+        assert call.status("GET", f"/sync/conflicts{url}") == 404, url
 
 
-def test_to_dismiss_is_to_keep_the_winner(call: Browser, other: Repository) -> None:
-    disagree(call, other)
-    before = get(call.here.node.repository, "/a.txt")
-    reply = call("POST", "/sync/dismiss/a.txt").json()
-    assert (reply["dismissed"], reply["path"]) == (True, "/a.txt")
-    assert get(call.here.node.repository, "/a.txt") == before
-    assert call("GET", "/sync/conflicts/a.txt").status_code == 404
-    assert call("POST", "/sync/dismiss/a.txt").status_code == 404
-
-
-@pytest.mark.parametrize(
-    ("path", "body", "status"),
-    [
-        ("/sync/conflicts/a.txt", {"pick": "both"}, 400),
-        ("/sync/conflicts/a.txt", {"pick": "1-1; rm"}, 400),
-        ("/sync/conflicts/a.txt", {"pick": 5}, 422),
-        ("/sync/conflicts/a.txt", {"pick": "1-1"}, 404),
-        ("/sync/resolve/a.txt", {"pick": "ffffffffffffffff-ffffffffffffffff"}, 404),
-        ("/sync/resolve/a.txt", {}, 422),
-        ("/sync/resolve/nothing", {"pick": "winner"}, 404),
-        ("/sync/conflicts/.aeordb-system/x", {"pick": "winner"}, 404),
-        ("/sync/conflicts/a%00b", {}, 400),
-    ],
-)
-def test_what_cannot_be_picked_changes_nothing(
-    call: Browser, other: Repository, path: str, body: dict[str, Any], status: int
-) -> None:
-    disagree(call, other)
-    root = call.here.node.repository.head.root
-    reply = call.raw("POST", path.encode(), json.dumps(body).encode())
-    assert reply.status_code == status
-    assert call.here.node.repository.head.root == root
-
-
-@pytest.mark.parametrize("path", ["nothing", "kept.txt", ".aeordb-system/x"])
-def test_where_there_is_no_conflict_there_is_nothing_to_show(call: Browser, path: str) -> None:
-    put(call.here.node.repository, "/kept.txt", b"1")
-    assert call("GET", f"/sync/conflicts/{path}").status_code == 404
-
-
-@pytest.mark.parametrize("pick", ["winner", "loser"])
-def test_a_deletion_is_a_side_that_may_be_picked(
-    call: Browser, other: Repository, pick: str
-) -> None:
-    ours = call.here.node.repository
-    put(ours, "/a", b"base")
-    exchange(ours, other)
-    delete(other, "/a")
-    put(ours, "/a", b"edited")
-    exchange(ours, other)
-    meta = call("GET", "/sync/conflicts/a").json()
-    assert meta["conflict_type"] == "ModifyDelete"
-    assert (meta["loser"]["hash"], meta["loser"]["size"]) == ("", 0)
-    assert meta["versions"][1]["deleted"]
-    assert meta["versions"][1]["href"] is None
-    assert call("POST", "/sync/resolve/a", json={"pick": pick}).status_code == 200
-    assert get(ours, "/a") == (b"edited" if pick == "winner" else None)
-    assert call("GET", "/sync/conflicts").json()["items"] == []
+def test_a_list_that_is_too_long_says_so(call: Browser) -> None:
+    conflict(call, "/a", "/b", "/c")
+    with patch("aeorsync.wire.limits.MAX_PAGE", 2):
+        told = call.json("GET", "/sync/conflicts")
+    assert ([meta["path"] for meta in told["items"]], told["more"]) == (["/a", "/b"], True)
+    assert show(call)["base"] is None, "files made by two have no common base"
 
 
 def test_a_file_and_a_folder_of_one_name_are_both_kept(call: Browser, other: Repository) -> None:
-    ours = call.here.node.repository
     put(other, "/x/y", b"inside")
-    put(ours, "/x", b"file")
-    exchange(ours, other)
-    meta = call("GET", "/sync/conflicts/x").json()
+    put(call.repository, "/x", b"file")
+    exchange(call.repository, other)
+    meta = show(call, "/x")
     assert meta["conflict_type"] == "FileDirectory"
     assert (meta["winner"]["size"], meta["loser"]["hash"], meta["loser"]["size"]) == (4, "", 0)
     assert [version["kind"] for version in meta["versions"]] == ["file", "directory"]
     assert meta["versions"][1]["href"] is None
-    assert call("POST", "/sync/conflicts/x", json={"pick": "winner"}).status_code == 200
-    meta = call("GET", "/sync/conflicts/x").json()
+    assert settle(call, "/x", pick="winner").status_code == 200
+    meta = show(call, "/x")
     assert meta["conflict_type"] == "FileDirectory"
     assert [version["kind"] for version in meta["versions"]] == ["file"]
-    assert call("POST", "/sync/conflicts/x", json={"pick": "winner"}).status_code == 409
-    assert files(ours) == {"/x": b"file", "/x/y": b"inside"}
+    assert settle(call, "/x", pick="winner").status_code == 409
+    assert files(call.repository) == {"/x": b"file", "/x/y": b"inside"}
 
 
 def test_a_file_that_lost_to_a_folder_can_be_read(call: Browser, other: Repository) -> None:
-    ours = call.here.node.repository
     put(other, "/x", b"file")
-    put(ours, "/x/y", b"inside")
-    exchange(ours, other)
-    meta = call("GET", "/sync/conflicts/x").json()
+    put(call.repository, "/x/y", b"inside")
+    exchange(call.repository, other)
+    meta = show(call, "/x")
     assert meta["conflict_type"] == "ConcurrentCreate"
     assert [version["kind"] for version in meta["versions"]] == ["directory", "file"]
     assert call("GET", meta["versions"][1]["href"]).content == b"file"
 
 
-def test_who_looked_before_a_third_version_came_is_told(call: Browser, other: Repository) -> None:
-    disagree(call, other)
-    repository = call.here.node.repository
-    before = call("GET", "/sync/conflicts/a.txt").json()["etag"]
-    put(repository, "/a.txt", b"third", base=())
-    root = repository.head.root
-    body: dict[str, Any] = {"json": {"pick": "winner"}, "headers": {"If-Match": before}}
-    assert call("POST", "/sync/resolve/a.txt", **body).status_code == 412
-    assert repository.head.root == root
-    body["headers"] = {"If-Match": call("GET", "/sync/conflicts/a.txt").json()["etag"]}
-    assert call("POST", "/sync/resolve/a.txt", **body).status_code == 200
-    assert call("GET", "/sync/conflicts").json()["items"] == []
+# Picking
+@pytest.mark.parametrize("route", ["conflicts", "resolve"])
+def test_a_conflict_is_settled_for_all_nodes(call: Browser, other: Repository, route: str) -> None:
+    picks = {"/winner": 0, "/loser": 1, "/first id": 0, "/second id": 1}
+    disagree(call, other, *picks)
+    wanted = {}
+    for path, at in picks.items():
+        chosen = show(call, path)["versions"][at]
+        wanted[path] = call("GET", chosen["href"]).content
+        word = chosen["id"] if path.endswith("id") else path[1:]
+        told = call.json("POST", f"/sync/{route}{path}", json={"pick": word})
+        assert (told["resolved"], told["path"], told["pick"]) == (True, path, word)
+    exchange(call.repository, other)
+    assert conflicts(call) == list(other.conflicts()) == []
+    assert files(call.repository) == files(other) == wanted
+    assert call.repository.head.root == other.head.root
 
 
-def test_conflicts_of_the_system_are_nobodys_to_see(call: Browser, other: Repository) -> None:
-    ours = call.here.node.repository
-    path = parse("/.aeordb-system/k", allow_system=True)
-    for repository, text in ((ours, b"1"), (other, b"2")):
-        state = operations.FileState(repository.store_small(text), "text/plain")
-        repository.commit(partial(operations.put_file, path=path, file=state)).result()
-    exchange(ours, other)
-    assert [conflict.path for conflict in ours.conflicts()] == [path]
-    nothing = {"items": [], "more": False, "next": None}
-    assert call("GET", "/sync/conflicts").json() == nothing
+def test_without_a_word_the_winner_stays_as_when_one_dismisses(call: Browser) -> None:
+    for body in (b"", b" ", b"{}", b'{"pick": null}'):
+        conflict(call, path := f"/{len(body)}")
+        told = call.json("POST", f"/sync/conflicts{path}", content=body)
+        assert (told["resolved"], told["pick"], call.read(path)) == (True, "winner", b"winner"), (
+            body
+        )
+    conflict(call)
+    told = call.json("POST", "/sync/dismiss/a")
+    assert (told["dismissed"], told["path"], call.read("/a")) == (True, "/a", b"winner")
+    assert call.status("GET", "/sync/conflicts/a") == call.status("POST", "/sync/dismiss/a") == 404
 
 
-def test_a_list_that_is_too_long_says_so(
-    call: Browser, other: Repository, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("pick", "left"), [("winner", b"edited"), ("loser", None)])
+def test_a_deletion_is_a_side_that_may_be_picked(
+    call: Browser, other: Repository, pick: str, left: bytes | None
 ) -> None:
-    for path in ("/a", "/b", "/c"):
-        disagree(call, other, path)
-    monkeypatch.setattr("aeorsync.wire.limits.MAX_PAGE", 2)
-    reply = call("GET", "/sync/conflicts").json()
-    assert [meta["path"] for meta in reply["items"]] == ["/a", "/b"]
-    assert reply["more"]
+    put(call.repository, "/a", b"base")
+    exchange(call.repository, other)
+    other.commit(lambda draft: operations.delete(draft, parse("/a"))).result()
+    put(call.repository, "/a", b"edited")
+    exchange(call.repository, other)
+    meta = show(call)
+    assert meta["conflict_type"] == "ModifyDelete"
+    assert (meta["loser"]["hash"], meta["loser"]["size"]) == ("", 0)
+    assert (meta["versions"][1]["deleted"], meta["versions"][1]["href"]) == (True, None)
+    call.json("POST", "/sync/resolve/a", json={"pick": pick})
+    assert (call.read("/a"), conflicts(call)) == (left, [])
 
 
-def test_a_path_of_any_letters_has_a_link_that_works(call: Browser, other: Repository) -> None:
-    path = "/ä b%25#?.txt"
-    disagree(call, other, path)
-    [meta] = call("GET", "/sync/conflicts").json()["items"]
-    assert meta["path"] == path
-    for version in meta["versions"]:
-        reply = call("GET", version["href"])
-        assert reply.status_code == 200
-        assert content_hash(reply.content).hex() == version["content_hash"]
+def test_who_looked_before_a_third_version_came_is_told(call: Browser) -> None:
+    conflict(call)
+    before = show(call)["etag"]
+    put(call.repository, "/a", b"third", base=())
+    for tag, status, left in ((before, 412, ["/a"]), (show(call)["etag"], 200, [])):
+        reply = call("POST", "/sync/resolve/a", json={"pick": "winner"}, headers={"If-Match": tag})
+        assert (reply.status_code, conflicts(call)) == (status, left)
+
+
+def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
+    put(call.repository, "/taken", b"taken")
+    conflict(call)
+    root, winner = call.repository.head.root, show(call)["versions"][0]["id"]
+    for url, body, status in (
+        ("conflicts/a", {"pick": "both"}, 400),
+        ("conflicts/a", {"pick": "1-1; rm"}, 400),
+        ("conflicts/a", {"pick": 5}, 422),
+        ("conflicts/a", {"pick": "1-1"}, 404),
+        ("conflicts/.aeordb-system/x", {"pick": "winner"}, 404),
+        ("conflicts/a%00b", {}, 400),
+        ("resolve/a", {"pick": "ffffffffffffffff-ffffffffffffffff"}, 404),
+        ("resolve/a", {}, 422),
+        ("resolve/nothing", {"pick": "winner"}, 404),
+        ("conflicts/a", {"keep_both": "taken"}, 409),
+        ("conflicts/a", {"keep_both": "x/y"}, 400),
+        ("conflicts/a", {"keep_both": "b", "give_up": "1-1"}, 400),
+        ("conflicts/a", {"keep_both": "b", "pick": "1-1"}, 404),
+        ("conflicts/a", {"keep_both": 5}, 422),
+        ("conflicts/a", {"give_up": winner}, 409),
+        ("conflicts/a", {"give_up": "1-1"}, 404),
+        ("conflicts/a", {"give_up": ""}, 404),
+        ("conflicts/a", {"give_up": winner, "pick": "winner"}, 400),
+        ("conflicts/b", {"give_up": winner}, 404),
+        ("conflicts/a", {"undo": "1-1"}, 404),
+        ("conflicts/a", {"undo": ""}, 404),
+        ("conflicts/a", {"undo": "1-1", "pick": "winner"}, 400),
+        ("conflicts/a", {"undo": "1-1", "keep_both": ""}, 400),
+        ("conflicts/a", {"undo": 1}, 422),
+        ("conflicts", {"pick": "winner"}, 400),
+        ("conflicts", {"pick": "winner", "paths": [], "prefix": "/"}, 400),
+        ("conflicts", {"pick": "other", "prefix": "/"}, 422),
+        ("conflicts", {"prefix": "/"}, 422),
+        ("conflicts", {"pick": "winner", "paths": ["/../x"]}, 400),
+        ("conflicts", {"pick": "winner", "prefix": "/.aeordb-system"}, 404),
+        ("conflicts", {"pick": "winner", "undo": {"/a": winner}}, 400),
+    ):
+        assert call.status("POST", f"/sync/{url}", json=body) == status, (url, body)
+        assert call.repository.head.root == root, (url, body)
+
+
+# Keeping both, giving one up
+@pytest.mark.parametrize(
+    ("pick", "texts"), [(None, (b"winner", b"loser")), ("loser", (b"loser", b"winner"))]
+)
+def test_keeping_both_saves_what_does_not_stay_beside_the_path_once(
+    call: Browser, pick: str | None, texts: tuple[bytes, bytes]
+) -> None:
+    conflict(call, "/d/a")
+    asked = {"json": {"keep_both": "b", "pick": pick}, "headers": {"Idempotency-Key": "once"}}
+    told, again = (call.json("POST", "/sync/conflicts/d/a", **asked) for _ in range(2))
+    [copy] = told["copies"]
+    assert (told["resolved"], told["pick"], copy["path"]) == (True, pick, "/d/b")
+    assert (again, conflicts(call)) == (told, [])
+    assert files(call.repository) == dict(zip(("/d/a", "/d/b"), texts, strict=True))
+    assert call.status("HEAD", f"/files/d/b?version={copy['version']}") == 200
+
+
+def test_an_empty_wish_to_give_up_keeps_older_servers_from_picking_the_winner(
+    call: Browser,
+) -> None:
+    conflict(call)
+    settled = settle(call, keep_both="b", give_up="").json()
+    assert settled["resolved"]
+    assert settle(call, undo=settled["version"], give_up="").status_code == 200
+    assert conflicts(call) == ["/a"]
+
+
+def test_both_are_kept_only_by_a_key_that_may_read_the_path_and_create_beside_it(
+    call: Browser,
+) -> None:
+    conflict(call, "/d/a")
+    blind = call.here.key(("/d/a", "c-u-----"), ("/d/**", "crudl---"))
+    narrow = call.here.key(("/d/a", "-ru-----"))
+    for token in (blind, narrow):
+        reply = settle(call, "/d/a", token, keep_both="b")
+        assert (reply.status_code, conflicts(call)) == (404, ["/d/a"])
+    assert "/d/b cannot be made with this key" in reply.json()["error"]
+    assert settle(call, "/d/a", narrow).status_code == 200
+
+
+def test_of_many_just_the_one_is_given_up_and_the_last_settles_the_conflict(call: Browser) -> None:
+    conflict(call, texts=[b"%d" % number for number in range(6)])
+    for given in (2, 1, 3, 1, 1):
+        versions = show(call)["versions"]
+        told = settle(call, give_up=versions.pop(given)["id"]).json()
+        assert (told["resolved"], call.read("/a")) == (len(versions) == 1, b"5")
+        if not told["resolved"]:
+            left = [one["content_hash"] for one in show(call)["versions"]]
+            assert left == [one["content_hash"] for one in versions]
+    assert conflicts(call) == []
+    upload(call, b"next")
+    assert not committed(call, file("/a", b"next", base=told["etag"]))[0]["conflict"]
+
+
+# Many at once
+def test_many_are_settled_at_once_by_name_or_by_folder_each_for_itself(call: Browser) -> None:
+    conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
+    put(call.repository, "/fine", b"1")
+    items = settle(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
+    resolved = [(one["path"], one["resolved"]) for one in items]
+    assert resolved == [("/a", True), ("/b", True), ("/fine", False), ("/none", False)]
+    assert (items[2]["code"], items[2]["error"]) == ("NOT_FOUND", "no conflict at /fine")
+    assert call.read("/a") == call.read("/b") == b"loser"
+
+    items = settle(call, "", prefix="/d", pick="both").json()["items"]
+    assert [(one["path"], one["resolved"]) for one in items] == [
+        ("/d/a.txt", True),
+        ("/d/e/b.txt", True),
+    ]
+    copies = [copy["path"] for one in items for copy in one["copies"]]
+    assert [path.partition(" (conflict ")[0] for path in copies] == ["/d/a", "/d/e/b"]
+    assert {call.read(path) for path in copies} == {b"loser"}
+
+    items = settle(call, "", prefix="/", pick="winner").json()["items"]
+    assert ([one["path"] for one in items], conflicts(call)) == (["/dd", "/e"], [])
+
+
+def test_who_may_not_update_a_path_settles_nothing_there_and_learns_nothing(call: Browser) -> None:
+    conflict(call, "/open/a", "/readonly/b", "/hidden/c")
+    token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
+    items = settle(call, "", token, prefix="/", pick="winner").json()["items"]
+    assert {one["path"]: one["resolved"] for one in items} == {
+        "/open/a": True,
+        "/readonly/b": False,
+    }
+    paths = ["/hidden/c", "/hidden/none"]
+    items = settle(call, "", token, paths=paths, pick="winner").json()["items"]
+    assert [one["error"] for one in items] == [f"no conflict at {path}" for path in paths]
+    reply = settle(call, "/hidden/c", token, give_up=show(call, "/hidden/c")["versions"][1]["id"])
+    assert (reply.status_code, reply.json()["error"]) == (404, "no conflict at /hidden/c")
+
+
+# Undoing
+@pytest.mark.parametrize("pick", ["winner", "loser"])
+@pytest.mark.parametrize("more", [{}, {"keep_both": "b"}], ids=["one", "both"])
+def test_the_answer_names_what_undoes_it(call: Browser, pick: str, more: dict[str, str]) -> None:
+    conflict(call)
+    before = show(call)
+    told = settle(call, undo=settle(call, pick=pick, **more).json()["version"]).json()
+    assert (told["resolved"], told["copies"], told["kept"]) == (False, [], [])
+    after = show(call)
+    assert told["version"] == after["versions"][0]["id"]
+    for field in ("conflict_type", "created_at", "winner", "loser", "base"):
+        assert after[field] == before[field], field
+    unnamed = dict.fromkeys(("id", "etag", "href"))
+    assert [one | unnamed for one in after["versions"]] == [
+        one | unnamed for one in before["versions"]
+    ]
+    assert [call("GET", one["href"]).content for one in after["versions"]] == [b"winner", b"loser"]
+    assert list(files(call.repository)) == ["/a"]
+
+
+def test_what_was_combined_comes_apart_and_is_kept(call: Browser) -> None:
+    conflict(call)
+    call("PUT", "/files/a", content=b"combined")
+    settled = call.json("GET", "/versions/history/a")["history"][0]["version"]
+    [kept] = settle(call, undo=settled).json()["kept"]
+    assert (kept["size"], call.read(f"/a?version={kept['version']}")) == (8, b"combined")
+
+
+def test_whoever_may_resolve_may_undo_and_nobody_else(call: Browser) -> None:
+    conflict(call, "/d/a")
+    settled = settle(call, "/d/a").json()["version"]
+    denied = settle(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
+    missing = settle(call, "/d/b", undo=settled)
+    assert (denied.status_code, missing.status_code) == (404, 404)
+    assert denied.json()["error"] == missing.json()["error"].replace("/d/b", "/d/a")
+    assert (
+        settle(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).status_code == 200
+    )
+    assert conflicts(call) == ["/d/a"]
+
+
+def test_who_read_what_settled_a_conflict_is_not_told_that_it_is_still_there(
+    call: Browser,
+) -> None:
+    conflict(call)
+    call.here.wait(60_000)
+    settled = settle(call, pick="loser").json()["version"]
+    seen = call("HEAD", "/files/a").headers["last-modified"]
+    settle(call, undo=settled)
+    assert call.read("/a", headers={"If-Modified-Since": seen}) == b"winner"
+    assert (
+        call.status("PUT", "/files/a", content=b"x", headers={"If-Unmodified-Since": seen}) == 412
+    )
+
+
+def test_many_are_undone_each_for_itself_and_none_over_what_was_written_since(
+    call: Browser,
+) -> None:
+    conflict(call, "/a", "/b", "/c")
+    told = settle(call, "", pick="both", prefix="/").json()["items"]
+    settled = {one["path"]: one["version"] for one in told} | {"/none": "1-1"}
+    call("PUT", "/files/b", content=b"since")
+    codes = {one["path"]: one["code"] for one in settle(call, "", undo=settled).json()["items"]}
+    assert codes == {"/a": None, "/b": "ALREADY_EXISTS", "/c": None, "/none": "NOT_FOUND"}
+    assert settle(call, "/b", undo=settled["/b"]).status_code == 409
+    assert (conflicts(call), call.read("/b")) == (["/a", "/c"], b"since")
+
+
+# What a diff tells clients that keep conflicts
+def diff(call: Browser, **asked: object) -> Any:
+    return call.json("POST", "/sync/diff", json=asked)
+
+
+def only(call: Browser, **asked: object) -> Any:
+    """The one file there is."""
+    [told] = diff(call, **asked)["changes"]["files_added"]
+    return told
+
+
+def test_a_diff_tells_exact_times_and_no_base_where_there_is_no_conflict(call: Browser) -> None:
+    committed(call, file("/d/a", mtime_ns=1_800_000_000_123_456_789))
+    assert only(call)["mtime_ns"] == 1_800_000_000_123_456_789
+    assert not {"base", "losers"} & set(only(call))
+    assert diff(call)["changes"]["directories_added"][0]["mtime_ns"] > 0
+
+
+def test_a_diff_tells_the_losers_with_all_that_it_takes_to_keep_them(call: Browser) -> None:
+    conflict(call, texts=[b"first", b"second", b"third"])
+    winner = only(call)
+    second, first = winner["losers"]
+    for told, text in ((winner, b"third"), (second, b"second"), (first, b"first")):
+        assert (told["content_hash"], told["chunk_hashes"]) == (
+            content_hash(text).hex(),
+            names(text),
+        )
+    assert (second["kind"], second["size"], second["node_id"]) == ("file", 6, 7)
+    assert diff(call)["chunk_hashes_needed"] == names(b"third")
+    by_id = {version["id"]: version["etag"] for version in show(call)["versions"]}
+    assert by_id[second["version"]] == second["etag"]
+    assert by_id[winner["version"]] == winner["base"] != winner["etag"]
+    packed = only(call, packed=True)
+    assert base64.b64decode(packed["chunk_ids"]) == chunk_id(b"third")
+    assert base64.b64decode(packed["losers"][0]["chunk_ids"]) == chunk_id(b"second")
+    assert "chunk_hashes" not in packed["losers"][0]
+
+
+def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
+    conflict(call)
+    told = only(call)
+    upload(call, b"edited", b"winner")
+    edit, again = committed(
+        call,
+        file("/a", b"edited", base=told["losers"][0]["etag"]),
+        file("/a", b"winner", base=told["base"]),
+    )
+    told = only(call)
+    assert (edit["conflict"], told["base"], call.read("/a")) == (True, again["etag"], b"winner")
+    assert [loser["etag"] for loser in told["losers"]] == [edit["etag"]]
+
+
+def test_a_change_of_the_losers_alone_is_told_although_the_winner_stays(call: Browser) -> None:
+    conflict(call, texts=[b"first", b"second", b"third"])
+    told, since = only(call), diff(call)["root_hash"]
+    given = settle(call, give_up=told["losers"][1]["version"]).json()
+    news = diff(call, since_root_hash=since)
+    [modified] = news["changes"]["files_modified"]
+    assert (modified["content_hash"], modified["base"]) == (told["content_hash"], given["etag"])
+    assert [one["version"] for one in modified["losers"]] == [told["losers"][0]["version"]]
+
+    upload(call, b"edited")
+    committed(call, file("/a", b"edited", base=modified["losers"][0]["etag"]))
+    settle(call, pick=modified["version"]).raise_for_status()
+    changes = diff(call, since_root_hash=news["root_hash"])["changes"]
+    [modified] = changes["files_modified"]
+    assert ("losers" in modified, changes["files_added"]) == (False, [])
+
+
+def test_an_edit_is_in_conflict_with_a_deletion_and_refused_where_a_folder_came(
+    call: Browser,
+) -> None:
+    put_many(call.repository, ["/a", "/b"])
+    tags = {path: call("HEAD", f"/files{path}").headers["etag"] for path in ("/a", "/b")}
+    committed(call, deletes=[{"path": path} for path in tags])
+    call("POST", "/files/mkdir", json={"path": "/b"})
+    committed(call, file("/a", base=tags["/a"]))
+    reply = commit(call, file("/b", base=tags["/b"]))
+    assert (reply.status_code, reply.json()["path"]) == (409, "/b")
+    [loser] = only(call)["losers"]
+    assert (loser["deleted"], "chunk_hashes" in loser) == (True, False)
+    assert [one["path"] for one in diff(call)["changes"]["directories_added"]] == ["/b"]
+
+
+def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
+    call: Browser,
+) -> None:
+    for executable in (True, False):
+        put(call.repository, "/a", b"same", base=(), executable=executable)
+    assert len(only(call)["losers"]) == 1
+    upload(call, b"edited")
+    assert committed(call, file("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
+
+
+# Folders in which nobody has to decide: the newest version holds, the others can come back
+def say(call: Browser, what: str) -> None:
+    call.repository.policies.change(TreePath("/auto"), {"conflicts": what}).result()
+
+
+def losers(call: Browser) -> list[int]:
+    return [len(one.get("losers", ())) for one in diff(call)["changes"]["files_added"]]
+
+
+def test_only_where_and_while_somebody_has_to_decide_is_there_a_conflict(call: Browser) -> None:
+    say(call, "newest")
+    conflict(call, "/auto/a", "/b")
+    assert (conflicts(call), losers(call)) == (["/b"], [0, 1])
+    assert call.status("GET", "/sync/conflicts/auto/a") == 404
+    assert settle(call, "/auto/a", pick="loser").status_code == 404
+    reply = call("GET", "/files/auto/a")
+    assert (reply.content, "x-aeorsync-conflict" in reply.headers) == (b"winner", False)
+    assert [row["conflict"] for row in call.json("GET", "/files/auto/")["items"]] == [False]
+    assert call.json("GET", "/system/stats")["counts"]["conflicts"] == 1
+    before = diff(call)["policies"]
+    say(call, "keep")
+    assert (conflicts(call), losers(call)) == (["/auto/a", "/b"], [1, 1])
+    assert diff(call)["policies"] != before
+    say(call, "newest")
+    assert conflicts(call) == ["/b"]
+
+
+def test_the_version_that_is_not_the_newest_is_listed_and_comes_back(call: Browser) -> None:
+    say(call, "newest")
+    conflict(call, "/auto/a")
+    [lost] = call.json("GET", "/versions/history/auto/a")["kept"]
+    assert call.read(f"/auto/a?version={lost['version']}") == b"loser"
+    call.json("POST", "/versions/restore/auto/a", json={"version": lost["version"]})
+    assert call.read("/auto/a") == b"loser"
+    kept = call.json("GET", "/versions/history/auto/a")["kept"]
+    assert len(b"winner") in {one["size"] for one in kept}
+
+
+def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
+    call: Browser, other: Repository
+) -> None:
+    say(call, "newest")
+    exchange(call.repository, other)
+    put_many(call.repository, ["/auto/both", "/auto/c"], b"ours")
+    put_many(other, ["/auto/both/inside", "/auto/c"], b"theirs")
+    exchange(call.repository, other)
+    assert call.repository.head.root == other.head.root
+    assert conflicts(call) == [one.path for one in other.conflicts()] == ["/auto/both"]

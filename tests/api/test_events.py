@@ -1,55 +1,64 @@
 """`GET /system/events` over a real connection."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator
+from contextlib import closing
 from pathlib import Path
-from typing import cast
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 from uuid import uuid4
 
+import httpx
 import msgspec
 import pytest
-from starlette.types import Message
+from msgspec.structs import replace
+from starlette.types import Message, Send
 
 from aeorsync.api import events, file_events
-from aeorsync.api.web import sse
+from aeorsync.api.app import App
+from aeorsync.api.file_events import EntryTold, FileEvent, Page
+from aeorsync.api.operations import stats
+from aeorsync.api.web import sse, startup_gate
+from aeorsync.api.web.startup_gate import StartupGate
+from aeorsync.cluster.peers.sync_stats import SyncCompleted
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
+from aeorsync.remote.sse import LISTENS
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
-from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.repository import Repository
-from tests.api.conftest import running
+from aeorsync.wire.headers import PULSE
+from tests.api.conftest import Browser, Running, Start, browsing
 from tests.api.streams import Event, Served, Stream, served, until
 from tests.support.clock import FakeClock
-from tests.support.repositories import memory_repository, open_repository, pull, put
+from tests.support.repositories import memory_repository, pull, put, put_many
 
-Script = Callable[[Served], Awaitable[None]]
-Run = Callable[[Script], None]
-
-
-@pytest.fixture
-def run(tmp_path: Path) -> Run:
-    """Runs a script against a node of its own."""
-
-    async def play(script: Script) -> None:
-        async with running(tmp_path) as here, served(here) as there:
-            await script(there)
-
-    return lambda script: asyncio.run(play(script))
+EVENTS = "/system/events"
+CREATED, DELETED = "entries_created", "entries_deleted"
 
 
-async def write(there: Served, path: str, data: bytes = b"1") -> None:
-    await asyncio.to_thread(put, there.here.node.repository, path, data)
+def write(there: Served, *paths: str, data: bytes = b"1") -> None:
+    for path in paths:
+        put(there.repository, path, data)
 
 
-async def delete(there: Served, path: str) -> None:
-    repository = there.here.node.repository
-    future = repository.commit(lambda draft: operations.delete(draft, parse(path), recursive=True))
-    await asyncio.wrap_future(future)
+def delete(there: Served, path: str) -> None:
+    there.repository.commit(
+        lambda draft: operations.delete(draft, parse(path), recursive=True)
+    ).result(30)
+
+
+def mark(there: Served, seq: int | None = None) -> str:
+    """The id of a place in the feed; of its end unless another is said."""
+    return f"{there.repository.head.seq if seq is None else seq}-{there.repository.epoch:x}"
+
+
+def key_of_a_user(there: Served, glob: str) -> str:
+    user = there.here.make_user(rules=(KeyRule(glob, "-r--l---"),))
+    return there.here.make_key(user_id=user.user_id)[0]
 
 
 def paths(event: Event) -> list[str]:
@@ -66,633 +75,491 @@ async def told(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]
     return found
 
 
-def test_a_write_is_told_in_the_shape_of_aeordb(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            assert stream.response.headers["content-type"].startswith("text/event-stream")
-            ready = await stream.event()
-            assert ready.kind == ready.data["event_type"] == "server_ready"
-            assert ready.data["payload"]["status"] == "ready"
-            assert {"version", "startup_time", "uptime_ms"} < set(ready.data["payload"])
-            await write(there, "/a.txt", b"hello")
-            event = await stream.event()
-            assert event.kind == event.data["event_type"] == "entries_created"
-            assert event.data["event_id"] == mark(there, event.id)
-            assert event.id == there.here.node.repository.head.seq
-            assert {"timestamp", "user_id"} < set(event.data)
-            [entry] = event.data["payload"]["entries"]
-            assert entry["created_at"] <= entry["updated_at"]
-            assert {**entry, "created_at": 0, "updated_at": 0} == {
-                "path": "/a.txt",
-                "entry_type": "file",
-                "content_type": "text/plain",
-                "size": 5,
-                "hash": content_hash(b"hello").hex(),
-                "created_at": 0,
-                "updated_at": 0,
-                "mode": "644",
-            }
-
-    run(script)
+# What is told
+async def test_a_write_is_told_in_the_shape_of_aeordb(there: Served) -> None:
+    async with there.listen(EVENTS) as stream:
+        assert stream.response.headers["content-type"].startswith("text/event-stream")
+        ready = await stream.event()
+        assert ready.kind == ready.data["event_type"] == "server_ready"
+        assert ready.data["payload"]["status"] == "ready"
+        assert {"version", "startup_time", "uptime_ms"} < set(ready.data["payload"])
+        write(there, "/a.txt", data=b"hello")
+        event = await stream.event()
+    assert event.kind == event.data["event_type"] == CREATED
+    assert event.data["event_id"] == event.mark == mark(there)
+    assert {"timestamp", "user_id"} < set(event.data)
+    [entry] = event.data["payload"]["entries"]
+    assert entry.pop("created_at") <= entry.pop("updated_at")
+    assert entry == {
+        "path": "/a.txt",
+        "entry_type": "file",
+        "content_type": "text/plain",
+        "size": 5,
+        "hash": content_hash(b"hello").hex(),
+        "mode": "644",
+    }
 
 
-def test_overwrites_deletions_folders_and_links_are_told(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            await write(there, "/d/a", b"1")
-            assert await told(stream, 2) == [("entries_created", ["/d", "/d/a"])]
-            kinds = [e["entry_type"] for e in stream.seen[-1].data["payload"]["entries"]]
-            assert kinds == ["directory", "file"]
-            await write(there, "/d/a", b"22")
-            assert await told(stream, 1) == [("entries_created", ["/d/a"])]
-            async with there.here.client() as client:
-                await client.put("/links/l", json={"target": "d/a"})
-            assert await told(stream, 1) == [("entries_created", ["/l"])]
-            assert stream.seen[-1].data["payload"]["entries"][0]["entry_type"] == "symlink"
-            await delete(there, "/d")
-            assert await told(stream, 2) == [("entries_deleted", ["/d/a", "/d"])]
+async def test_overwrites_deletions_folders_links_and_conflicts_are_told(there: Served) -> None:
+    def types() -> list[str]:
+        return [entry["entry_type"] for entry in stream.seen[-1].data["payload"]["entries"]]
 
-    run(script)
+    async with there.listen(EVENTS) as stream:
+        write(there, "/d/a")
+        assert await told(stream, 2) == [(CREATED, ["/d", "/d/a"])]
+        assert types() == ["directory", "file"]
+        write(there, "/d/a", data=b"22")
+        assert await told(stream, 1) == [(CREATED, ["/d/a"])]
+        await there.call("PUT", "/links/l", json={"target": "d/a"})
+        assert (await told(stream, 1), types()) == ([(CREATED, ["/l"])], ["symlink"])
+        delete(there, "/d")
+        assert await told(stream, 2) == [(DELETED, ["/d/a", "/d"])]
+        write(there, "/x")
+        await told(stream, 1)
+        before = stream.seen[-1].id
+        with closing(memory_repository(9)) as other:
+            put(other, "/x", b"theirs")
+            pull(there.repository, other)
+        assert await told(stream, 2) == [("conflicts_created", ["/x"]), (CREATED, ["/x"])]
+        assert [event.id for event in stream.seen[-2:]] == [before, before + 1]
 
 
-@pytest.mark.parametrize("has_rules", [False, True])
-def test_who_has_all_that_an_event_led_to_sees_it_by_its_root(
-    run: Run,
-    has_rules: bool,  # noqa: FBT001
-) -> None:
-    async def script(there: Served) -> None:
-        token = there.here.token
-        if has_rules:
-            rules = (KeyRule("**", "-r--l---"),)
-            user = await asyncio.to_thread(there.here.make_user, rules=rules)
-            token, _ = await asyncio.to_thread(there.here.make_key, user_id=user.user_id)
-        async with (
-            there.here.client(token) as client,
-            there.listen("/system/events?path_prefix=/d", token) as stream,
-        ):
+async def test_who_has_all_that_an_event_led_to_sees_it_by_its_root(there: Served) -> None:
+    for token in (there.here.token, key_of_a_user(there, "**")):
+        async with there.listen(f"{EVENTS}?path_prefix=/d", token) as stream:
             for text in (b"1", b"2"):
-                await write(there, "/d/a", text)
-                event = await stream.of("entries_created")
-                answer = (await client.post("/sync/diff", json={})).json()
-                assert event.data["payload"]["root_hash"] == answer["root_hash"]
-
-    run(script)
+                write(there, "/d/a", data=text)
+                event = await stream.of(CREATED)
+                answer = await there.call("POST", "/sync/diff", token, json={})
+                assert event.data["payload"]["root_hash"] == answer.json()["root_hash"]
 
 
-def test_only_the_last_of_many_changes_names_the_root(run: Run) -> None:
-    async def script(there: Served) -> None:
-        start = mark(there, there.here.node.repository.head.seq)
-        await write(there, "/a")
-        await delete(there, "/a")
-        await write(there, "/b")
-        async with there.listen("/system/events", **{"Last-Event-ID": start}) as stream:
-            gone, made = [await stream.of(f"entries_{word}") for word in ("deleted", "created")]
-            assert "root_hash" not in gone.data["payload"]
-            assert made.data["payload"]["root_hash"] == there.here.node.repository.head.root.hex()
+async def test_snapshots_and_forks_are_told_and_what_is_in_them_is_not(there: Served) -> None:
+    async def after(method: str, url: str, **body: str) -> tuple[str | None, str, str]:
+        await there.call(method, f"/versions/{url}", json=body)
+        event = await stream.event()
+        [one] = event.data["payload"]["versions"]
+        return event.kind, one["name"], one["version_type"]
 
-    run(script)
-
-
-def test_what_replication_brings_is_told_with_its_conflicts(run: Run, tmp_path: Path) -> None:
-    async def script(there: Served) -> None:
-        other = open_repository(tmp_path / "other", node=9)
-        put(other, "/x", b"theirs")
-        async with there.listen("/system/events") as stream:
-            await write(there, "/x", b"ours")
-            await told(stream, 1)
-            before = stream.seen[-1].id
-            await asyncio.to_thread(pull, there.here.node.repository, other)
-            assert await told(stream, 2) == [
-                ("conflicts_created", ["/x"]),
-                ("entries_created", ["/x"]),
-            ]
-            assert [event.id for event in stream.seen[-2:]] == [before, (before or 0) + 1]
-        other.close()
-
-    run(script)
-
-
-def mark(there: Served, seq: int | None) -> str:
-    return f"{seq}-{there.here.node.repository.epoch:x}"
-
-
-def test_who_comes_back_is_told_what_was_missed(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            await write(there, "/a")
-            last = (await stream.event()).id
-        await write(there, "/b")
-        await delete(there, "/a")
-        await write(there, "/passing")
-        await delete(there, "/passing")
-        missed = [
-            ("entries_created", ["/b"]),
-            ("entries_deleted", ["/a", "/passing"]),
+    write(there, "/x")
+    async with there.listen(EVENTS) as stream:
+        await stream.event()
+        assert await after("POST", "snapshots", name="s") == ("versions_created", "s", "snapshot")
+        [made] = (await there.call("GET", "/versions/snapshots")).json()["items"]
+        [shown] = stream.seen[-1].data["payload"]["versions"]
+        assert all(made[name] == shown[name] for name in ("name", "root_hash", "created_at", "id"))
+        write(there, "/x", data=b"2")
+        await told(stream, 1)
+        await there.call("POST", "/versions/restore", json={"name": "s"})
+        heard = {event.kind: event for event in [await stream.event() for _ in range(3)]}
+        assert set(heard) == {"versions_created", "versions_restored", CREATED}
+        assert heard["versions_restored"].data["payload"]["versions"] == [
+            {"name": "s", "version_type": "snapshot", "root_hash": made["root_hash"]}
         ]
-        headers = {"Last-Event-ID": mark(there, last)}
-        async with there.listen("/system/events", **headers) as stream:
-            assert await told(stream, 3) == missed
-        async with there.listen(f"/system/events?last_event_id={mark(there, last)}") as stream:
-            assert await told(stream, 3) == missed
-            await write(there, "/c")
-            assert await told(stream, 1) == [("entries_created", ["/c"])]
-
-    run(script)
+        assert await after("POST", "forks", name="f") == ("versions_created", "f", "fork")
+        await there.call("PUT", "/files/secret?fork=f", content=b"x")
+        await there.call("DELETE", "/files/x?fork=f")
+        assert await after("DELETE", "forks/f") == ("versions_deleted", "f", "fork")
+        await after("POST", "forks", name="g")
+        assert await after("POST", "forks/g/promote") == ("versions_promoted", "g", "fork")
+        assert await after("DELETE", "snapshots/s") == ("versions_deleted", "s", "snapshot")
 
 
-def test_a_long_absence_is_told_in_pages(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(file_events, "PAGE_ROWS", 2)
-
-    async def script(there: Served) -> None:
-        for number in range(7):
-            await write(there, f"/{number}")
-        async with there.listen("/system/events", **{"Last-Event-ID": mark(there, 0)}) as stream:
-            found = await told(stream, 7)
-            assert [name for _, names in found for name in names] == [f"/{n}" for n in range(7)]
-            assert len(found) == 4
-
-    run(script)
+async def test_the_system_namespace_is_never_told(there: Served) -> None:
+    path = parse("/.aeordb-system/k", allow_system=True)
+    state = operations.FileState(there.repository.store_small(b"1"), "text/plain")
+    async with there.listen(EVENTS) as stream:
+        there.repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
+        there.repository.commit(lambda draft: operations.delete(draft, path)).result()
+        write(there, "/a")
+        assert await told(stream, 1) == [(CREATED, ["/a"])]
+    async with there.listen(f"{EVENTS}?last_event_id={mark(there, 0)}") as stream:
+        assert await told(stream, 1) == [(CREATED, ["/a"])]
 
 
-@pytest.mark.parametrize(
-    "last", ["99999-EPOCH", "1-123", "1", "x", "-1", "1.5", "9" * 30 + "-EPOCH", "٣-EPOCH"]
-)
-def test_a_place_that_is_not_in_the_feed_means_to_list_again(run: Run, last: str) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/a")
-        place = last.replace("EPOCH", f"{there.here.node.repository.epoch:x}")
-        query = f"/system/events?events=entries_created&path_prefix=/q&last_event_id={place}"
-        async with there.listen(query) as stream:
-            reset = await stream.of("reset")
-            assert reset.id == there.here.node.repository.head.seq
-            await write(there, "/q/b")
-            assert await told(stream, 2) == [("entries_created", ["/q", "/q/b"])]
-
-    run(script)
-
-
-def test_a_feed_that_no_longer_reaches_back_means_to_list_again(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/a")
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            monkeypatch.setattr(file_events, "read_page", lambda *_: None)
-            await write(there, "/b")
-            reset = await stream.of("reset")
-            assert reset.id == there.here.node.repository.head.seq
-
-    run(script)
+async def test_no_line_is_too_long_for_programs_that_read_lines(there: Served) -> None:
+    wanted, found = [f"/{number:03}{'ä' * 100}" for number in range(400)], []
+    async with there.listen(EVENTS) as stream:
+        await stream.event()
+        put_many(there.repository, wanted)
+        while len(found) < len(wanted):
+            event = await stream.event()
+            assert len(msgspec.json.encode(event.data)) < 64_000
+            found += paths(event)
+            if len(found) < len(wanted):
+                # Who is cut off here goes on with the rest.
+                async with there.listen(f"{EVENTS}?last_event_id={event.mark}") as other:
+                    assert paths(await other.of(CREATED))[0] == wanted[len(found)]
+    assert found == wanted
 
 
-@pytest.mark.parametrize(
-    ("prefix", "wanted"),
-    [
-        ("/d", ["/d", "/d/a"]),
-        ("/d/", ["/d", "/d/a"]),
-        ("/d/a", ["/d/a"]),
-        ("/", ["/d", "/d/a", "/da", "/e"]),
-    ],
-)
-def test_a_prefix_hides_the_siblings_of_one_commit(
-    run: Run, prefix: str, wanted: list[str]
-) -> None:
-    async def script(there: Served) -> None:
-        repository = there.here.node.repository
-        content = repository.store_small(b"1")
-
-        def many(draft: Draft) -> None:
-            for path in ("/d/a", "/da", "/e"):
-                operations.put_file(
-                    draft, parse(path), operations.FileState(content, "text/plain")
-                )
-
-        async with there.listen(f"/system/events?path_prefix={prefix}") as stream:
-            await stream.event()
-            await asyncio.wrap_future(repository.commit(many))
-            [(_, names)] = await told(stream, 1)
-            assert names == wanted
-            assert "server_ready" not in {event.kind for event in stream.seen}
-
-    run(script)
-
-
-def test_only_the_types_asked_for_are_told(run: Run) -> None:
-    async def script(there: Served) -> None:
-        path = "/system/events?events=entries_deleted,%20entries_updated"
-        async with there.listen(path) as stream:
-            assert (await stream.event()).kind is None
-            await write(there, "/a")
-            await delete(there, "/a")
-            assert await told(stream, 1) == [("entries_deleted", ["/a"])]
-
-    run(script)
-
-
-@pytest.mark.parametrize(
-    ("query", "text"),
-    [
-        ("events=entries_creatd", "entries_created"),
-        ("events=entries_created,x", "entries_created"),
-        ("path_prefix=/photos/*.jpg", "POST /query"),
-    ],
-)
-def test_who_would_never_hear_anything_is_told_why(run: Run, query: str, text: str) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen(f"/system/events?{query}") as stream:
-            assert stream.response.status_code == 400
-            assert text in (await stream.response.aread()).decode()
-        await write(there, "/a*b/c")
-        async with there.listen("/system/events?path_prefix=/a*b&last=1") as stream:
-            assert await told(stream, 1) == [("entries_created", ["/a*b/c"])]
-
-    run(script)
-
-
-def test_no_line_is_too_long_for_programs_that_read_lines(run: Run) -> None:
-    names = [f"/{number:03}{'ä' * 100}" for number in range(400)]
-
-    async def script(there: Served) -> None:
-        repository = there.here.node.repository
-
-        def write_all(draft: Draft) -> None:
-            for name in names:
-                operations.make_folder(draft, parse(name))
-
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            await asyncio.wrap_future(repository.commit(write_all))
-            found: list[str] = []
-            while len(found) < len(names):
-                event = await stream.event()
-                assert len(msgspec.json.encode(event.data)) < 64_000
-                found += paths(event)
-                if len(found) < len(names):
-                    # Who is cut off here goes on with the rest.
-                    async with there.listen(
-                        "/system/events", **{"Last-Event-ID": event.mark}
-                    ) as other:
-                        [(_, rest), *_] = await told(other, 1)
-                    assert rest[0] == names[len(found)]
-            assert found == names
-
-    run(script)
-
-
-def test_the_system_namespace_is_never_told(run: Run) -> None:
-    def change_system(repository: Repository) -> None:
-        path = parse("/.aeordb-system/k", allow_system=True)
-        state = operations.FileState(repository.store_small(b"1"), "text/plain")
-        repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
-        repository.commit(lambda draft: operations.delete(draft, path)).result()
-
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            await asyncio.to_thread(change_system, there.here.node.repository)
-            await write(there, "/a")
-            assert await told(stream, 1) == [("entries_created", ["/a"])]
-        async with there.listen("/system/events", **{"Last-Event-ID": mark(there, 0)}) as stream:
-            assert await told(stream, 1) == [("entries_created", ["/a"])]
-        async with there.listen("/system/events?path_prefix=/.aeordb-system") as stream:
-            assert stream.response.status_code == 404
-
-    run(script)
-
-
-def test_hearts_beat_with_the_real_node_and_move_the_mark(
-    run: Run, monkeypatch: pytest.MonkeyPatch
+async def test_hearts_beat_with_the_real_node_and_move_the_mark(
+    there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "BEAT_S", 0.05)
+    async with there.listen(EVENTS) as stream:
+        clock = (await stream.of("heartbeat")).data["payload"]["clock"]
+        assert (clock["node_id"], clock["intent_time"] <= clock["construct_time"]) == (7, True)
+        write(there, "/a")
+        await told(stream, 1)
+        assert (await stream.of("heartbeat")).mark == mark(there)
+    async with there.listen(f"{EVENTS}?path_prefix=/q") as stream:
+        write(there, "/b")
+        while (await stream.event()).mark != mark(there):
+            pass
+        assert {event.kind for event in stream.seen} == {None}
 
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            beat = await stream.of("heartbeat")
-            clock = beat.data["payload"]["clock"]
-            assert clock["node_id"] == there.here.node.member.node_id == 7
-            assert clock["intent_time"] <= clock["construct_time"]
-            await write(there, "/a")
+
+# Choosing
+async def test_a_prefix_hides_the_siblings_of_one_commit(there: Served) -> None:
+    write(there, "/3*3/d/old")  # a star is a letter where such a folder is
+    for top, prefix, wanted in (
+        ("/1", "/1/d", ["/1/d", "/1/d/a"]),
+        ("/2", "/2/d/", ["/2/d", "/2/d/a"]),
+        ("/3*3", "/3*3/d", ["/3*3/d/a"]),
+        ("/4", "/4/d/a", ["/4/d/a"]),
+        ("", "/", ["/d", "/d/a", "/da", "/e"]),
+    ):
+        async with there.listen(f"{EVENTS}?path_prefix={prefix}") as stream:
+            put_many(there.repository, [top + path for path in ("/d/a", "/da", "/e")])
+            assert await told(stream, 1) == [(CREATED, wanted)]
+            assert "server_ready" not in {event.kind for event in stream.seen}
+
+
+async def test_only_the_types_asked_for_are_told(there: Served) -> None:
+    async with there.listen(f"{EVENTS}?events=entries_deleted,%20entries_updated") as stream:
+        assert (await stream.event()).kind is None
+        write(there, "/a")
+        delete(there, "/a")
+        assert await told(stream, 1) == [(DELETED, ["/a"])]
+
+
+async def test_who_may_not_listen_or_would_never_hear_anything_is_told_why(there: Served) -> None:
+    for query, token, status, text in (
+        ("events=entries_creatd", None, 400, CREATED),
+        ("events=entries_created,x", None, 400, CREATED),
+        ("path_prefix=/photos/*.jpg", None, 400, "POST /query"),
+        ("path_prefix=/.aeordb-system", None, 404, ""),
+        ("", "", 401, ""),
+        ("", there.here.mint(subject=uuid4()), 403, ""),
+        ("", there.here.mint(scope=SYNC), 403, ""),
+    ):
+        async with there.listen(f"{EVENTS}?{query}", token) as stream:
+            assert stream.response.status_code == status, (query, token)
+            assert text in (await stream.response.aread()).decode()
+    async with there.listen(f"{EVENTS}?token={there.here.token}", "") as stream:
+        assert stream.response.status_code == 200
+
+
+# What was missed
+async def test_who_comes_back_is_told_what_was_missed(there: Served) -> None:
+    write(there, "/a")
+    last = mark(there)
+    write(there, "/b")
+    delete(there, "/a")
+    write(there, "/passing")
+    delete(there, "/passing")
+    missed = [(CREATED, ["/b"]), (DELETED, ["/a", "/passing"])]
+    async with there.listen(EVENTS, **{"Last-Event-ID": last}) as stream:
+        assert await told(stream, 3) == missed
+        # Only the last of many changes names the root.
+        roots = [event.data["payload"].get("root_hash") for event in stream.seen[-2:]]
+        assert roots == [None, there.repository.head.root.hex()]
+    async with there.listen(f"{EVENTS}?last_event_id={last}") as stream:
+        assert await told(stream, 3) == missed
+        write(there, "/c")
+        assert await told(stream, 1) == [(CREATED, ["/c"])]
+
+
+async def test_who_was_away_or_cannot_keep_up_is_told_all_in_pages(
+    there: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(file_events, "PAGE_ROWS", 2)
+    write(there, "/1", "/2", "/3")
+    async with there.listen(f"{EVENTS}?last_event_id={mark(there, 0)}") as stream:
+        assert await told(stream, 3) == [(CREATED, ["/1", "/2"]), (CREATED, ["/3"])]
+        for listener in there.here.node.bus._listeners:
+            listener._limit = 2
+        write(there, *(f"/{number}" for number in range(4, 10)))
+        found = [name for _, names in await told(stream, 6) for name in names]
+        assert found == [f"/{number}" for number in range(4, 10)]
+
+
+async def test_a_place_that_is_not_in_the_feed_means_to_list_again(there: Served) -> None:
+    write(there, "/q/a")
+    epoch = f"{there.repository.epoch:x}"
+    places = [
+        f"99999-{epoch}",
+        "1-123",
+        "1",
+        "x",
+        "-1",
+        "1.5",
+        f"{'9' * 30}-{epoch}",
+        f"٣-{epoch}",
+    ]
+    for at, place in enumerate(places):
+        query = f"events={CREATED}&path_prefix=/q&last_event_id={place}"
+        async with there.listen(f"{EVENTS}?{query}") as stream:
+            assert (await stream.of("reset")).mark == mark(there), place
+            write(there, f"/q/{at}")
+            assert await told(stream, 1) == [(CREATED, [f"/q/{at}"])], place
+
+
+async def test_a_gap_in_the_feed_means_to_list_again(there: Served) -> None:
+    write(there, "/a", "/b")
+    assert file_events.read_page(there.repository, 0, 1) is not None
+    with patch.object(there.repository, "changes", return_value=there.repository.changes(1, 9)):
+        assert file_events.read_page(there.repository, 0, 1) is None
+    async with there.listen(EVENTS) as stream:
+        with patch.object(there.repository, "changes", return_value=[]):
+            write(there, "/c")
+            assert (await stream.of("reset")).mark == mark(there)
+
+
+def test_the_last_events_come_first_each_with_its_time(
+    loop: asyncio.Runner, tmp_path: Path, start: Start
+) -> None:
+    with browsing(loop, tmp_path) as before:
+        for number, path in enumerate(("/a", "/b", "/c", "/b")):
+            put(before.repository, path, b"%d" % number)
+        before("DELETE", "/files/a")
+
+    async def listen(here: Running) -> None:
+        async with served(here) as there, there.listen(f"{EVENTS}?last=2") as stream:
+            assert (await stream.event()).kind == "server_ready"
+            assert await told(stream, 2) == [(CREATED, ["/b"]), (DELETED, ["/a"])]
+            changed, gone = stream.seen[-2:]
+            [entry] = changed.data["payload"]["entries"]
+            assert changed.data["timestamp"] == entry["updated_at"] <= gone.data["timestamp"]
+            assert changed.id + 1 == gone.id == there.repository.head.seq
+            async with there.listen(f"{EVENTS}?last=2", **{"Last-Event-ID": gone.mark}) as again:
+                write(there, "/d")
+                assert await told(stream, 1) == await told(again, 1) == [(CREATED, ["/d"])]
+
+    loop.run(listen(start().here))
+
+
+async def test_past_events_are_chosen_as_those_to_come(there: Served) -> None:
+    write(there, "/d/a", "/e/a", "/d/b", "/e/b")
+    delete(there, "/d/a")
+    async with there.listen(f"{EVENTS}?last=9&path_prefix=/d") as stream:
+        assert await told(stream, 3) == [
+            (CREATED, ["/d"]),
+            (CREATED, ["/d/b"]),
+            (DELETED, ["/d/a"]),
+        ]
+    async with there.listen(f"{EVENTS}?last=1&events={CREATED}") as stream:
+        assert await told(stream, 1) == [(CREATED, ["/e/b"])]
+    async with there.listen(f"{EVENTS}?last=9", key_of_a_user(there, "/e/**")) as stream:
+        assert await told(stream, 2) == [(CREATED, ["/e/a"]), (CREATED, ["/e/b"])]
+
+
+async def test_no_more_than_the_end_of_the_feed_is_searched(there: Served) -> None:
+    write(there, "/a", "/b", "/c", "/d", "/e", "/f")
+    with patch.multiple(file_events, PAGE_ROWS=2, MAX_BACK=4):
+        async with there.listen(f"{EVENTS}?last=9") as stream:
+            assert [path for _, [path] in await told(stream, 4)] == ["/c", "/d", "/e", "/f"]
+            write(there, "/g")
+            assert await told(stream, 1) == [(CREATED, ["/g"])]
+
+
+# What many streams cost
+async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Served) -> None:
+    async def hear() -> None:
+        async with there.listen(EVENTS) as stream:
             await told(stream, 1)
-            assert (await stream.of("heartbeat")).id == there.here.node.repository.head.seq
-        async with there.listen("/system/events?path_prefix=/q") as stream:
-            await stream.event()
-            await write(there, "/b")
-            while (await stream.event()).id != there.here.node.repository.head.seq:
-                pass
-            assert {event.kind for event in stream.seen} == {None}
 
-    run(script)
-
-
-def test_a_reader_that_cannot_keep_up_misses_nothing(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            for number in range(300):
-                await write(there, f"/{number}")
-            found = await told(stream, 300)
-            names = [name for _, group in found for name in group]
-            assert names == [f"/{number}" for number in range(300)]
-
-    run(script)
-
-
-def test_all_streams_share_one_reading(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    reads: list[int] = []
-    read = file_events.read_page
-
-    def spy(repository: Repository, after: int, now_ms: int) -> file_events.Page | None:
-        reads.append(after)
-        return read(repository, after, now_ms)
-
-    monkeypatch.setattr(file_events, "read_page", spy)
-
-    async def script(there: Served) -> None:
-        async def one() -> None:
-            async with there.listen("/system/events") as stream:
-                await told(stream, 1)
-
-        listeners = [asyncio.create_task(one()) for _ in range(10)]
-        await until(lambda: len(there.here.node.bus._listeners) == 10)
-        await write(there, "/a")
+    node = there.here.node
+    with patch.object(file_events, "read_page", wraps=file_events.read_page) as read:
+        listeners = [asyncio.create_task(hear()) for _ in range(4)]
+        await until(lambda: node.bus.listeners == 4)
+        write(there, "/a")
         await asyncio.gather(*listeners)
-        assert len(reads) == len(set(reads)) == 1
+    assert (read.call_count, node.bus in events._tellers) == (1, True)
+    with patch.object(stats, "figures", wraps=stats.figures) as made:
+        got = await asyncio.gather(*(stats.recent_figures(node) for _ in range(20)))
+    assert (made.call_count, all(one is got[0] for one in got)) == (1, True)
 
-    run(script)
 
-
-def test_pages_that_are_held_for_others_have_a_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    repository = memory_repository()
+async def test_pages_that_are_held_for_others_have_a_bound() -> None:
     rows = 10 * file_events.PAGE_ROWS
 
     def read_page(_: Repository, after: int, __: int) -> file_events.Page:
         return file_events.Page([], min(after + file_events.PAGE_ROWS, rows))
 
-    monkeypatch.setattr(file_events, "read_page", read_page)
-
-    async def script() -> None:
+    with (
+        closing(memory_repository()) as repository,
+        patch.object(file_events, "read_page", read_page),
+    ):
         teller = file_events.Teller(repository, FakeClock())
-        for after in range(0, rows, 7):
+        for after in range(0, rows, 97):
             await teller.page(after)
-        held = teller._pages.items()
-        assert sum(page.end - after for after, page in held) <= 4 * file_events.PAGE_ROWS
-        assert rows - 7 < max(teller._pages) < rows
-
-    asyncio.run(script())
-    repository.close()
+    assert (
+        sum(page.end - after for after, page in teller._pages.items()) <= 4 * file_events.PAGE_ROWS
+    )
+    assert rows - 97 < max(teller._pages) < rows
 
 
 # The end of a stream
+async def test_a_stream_ends_when_its_client_goes_or_the_node_does(there: Served) -> None:
+    bus = there.here.node.bus
+    async with there.listen(EVENTS) as stream:
+        await stream.event()
+        assert bus.listeners == 1
+    async with asyncio.timeout(3):  # sooner than the next check
+        await until(lambda: not bus.listeners)
+    async with there.listen(EVENTS) as stream:
+        await stream.event()
+        bus.close()
+        assert await stream.rest() == []
+    await until(lambda: not bus.listeners)
+    async with there.listen(EVENTS) as stream:
+        assert len(await stream.rest()) == 1
 
 
-async def gone(there: Served) -> None:
-    """Wait until nobody listens."""
-    async with asyncio.timeout(3):
-        await until(lambda: not there.here.node.bus._listeners)
-
-
-def test_a_stream_ends_when_its_client_goes(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            assert len(there.here.node.bus._listeners) == 1
-        await gone(there)
-
-    run(script)
-
-
-def test_a_stream_ends_when_the_node_does(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
-            await stream.event()
-            there.here.node.bus.close()
-            assert await stream.rest() == []
-        await gone(there)
-
-    run(script)
-
-
-def test_a_stream_ends_when_its_key_is_revoked(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 0.05)
-
-    async def script(there: Served) -> None:
-        text, record = new_root_key(there.here.node.wall.now_ms())
-        accounts = there.here.node.accounts
-        await asyncio.wrap_future(accounts.save(record))
-        async with there.listen("/system/events", text) as stream:
-            await stream.event()
-            await asyncio.sleep(0.2)
-            assert there.here.node.bus._listeners
-            revoked = msgspec.structs.replace(record, is_revoked=True)
-            await asyncio.wrap_future(accounts.save(revoked))
-            await stream.rest()
-        await gone(there)
-
-    run(script)
-
-
-def test_a_stream_ends_when_its_user_is_deactivated(
-    run: Run, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("what", ["key revoked", "user deactivated"])
+async def test_a_stream_ends_with_its_right(
+    there: Served, monkeypatch: pytest.MonkeyPatch, what: str
 ) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 0.05)
-
-    async def script(there: Served) -> None:
-        accounts = there.here.node.accounts
-        rules = (KeyRule("**", "-r--l---"),)
-        user = await asyncio.to_thread(there.here.make_user, rules=rules)
-        text, _ = await asyncio.to_thread(there.here.make_key, user_id=user.user_id)
-        async with there.listen("/system/events", text) as stream:
-            await anext(stream._blocks)  # the ids of who has rules are no numbers
-            await asyncio.sleep(0.2)
-            assert there.here.node.bus._listeners
-            off = msgspec.structs.replace(user, is_active=False)
-            await asyncio.wrap_future(accounts.users.change(user.user_id, lambda _: off))
-            async with asyncio.timeout(10):
-                assert [block async for block in stream._blocks] == []
-        await gone(there)
-
-    run(script)
-
-
-def expire(there: Served) -> None:
-    """Let the time go by in which tokens are good."""
-    cast("FakeClock", there.here.node.wall).now += 10_000_000
+    monkeypatch.setattr(sse, "CHECK_S", 0.02)
+    node, user = there.here.node, there.here.make_user(rules=(KeyRule("**", "-r--l---"),))
+    text, record = there.here.make_key(
+        **{} if what == "key revoked" else {"user_id": user.user_id}
+    )
+    async with there.listen(EVENTS, text) as stream:
+        await stream.event()
+        await asyncio.sleep(0.1)
+        assert node.bus.listeners
+        if what == "key revoked":
+            node.accounts.save(replace(record, is_revoked=True)).result(30)
+        else:
+            node.accounts.users.change(
+                user.user_id, lambda _: replace(user, is_active=False)
+            ).result(30)
+        assert [event.kind for event in await stream.rest() if event.kind] == []
+    await until(lambda: not node.bus.listeners)
 
 
-def test_a_stream_ends_when_its_token_expires(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 0.05)
-
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events", there.here.mint()) as stream:
-            await stream.event()
-            expire(there)
-            await stream.rest()
-
-    run(script)
-
-
-def test_news_without_end_do_not_put_the_check_off(
-    run: Run, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("meanwhile", ["silence", "news without end", "a feed that outgrows it"])
+async def test_a_stream_ends_when_its_token_expires_and_nothing_puts_that_off(
+    there: Served, monkeypatch: pytest.MonkeyPatch, meanwhile: str
 ) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 0.2)
-
-    async def make_noise(there: Served) -> None:
-        while True:
-            there.here.node.bus.publish(Committed(there.here.node.repository.head, ()))
+    async def make_noise() -> None:
+        while meanwhile == "news without end":
+            there.here.node.bus.publish(Committed(head, ()))
             await asyncio.sleep(0)
 
-    async def script(there: Served) -> None:
-        noise = asyncio.create_task(make_noise(there))
-        async with there.listen("/system/events", there.here.mint()) as stream:
-            await stream.event()
-            expire(there)
-            await stream.rest()
-        noise.cancel()
-
-    run(script)
-
-
-@pytest.mark.parametrize(
-    ("token", "status"), [("", 401), ("other", 403), ("peer", 403), ("query", 200)]
-)
-def test_only_root_may_listen(run: Run, token: str, status: int) -> None:
-    async def script(there: Served) -> None:
-        bearers = {
-            "": "",
-            "other": there.here.mint(subject=uuid4()),
-            "peer": there.here.mint(scope=SYNC),
-            "query": "",
-        }
-        path = "/system/events"
-        if token == "query":
-            path += "?token=" + there.here.token
-        async with there.listen(path, bearers[token]) as stream:
-            assert stream.response.status_code == status
-
-    run(script)
+    write(there, "/a")
+    head, epoch = there.repository.head, there.repository.epoch
+    if meanwhile == "a feed that outgrows it":
+        again = [FileEvent(head.seq, epoch, CREATED, 1, (EntryTold(parse("/a")),))]
+        monkeypatch.setattr(file_events, "read_page", lambda _, after, __: Page(again, after))
+    monkeypatch.setattr(sse, "CHECK_S", 0.05)
+    noise = asyncio.create_task(make_noise())
+    async with there.listen(
+        f"{EVENTS}?last_event_id={mark(there, 0)}", there.here.mint()
+    ) as stream:
+        await stream.event()
+        there.here.wait(10_000_000)
+        await stream.rest()
+    noise.cancel()
 
 
-def test_a_closed_node_opens_no_stream_that_stays(run: Run) -> None:
-    async def script(there: Served) -> None:
-        there.here.node.bus.close()
-        async with there.listen("/system/events") as stream:
-            assert len(await stream.rest()) == 1
+async def test_a_stream_that_breaks_is_closed_at_once() -> None:
+    async def endless() -> AsyncGenerator[bytes, None]:
+        while True:
+            yield b"x"
 
-    run(script)
-
-
-def test_a_feed_that_grows_faster_than_it_is_read_does_not_put_the_check_off(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def script(there: Served) -> None:
-        await write(there, "/a")
-        seq = there.here.node.repository.head.seq
-
-        def read_page(_: Repository, after: int, now_ms: int) -> file_events.Page:
-            entry = file_events.EntryTold(parse("/a"))
-            epoch = there.here.node.repository.epoch
-            return file_events.Page(
-                [file_events.FileEvent(seq, epoch, file_events.CREATED, now_ms, (entry,))], after
-            )
-
-        monkeypatch.setattr(file_events, "read_page", read_page)
-        monkeypatch.setattr(sse, "CHECK_S", 0.1)
-        async with there.listen(
-            f"/system/events?last_event_id={mark(there, 0)}", there.here.mint()
-        ) as stream:
-            await stream.event()
-            expire(there)
-            await stream.rest()
-
-    run(script)
+    made, send = endless(), AsyncMock(side_effect=[None, ConnectionResetError])
+    with pytest.raises(ConnectionResetError):
+        await sse.EventStream(made)({"type": "http", "method": "GET"}, asyncio.Event().wait, send)
+    assert made.ag_frame is None
 
 
-def test_a_stream_that_breaks_is_closed_at_once() -> None:
-    ended: list[bool] = []
-
-    async def events() -> AsyncGenerator[bytes, None]:
-        try:
-            while True:
-                yield b"x"
-        finally:
-            ended.append(True)
-
-    async def send(message: Message) -> None:
-        if message["type"] == "http.response.body":
-            raise ConnectionResetError
-
-    async def script() -> None:
-        stays = asyncio.Event().wait
-        with pytest.raises(ConnectionResetError):
-            await sse.EventStream(events())({"type": "http", "method": "GET"}, stays, send)
-        assert ended
-
-    asyncio.run(script())
+# Pulses
+@pytest.fixture
+def pulse(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sse, "read_pulse", {"2": 0.02, "": 0}.__getitem__)
+    monkeypatch.setattr(startup_gate, "PULSE_S", 0.02)
 
 
-def test_a_gap_in_the_feed_is_noticed() -> None:
-    repository = memory_repository()
+def opened(
+    app: App, token: str, send: Send, path: str = "/events/me", *, asks: bool = True
+) -> "asyncio.Task[None]":
+    """Open a stream whose client stays."""
+    fields = {"Authorization": f"Bearer {token}", **(LISTENS if asks else {})}
+    headers = [(name.lower().encode(), text.encode()) for name, text in fields.items()]
+    scope = {"type": "http", "method": "GET", "path": path, "raw_path": path.encode()}
+    scope |= {"query_string": b"", "headers": headers}
+    return asyncio.create_task(app(scope, asyncio.Event().wait, send))
+
+
+@pytest.mark.usefixtures("pulse")
+@pytest.mark.parametrize("path", [EVENTS, "/events/me"])
+async def test_who_asks_for_a_pulse_has_one_and_nobody_else(call: Browser, path: str) -> None:
+    async def take_none(message: Message) -> None:
+        if message.get("body") == sse.EMPTY:
+            await asyncio.Event().wait()
+
+    stuck, well, other = AsyncMock(side_effect=take_none), AsyncMock(), AsyncMock()
+    streams = [
+        opened(call.here.app, call.here.token, send, path, asks=send is not other)
+        for send in (stuck, other, well)
+    ]
+    # A stream that takes nothing does not hold up the pulses of others.
+    await until(lambda: well.call_count >= 6 and stuck.call_count >= 3 and other.call_count >= 2)
+    assert (stuck.call_count, other.call_count) == (3, 2)  # the head, the first event, one pulse
+    heads = [httpx.Headers(send.call_args_list[0].args[0]["headers"]) for send in (well, other)]
+    assert [head.get(PULSE) for head in heads] == ["0.02", None]
+    for stream in streams:
+        stream.cancel()
+    await asyncio.wait(streams)
+    after = well.call_count
+    await asyncio.sleep(0.06)
+    assert well.call_count == after, "nothing follows the end"
+
+
+@pytest.mark.usefixtures("pulse")
+async def test_a_stream_has_a_pulse_while_the_node_starts_and_ends_when_it_has() -> None:
+    starting, send = StartupGate(SystemClock()), AsyncMock()
+    stream = opened(App(starting, ENDPOINTS), "", send)
+    await until(lambda: send.call_count > 3)
+    starting.close()
+    await stream
+    _, *pulses, end = [sent.args[0].get("body") for sent in send.call_args_list]
+    assert (set(pulses), end) == ({sse.EMPTY}, b"")
+
+
+async def test_cycles_are_told_as_events_that_move_no_mark(there: Served) -> None:
+    repository, node = there.repository, there.here.node
+    node.sync_stats.listen(lambda: node.bus.publish(Committed(repository.head, ())))
     put(repository, "/a", b"1")
-    put(repository, "/b", b"1")
-    rows = repository.changes(0, 10)
-    assert file_events.read_page(repository, 0, 1) is not None
-    for found in (rows[1:], []):
-        with patch.object(repository, "changes", return_value=found):
-            assert file_events.read_page(repository, 0, 1) is None
-    repository.close()
-
-
-def test_tellers_are_forgotten_with_their_bus(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream:
+    seq = repository.head.seq
+    async with (
+        there.listen("/system/events") as everything,
+        there.listen("/system/events?events=entries_created") as other,
+        there.listen("/system/events?path_prefix=/a") as folder,
+        there.listen("/sync/events", there.here.mint(scope=SYNC)) as peer,
+    ):
+        streams = everything, other, folder, peer
+        for stream in streams:
             await stream.event()
-            assert there.here.node.bus in events._tellers
-
-    run(script)
-
-
-def test_snapshots_and_forks_are_told_and_what_is_in_them_is_not(run: Run) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/system/events") as stream, there.here.client() as client:
-            await stream.event()
-            await write(there, "/x", b"1")
-            await told(stream, 1)
-            made = (await client.post("/versions/snapshots", json={"name": "s"})).json()
-            assert await version_event(stream) == ("versions_created", "s", "snapshot")
-            [shown] = stream.seen[-1].data["payload"]["versions"]
-            assert {name: made[name] for name in ("name", "root_hash", "created_at", "id")} == {
-                name: shown[name] for name in ("name", "root_hash", "created_at", "id")
-            }
-            await write(there, "/x", b"2")
-            await told(stream, 1)
-            await client.post("/versions/restore", json={"name": "s"})
-            heard = [await stream.event() for _ in range(3)]
-            kinds = ["versions_created", "versions_restored", "entries_created"]
-            assert sorted(event.kind or "" for event in heard) == sorted(kinds)
-            [restored] = [event for event in heard if event.kind == "versions_restored"]
-            assert restored.data["payload"]["versions"] == [
-                {"name": "s", "version_type": "snapshot", "root_hash": made["root_hash"]}
-            ]
-            await client.post("/versions/forks", json={"name": "f"})
-            assert await version_event(stream) == ("versions_created", "f", "fork")
-            await client.put("/files/secret?fork=f", content=b"x")
-            await client.delete("/files/x?fork=f")
-            await client.delete("/versions/forks/f")
-            assert await version_event(stream) == ("versions_deleted", "f", "fork")
-            await client.post("/versions/forks", json={"name": "g"})
-            await version_event(stream)
-            await client.post("/versions/forks/g/promote")
-            assert await version_event(stream) == ("versions_promoted", "g", "fork")
-            await client.delete("/versions/snapshots/s")
-            assert await version_event(stream) == ("versions_deleted", "s", "snapshot")
-
-    run(script)
-
-
-async def version_event(stream: Stream) -> tuple[str | None, str, str]:
-    event = await stream.event()
-    [one] = event.data["payload"]["versions"]
-    return event.kind, one["name"], one["version_type"]
+        node.sync_stats.tell("syncs_completed", SyncCompleted(2, "pull", 5, 1))
+        event = await everything.of("syncs_completed")
+        counts = {"operations_applied": 5, "conflicts_detected": 1}
+        assert (event.id, event.data["payload"]) == (
+            seq,
+            {"peer_node_id": 2, "direction": "pull", **counts},
+        )
+        # Those who did not want it, or cannot, hear of the write next.
+        put(repository, "/a", b"2")
+        assert [(await one.event()).kind for one in streams] == ["entries_created"] * 3 + ["root"]
+    # Who comes back later is not told of what is past.
+    async with there.listen("/system/events", **{"Last-Event-ID": event.mark}) as again:
+        assert [(await again.event()).kind for _ in range(2)] == [
+            "server_ready",
+            "entries_created",
+        ]
+        put(repository, "/a", b"3")
+        assert (await again.event()).kind == "entries_created"

@@ -1,43 +1,35 @@
 """Diff and events for keys with rules: what they may read, and nothing that counts the rest."""
 
-import asyncio
 import json
-from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
 from aeorsync.api.file_events import CONFLICT, EntryTold, FileEvent
 from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.paths import parse
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.api.conftest import Browser, running
-from tests.api.streams import Served, Stream, served
+from tests.api.blob_calls import names
+from tests.api.conftest import Browser
+from tests.api.streams import Served, Stream
+from tests.support.repositories import put, put_many
 
-Script = Callable[[Served], Awaitable[None]]
-Run = Callable[[Script], None]
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Run:
-    """Runs a script against a node of its own."""
-
-    async def play(script: Script) -> None:
-        async with running(tmp_path) as here, served(here) as there:
-            await script(there)
-
-    return lambda script: asyncio.run(play(script))
+def key(call: Browser) -> str:
+    for path in ("/open/a", "/open/secret/b", "/other/c"):
+        put(call.repository, path, path.encode())
+    return call.here.make_key(rules=RULES)[0]
 
 
-def diff(call: Browser, key: str, **body: object) -> Any:
-    reply = call("POST", "/sync/diff", json=body, token=key)
-    assert reply.status_code == 200
-    return reply.json()
+def diff(call: Browser, key: str, since: Any = None, **body: object) -> Any:
+    body |= {"since_root_hash": since["root_hash"]} if since else {}
+    return call.json("POST", "/sync/diff", json=body, token=key)
 
 
 def told(reply: Any) -> dict[str, list[str]]:
@@ -45,207 +37,125 @@ def told(reply: Any) -> dict[str, list[str]]:
     return {kind: [one["path"] for one in found] for kind, found in changes.items() if found}
 
 
-def put(call: Browser, *paths: str) -> None:
-    for path in paths:
-        assert call("PUT", f"/files{path}", content=path.encode()).status_code == 201
-
-
-# Diff
-
-
-def test_a_diff_tells_of_readable_paths_whatever_is_asked(call: Browser) -> None:
-    put(call, "/open/a", "/open/secret/b", "/other/c")
-    key, _ = call.here.make_key(rules=RULES)
+def test_a_diff_tells_of_readable_paths_whatever_is_asked(call: Browser, key: str) -> None:
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
-        assert told(reply) == {"files_added": ["/open/a"]}
-        chunks = reply["changes"]["files_added"][0]["chunk_hashes"]
-        assert reply["chunk_hashes_needed"] == chunks
+        assert told(reply) == {"files_added": ["/open/a"]}, asked
+        assert reply["chunk_hashes_needed"] == names(b"/open/a")
     assert told(diff(call, key, paths=["/other/**"])) == {}
+    assert (
+        call.status("POST", "/sync/diff", json={}, token=key, headers={"Accept": FRAMES_TYPE})
+        == 403
+    )
 
 
-def test_changes_and_deletions_of_what_is_hidden_are_not_told(call: Browser) -> None:
-    put(call, "/open/a", "/open/secret/b", "/other/c")
-    key, _ = call.here.make_key(rules=RULES)
+def test_changes_and_deletions_of_what_is_hidden_are_not_told(call: Browser, key: str) -> None:
     first = diff(call, key)
     call("DELETE", "/files/open/secret?recursive=true")
     call("DELETE", "/files/other/c")
-    put(call, "/other/d")
-    second = diff(call, key, since_root_hash=first["root_hash"])
-    assert told(second) == {}
-    assert not second["full"]
+    put(call.repository, "/other/d", b"d")
+    second = diff(call, key, first)
+    assert (told(second), second["full"]) == ({}, False)
     assert second["root_hash"] != first["root_hash"]
     call("DELETE", "/files/open/a")
-    third = diff(call, key, since_root_hash=second["root_hash"])
+    third = diff(call, key, second)
     assert told(third) == {"files_deleted": ["/open/a"]}
-    assert diff(call, key, since_root_hash=third["root_hash"])["root_hash"] == third["root_hash"]
+    assert diff(call, key, third)["root_hash"] == third["root_hash"]
 
 
-def test_a_token_tells_nothing_and_a_root_is_none(call: Browser) -> None:
-    put(call, "/open/a", "/other/c")
-    key, _ = call.here.make_key(rules=RULES)
-    head = call.here.node.repository.head
-    token = diff(call, key)["root_hash"]
-    assert head.root.hex() not in token
-    assert bytes.fromhex(token).find(b"aeorsync page") < 0
-    reply = diff(call, key, since_root_hash=head.root.hex())
-    assert reply["full"]
-    assert told(reply) == {"files_added": ["/open/a"]}
-
-
-def test_a_token_is_good_under_the_rules_it_was_given_under(call: Browser) -> None:
-    put(call, "/open/a", "/other/c")
+@pytest.mark.usefixtures("key")
+def test_a_token_tells_nothing_and_is_good_under_the_rules_it_was_given_under(
+    call: Browser,
+) -> None:
     key, record = call.here.make_key(rules=RULES)
-    token = diff(call, key)["root_hash"]
+    first, root = diff(call, key), call.repository.head.root.hex()
+    assert root not in first["root_hash"]
+    assert b"aeorsync page" not in bytes.fromhex(first["root_hash"])
+    reply = diff(call, key, since_root_hash=root)
+    assert (reply["full"], told(reply)) == (True, {"files_added": ["/open/a"]})
     wider = (*RULES, KeyRule("/other/**", "-r--l---"))
     call.here.make_key(key_id=record.key_id, key_hash=record.key_hash, rules=wider)
-    reply = diff(call, key, since_root_hash=token)
-    assert reply["full"]
-    assert told(reply) == {"files_added": ["/open/a", "/other/c"]}
+    reply = diff(call, key, first)
+    assert (reply["full"], told(reply)) == (True, {"files_added": ["/open/a", "/other/c"]})
 
 
-def test_no_page_is_empty_because_of_what_is_hidden(call: Browser) -> None:
-    put(call, *(f"/a{number}" for number in range(30)), "/open/a", "/open/b")
-    key, _ = call.here.make_key(rules=RULES)
-    with patch.object(feed, "MAX_SCAN", 5):
-        reply = diff(call, key)
-        assert told(reply) == {"files_added": ["/open/a", "/open/b"]}
-        assert not reply["more"]
-        put(call, *(f"/b{number}" for number in range(30)), "/open/c")
-        reply = diff(call, key, since_root_hash=reply["root_hash"])
-        assert told(reply) == {"files_added": ["/open/c"]}
-        assert not reply["more"]
+def test_no_page_is_empty_because_of_what_is_hidden(call: Browser, key: str) -> None:
+    reply = None
+    for new, wanted in (("b", ["/open/a", "/open/b"]), ("c", ["/open/c"])):
+        put_many(call.repository, [*(f"/{new}{number}" for number in range(30)), f"/open/{new}"])
+        with patch.object(feed, "MAX_SCAN", 5):
+            reply = diff(call, key, reply)
+        assert (told(reply), reply["more"]) == ({"files_added": wanted}, False)
 
 
-def test_frames_are_refused_to_whom_rules_bind(call: Browser) -> None:
-    key, _ = call.here.make_key(rules=RULES)
-    reply = call("POST", "/sync/diff", json={}, token=key, headers={"Accept": FRAMES_TYPE})
-    assert reply.status_code == 403
-
-
+@pytest.mark.usefixtures("key")
 def test_roots_of_snapshots_go_by_other_names_that_work(call: Browser) -> None:
-    put(call, "/open/a", "/other/c")
-    call("POST", "/versions/snapshots", json={"name": "one"})
+    own = call.json("POST", "/versions/snapshots", json={"name": "one"})["root_hash"]
     call("PUT", "/files/open/a", content=b"later")
     key, _ = call.here.make_key(rules=(*RULES, KeyRule("/", "----l---")))
-    [own] = call("GET", "/versions/snapshots").json()["items"]
-    [seen] = call("GET", "/versions/snapshots", token=key).json()["items"]
-    assert own["root_hash"] != seen["root_hash"]
-    name = seen["root_hash"]
-    assert call("GET", f"/files/open/a?version={name}", token=key).content == b"/open/a"
-    assert call("GET", f"/files/other/c?version={name}", token=key).status_code == 404
-    assert call("GET", f"/files/open/a?version={own['root_hash']}", token=key).status_code == 404
-    rows = call("GET", "/versions/history/open/a", token=key).json()["history"]
-    assert call.here.node.repository.head.root.hex() not in str(rows)
-    assert len(rows) == 2
+    [seen] = [
+        one["root_hash"] for one in call.json("GET", "/versions/snapshots", token=key)["items"]
+    ]
+    assert call.read(f"/open/a?version={seen}", token=key) == b"/open/a"
+    assert call.read(f"/other/c?version={seen}", token=key) is None
+    assert call.read(f"/open/a?version={own}", token=key) is None
+    rows = call.json("GET", "/versions/history/open/a", token=key)["history"]
+    assert (len(rows), call.repository.head.root.hex() in str(rows)) == (2, False)
 
 
 # Events
-
-
-async def write(there: Served, *paths: str) -> None:
-    async with there.here.client() as client:
-        await asyncio.gather(*(client.put(f"/files{path}", content=b"1") for path in paths))
-
-
-async def make_key(there: Served, **fields: Any) -> tuple[str, Any]:
-    return await asyncio.to_thread(lambda: there.here.make_key(**fields))
-
-
 async def next_paths(stream: Stream) -> list[str]:
     event = await stream.of("entries_created")
     return [entry["path"] for entry in event.data["payload"]["entries"]]
 
 
-def test_an_event_has_no_hidden_sibling(run: Run) -> None:
-    async def script(there: Served) -> None:
-        key, _ = await make_key(there, rules=RULES)
-        await write(there, "/open/secret/first")
-        async with there.listen("/system/events", key) as stream:
-            assert (await stream.event()).kind == "server_ready"
-            await write(there, "/open/secret/x", "/other/y", "/open/z", "/open/secret/w")
-            assert await next_paths(stream) == ["/open/z"]
-            await write(there, "/other/y2")
-            await write(there, "/open/z2")
-            assert await next_paths(stream) == ["/open/z2"]
-
-    run(script)
+async def test_an_event_has_no_hidden_sibling(there: Served, key: str) -> None:
+    async with there.listen("/system/events", key) as stream:
+        assert (await stream.event()).kind == "server_ready"
+        put_many(there.repository, ["/open/secret/x", "/other/y", "/open/z", "/open/secret/w"])
+        assert await next_paths(stream) == ["/open/z"]
+        put(there.repository, "/other/y2", b"1")
+        there.here.make_key(is_revoked=True)  # what is said of other keys ends no stream
+        put(there.repository, "/open/z2", b"1")
+        assert await next_paths(stream) == ["/open/z2"]
 
 
-def test_ids_are_sealed_and_a_stream_goes_on_from_them(run: Run) -> None:
-    async def script(there: Served) -> None:
-        key, _ = await make_key(there, rules=RULES)
-        async with there.listen("/system/events", key) as stream:
-            mark = (await stream.event()).mark
-        assert "-" not in mark
-        await write(there, "/open/a", "/other/b")
-        async with there.listen(f"/system/events?last_event_id={mark}", key) as stream:
-            assert "/open/a" in await next_paths(stream)
-            assert stream.seen[-1].data["event_id"] == stream.seen[-1].mark
-        for foreign in ("0-1", f"{there.here.node.repository.head.seq}-1", "ab" * 48):
-            async with there.listen(f"/system/events?last_event_id={foreign}", key) as stream:
-                await stream.of("reset")
-
-    run(script)
+async def test_ids_are_sealed_and_a_stream_goes_on_from_them(there: Served, key: str) -> None:
+    async with there.listen("/system/events", key) as stream:
+        mark = (await stream.event()).mark
+    assert "-" not in mark
+    put_many(there.repository, ["/open/b", "/other/b"])
+    async with there.listen(f"/system/events?last_event_id={mark}", key) as stream:
+        assert await next_paths(stream) == ["/open/b"]
+        assert stream.seen[-1].data["event_id"] == stream.seen[-1].mark
+    for foreign in ("0-1", f"{there.repository.head.seq}-1", "ab" * 48):
+        async with there.listen(f"/system/events?last_event_id={foreign}", key) as stream:
+            await stream.of("reset")
 
 
-def test_what_is_about_no_path_is_for_root(run: Run) -> None:
-    async def script(there: Served) -> None:
-        key, _ = await make_key(there, rules=(KeyRule("**", "crudlify"),))
-        async with there.listen("/system/events", key) as stream:
-            await stream.event()
-            async with there.here.client() as client:
-                await client.post("/versions/snapshots", json={"name": "one"})
-            await write(there, "/a")
-            assert (await stream.event()).kind == "entries_created"
-
-    run(script)
+async def test_what_is_about_no_path_is_for_root(there: Served) -> None:
+    async with there.listen("/system/events", there.here.key(("**", "crudlify"))) as stream:
+        await stream.event()
+        await there.call("POST", "/versions/snapshots", json={"name": "one"})
+        put(there.repository, "/a", b"1")
+        assert (await stream.event()).kind == "entries_created"
 
 
-@pytest.mark.parametrize("change", [{"is_revoked": True}, {"rules": RULES[1:]}, {"expires_at": 1}])
-def test_a_stream_ends_as_soon_as_its_key_may_something_else(
-    run: Run, monkeypatch: pytest.MonkeyPatch, change: dict[str, Any]
+async def test_a_stream_ends_as_soon_as_its_key_may_something_else(
+    there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Not by the timer: by what the feed tells.
-    monkeypatch.setattr(sse, "CHECK_S", 60.0)
-
-    async def script(there: Served) -> None:
-        key, record = await make_key(there, rules=RULES)
+    monkeypatch.setattr(sse, "CHECK_S", 60.0)  # not by the timer: by what the feed tells
+    for change in ({"is_revoked": True}, {"rules": RULES[1:]}, {"expires_at": 1}):
+        key, record = there.here.make_key(rules=RULES)
         async with there.listen("/system/events", key) as stream:
             await stream.event()
-            kept = {"key_id": record.key_id, "key_hash": record.key_hash, "rules": RULES}
-            await make_key(there, **{**kept, **change})
-            async with asyncio.timeout(5):
-                await stream.rest()
-
-    run(script)
-
-
-def test_a_stream_outlives_what_is_said_of_other_keys(run: Run) -> None:
-    async def script(there: Served) -> None:
-        key, _ = await make_key(there, rules=RULES)
-        async with there.listen("/system/events", key) as stream:
-            await stream.event()
-            await make_key(there, is_revoked=True)
-            await write(there, "/open/a")
-            assert await next_paths(stream) == ["/open/a"]
-
-    run(script)
+            there.here.node.accounts.save(replace(record, **change)).result(30)
+            await stream.rest()
 
 
 def test_a_file_is_in_no_conflict_with_a_folder_of_which_all_is_hidden() -> None:
     # Such a folder has no entry of its own, as those that AeorDB nodes make.
-    entries = (
-        EntryTold(parse("/open/a")),
-        EntryTold(parse("/open/b")),
-        EntryTold(parse("/open/c")),
-    )
-    inside = {
-        parse("/open/a"): (parse("/open/a/secret"),),
-        parse("/open/b"): (parse("/open/b/secret"), parse("/open/b/known")),
-    }
-    news = FileEvent(1, 1, CONFLICT, 0, entries, inside=inside)
+    inside = {"/a": ("/a/secret",), "/b": ("/b/secret", "/b/known")}
+    news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EntryTold, ("/a", "/b", "/c"))), inside=inside)
     told = news.chosen(lambda _: True, lambda path: "secret" not in path, "1", "")
-    assert told is not None
-    payload = json.loads(told)["payload"]
-    assert [entry["path"] for entry in payload["entries"]] == ["/open/b", "/open/c"]
+    assert [entry["path"] for entry in json.loads(told)["payload"]["entries"]] == ["/b", "/c"]

@@ -1,142 +1,162 @@
-"""Writing with keys that have rules: create, update, delete and move, each by its own flag."""
+"""Keys that have rules: create, update, delete, move, fetch and patch, each by its own flag."""
 
+import io
+import zipfile
 from collections.abc import Callable
 from uuid import uuid4
 
 import pytest
+from httpx import Response
 
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.conftest import Browser
+from tests.support.repositories import files, put_many
 
-KeyOf = Callable[..., str]
+OLD = b'{"a":1}'
 
 
 @pytest.fixture
-def key(call: Browser) -> KeyOf:
-    """Makes a key of a user with some (glob, flags)."""
-
-    def make(*rules: tuple[str, str]) -> str:
-        return call.here.make_key(user_id=uuid4(), rules=tuple(KeyRule(*rule) for rule in rules))[
-            0
-        ]
-
-    for path in ("/d/old", "/d/sub/x", "/secret"):
-        assert call("PUT", f"/files{path}", content=b"root's").status_code == 201
-    return make
+def call(call: Browser) -> Browser:
+    put_many(call.repository, ["/d/old", "/d/sub/x", "/secret"], OLD)
+    return call
 
 
-def status(call: Browser, token: str, method: str, url: str, **fields: object) -> int:
-    return call(method, url, token=token, **fields).status_code
+def key(call: Browser, *rules: tuple[str, str]) -> str:
+    """The key of a user with some (glob, flags)."""
+    return call.here.make_key(user_id=uuid4(), rules=tuple(KeyRule(*rule) for rule in rules))[0]
 
 
-def content(call: Browser, path: str) -> bytes | None:
-    reply = call("GET", f"/files{path}")
-    return reply.content if reply.status_code == 200 else None
+def move(call: Browser, token: str, path: str, to: str) -> int:
+    return call.status("PATCH", f"/files{path}", json={"to": to}, token=token)
 
 
-def test_who_may_only_create_replaces_nothing(call: Browser, key: KeyOf) -> None:
-    mine = key(("/d/**", "c-------"))
-    assert status(call, mine, "PUT", "/files/d/new", content=b"1") == 201
-    assert status(call, mine, "PUT", "/files/d/new", content=b"2") == 404
-    assert status(call, mine, "PUT", "/files/d/old", content=b"2") == 404
-    assert status(call, mine, "PUT", "/links/d/old", json={"target": "x"}) == 404
-    assert status(call, mine, "GET", "/files/d/new") == 404
-    assert content(call, "/d/new") == b"1"
-    assert content(call, "/d/old") == b"root's"
+def mkdir(call: Browser, token: str | None, path: str) -> Response:
+    return call("POST", "/files/mkdir", json={"path": path}, token=token)
 
 
-def test_who_may_only_update_creates_nothing(call: Browser, key: KeyOf) -> None:
-    mine = key(("/d/**", "--u-----"))
-    assert status(call, mine, "PUT", "/files/d/old", content=b"2") == 201
-    assert status(call, mine, "PUT", "/files/d/new", content=b"2") == 404
-    assert status(call, mine, "DELETE", "/files/d/old") == 404
-    assert status(call, mine, "PATCH", "/files/d/old", json={"to": "/d/moved"}) == 404
-    assert content(call, "/d/old") == b"2"
-    assert content(call, "/d/new") is None
+@pytest.mark.parametrize("size", [1, 3_000_000])
+def test_who_may_only_create_replaces_nothing(call: Browser, size: int) -> None:
+    mine, data = key(call, ("/d/**", "c-------")), b"2" * size
+    for path, status in (("new", 201), ("new", 404), ("old", 404)):
+        assert call.status("PUT", f"/files/d/{path}", content=data, token=mine) == status
+    assert call.status("PUT", "/links/d/old", json={"target": "x"}, token=mine) == 404
+    assert call.read("/d/new", token=mine) is None
+    assert (call.read("/d/new"), call.read("/d/old")) == (data, OLD)
 
 
-def test_a_large_body_is_refused_alike(call: Browser, key: KeyOf) -> None:
-    mine = key(("/d/**", "c-------"))
-    assert status(call, mine, "PUT", "/files/d/old", content=b"2" * 3_000_000) == 404
-    assert status(call, mine, "PUT", "/files/d/new", content=b"2" * 3_000_000) == 201
-    assert content(call, "/d/old") == b"root's"
+def test_who_may_only_update_creates_nothing(call: Browser) -> None:
+    mine = key(call, ("/d/**", "--u-----"))
+    assert call.status("PUT", "/files/d/old", content=b"2", token=mine) == 201
+    assert call.status("PUT", "/files/d/new", content=b"2", token=mine) == 404
+    assert call.status("DELETE", "/files/d/old", token=mine) == 404
+    assert move(call, mine, "/d/old", "/d/new") == 404
+    assert (call.read("/d/old"), call.read("/d/new")) == (b"2", None)
 
 
-def test_nobody_comes_to_read_by_moving(call: Browser, key: KeyOf) -> None:
-    mine = key(("/d/**", "--ud----"), ("/mine/**", "crudl---"))
+def test_nobody_comes_to_read_by_moving(call: Browser) -> None:
+    mine = key(call, ("/d/**", "--ud----"), ("/mine/**", "crudl---"))
     for source in ("/d/old", "/d/sub/x"):
-        assert (
-            status(call, mine, "PATCH", f"/files{source}", json={"to": "/mine/got"})
-            == status(call, mine, "GET", "/files/mine/got")
-            == 404
-        )
-    dark = key(("/d/**", "--u-----"), ("/drop/**", "c-------"))
-    assert status(call, dark, "PATCH", "/files/d/old", json={"to": "/drop/old"}) == 200
+        assert (move(call, mine, source, "/mine/got"), call.read("/mine/got")) == (404, None)
+    dark = key(call, ("/d/**", "--u-----"), ("/drop/**", "c-------"))
+    assert move(call, dark, "/d/old", "/drop/old") == 200
 
 
-def test_a_move_asks_at_both_ends(call: Browser, key: KeyOf) -> None:
-    for source, target, allowed in (
-        ("cr-dl---", "crudl---", False),
-        ("-ru-l---", "-rudl---", False),
-        ("-ru-l---", "cr------", True),
+def test_a_move_asks_at_both_ends(call: Browser) -> None:
+    for source, target, status in (
+        ("cr-dl---", "crudl---", 404),
+        ("-ru-l---", "-rudl---", 404),
+        ("-ru-l---", "cr------", 200),
     ):
-        mine = key(("/d/**", source), ("/to/**", target))
-        got = status(call, mine, "PATCH", "/files/d/old", json={"to": "/to/old"})
-        assert got == (200 if allowed else 404)
+        mine = key(call, ("/d/**", source), ("/to/**", target))
+        assert move(call, mine, "/d/old", "/to/old") == status, (source, target)
 
 
-def test_a_hidden_file_in_the_way_has_no_name(call: Browser, key: KeyOf) -> None:
-    mine = key(("/secret/**", "crudl---"))
+def test_a_hidden_file_in_the_way_has_no_name(call: Browser) -> None:
+    mine = key(call, ("/secret/**", "crudl---"))
     reply = call("PUT", "/files/secret/x", content=b"1", token=mine)
-    assert reply.status_code == 404
-    assert reply.json()["error"] == "not found: /secret/x"
-    assert status(call, mine, "POST", "/files/mkdir", json={"path": "/secret/x/y"}) == 404
-    assert content(call, "/secret") == b"root's"
+    assert (reply.status_code, reply.json()["error"]) == (404, "not found: /secret/x")
+    assert (mkdir(call, mine, "/secret/x/y").status_code, call.read("/secret")) == (404, OLD)
 
 
-def test_a_key_may_make_the_folders_above_what_it_writes(call: Browser, key: KeyOf) -> None:
-    mine = key(("/far/away/**", "crudl---"))
-    assert status(call, mine, "PUT", "/files/far/away/x", content=b"1") == 201
-    assert status(call, mine, "GET", "/files/far/away/x") == 200
-    assert status(call, mine, "POST", "/files/mkdir", json={"path": "/far/other"}) == 404
-
-
-def test_a_folder_that_one_may_only_enter_is_there_for_who_would_make_it(
-    call: Browser, key: KeyOf
+def test_a_key_may_make_and_enter_the_folders_above_what_it_writes_and_no_others(
+    call: Browser,
 ) -> None:
-    mine = key(("/d/sub/**", "crudl---"))
+    mine = key(call, ("/far/away/**", "crudl---"), ("/d/sub/**", "crudl---"))
+    assert call.status("PUT", "/files/far/away/x", content=b"1", token=mine) == 201
+    assert call.read("/far/away/x", token=mine) == b"1"
     for path in ("/d", "/d/sub"):
-        reply = call("POST", "/files/mkdir", json={"path": path}, token=mine)
+        reply = mkdir(call, mine, path)
         assert (reply.status_code, reply.json()["created"]) == (201, False)
-    call("POST", "/files/mkdir", json={"path": "/e"})
-    assert status(call, mine, "POST", "/files/mkdir", json={"path": "/e"}) == 404
+    mkdir(call, None, "/e")
+    assert [mkdir(call, mine, path).status_code for path in ("/e", "/far/other")] == [404, 404]
 
 
-def test_a_folder_goes_with_what_one_may_and_leaves_what_is_hidden(
-    call: Browser, key: KeyOf
-) -> None:
-    mine = key(("/d/sub/x", "--------"), ("/{d,e}{,/**}", "crudl---"))
-    assert status(call, mine, "PATCH", "/files/d", json={"to": "/e"}) == 200
-    assert content(call, "/e/old") == b"root's"
-    assert content(call, "/d/sub/x") == b"root's"
-    assert content(call, "/e/sub/x") is None
-    assert status(call, mine, "GET", "/files/d") == 404
+def test_a_folder_goes_with_what_one_may_and_leaves_what_is_hidden(call: Browser) -> None:
+    mine = key(call, ("/d/sub/x", "--------"), ("/{d,e}{,/**}", "crudl---"))
+    assert move(call, mine, "/d", "/e") == 200
+    assert list(files(call.repository)) == ["/d/sub/x", "/e/old", "/secret"]
+    assert (call.read("/e/old"), call.read("/d", token=mine)) == (OLD, None)
 
 
-def test_a_copy_takes_what_one_may_read_only(call: Browser, key: KeyOf) -> None:
-    mine = key(("/d/sub/x", "--------"), ("/d{,/**}", "-r--l---"), ("/to/**", "crudl---"))
+def test_a_copy_takes_what_one_may_read_only(call: Browser) -> None:
+    mine = key(call, ("/d/sub/x", "--------"), ("/d{,/**}", "-r--l---"), ("/to/**", "crudl---"))
     body = {"paths": ["/d", "/secret"], "destination": "/to"}
     reply = call("POST", "/files/copy", json=body, token=mine).json()
     assert reply["copied"] == ["/to/d", "/to/d/old", "/to/d/sub"]
-    assert reply["errors"] == ["/secret: not found"]
-    assert content(call, "/to/d/sub/x") is None
+    assert (reply["errors"], call.read("/to/d/sub/x")) == (["/secret: not found"], None)
 
 
-@pytest.mark.usefixtures("key")
 def test_all_layers_have_to_allow_a_write(call: Browser) -> None:
     wide, narrow = (KeyRule("**", "crudl---"),), (KeyRule("/d/**", "-r--l---"),)
-    for fields in ({"rules": wide, "bounds": (narrow,)}, {"rules": narrow, "bounds": (wide,)}):
-        mine, _ = call.here.make_key(**fields)
-        assert status(call, mine, "GET", "/files/d/old") == 200
-        assert status(call, mine, "PUT", "/files/d/old", content=b"2") == 404
-        assert status(call, mine, "GET", "/files/secret") == 404
+    for rules, bound in ((wide, narrow), (narrow, wide)):
+        mine, _ = call.here.make_key(rules=rules, bounds=(bound,))
+        assert call.status("PUT", "/files/d/old", content=b"2", token=mine) == 404
+        assert (call.read("/d/old", token=mine), call.read("/secret", token=mine)) == (OLD, None)
+
+
+# Paths in bodies
+def refusals(ask: Callable[[str], Response], *paths: str) -> set[tuple[int, str]]:
+    """What is told of some paths, but for their names."""
+    return {((reply := ask(path)).status_code, reply.text.replace(path, "X")) for path in paths}
+
+
+def test_what_is_hidden_is_fetched_and_packed_like_what_is_missing(call: Browser) -> None:
+    def fetch(path: str) -> Response:
+        return call("POST", "/files/fetch", json={"paths": [path]}, token=mine)
+
+    def download(path: str) -> Response:
+        return call("POST", "/files/download", json={"paths": [path]}, token=mine)
+
+    put_many(call.repository, ["/desk/a", "/other/a"])
+    call("PUT", "/links/d/l", json={"target": "/secret"})
+    hidden, shown = ("/d/sub{,/**}", "--------"), ("/d/**", "-r--l---")
+    mine = call.here.key(hidden, shown, ("/desk/**", "cru-----"), ("/drop/**", "c-------"))
+    assert fetch("/d/old").json()["/d/old"]["content"] == OLD.decode()
+    archive = zipfile.ZipFile(io.BytesIO(download("/").content))
+    assert sorted(archive.namelist()) == ["d/", "d/l", "d/old", "desk/", "desk/a"]
+    for ask in (fetch, download):
+        [(status, _)] = refusals(ask, "/secret", "/other/a", "/d/sub/x", "/none")
+        assert status == 404
+    for reply in (fetch("/d/l"), download("/other"), download("/d/sub")):
+        assert reply.status_code == 404
+
+
+def test_a_patch_needs_the_right_to_read_and_to_change_what_it_changes(call: Browser) -> None:
+    def merge(path: str) -> Response:
+        fields = {"content-type": "application/merge-patch+json"}
+        return call("PATCH", f"/files{path}", content=b'{"b":2}', headers=fields, token=mine)
+
+    for flags, old, new in (
+        ("c-u-----", 404, 201),
+        ("-r--l---", 404, 404),
+        ("c-------", 404, 201),
+        ("cru-----", 200, 201),
+    ):
+        mine = call.here.key(("/d/**", flags))
+        assert call.read("/d/old") == OLD
+        reply = merge("/d/old")
+        assert (reply.status_code, merge(f"/d/{flags}").status_code) == (old, new), flags
+        assert old == 200 or "hash" not in reply.text
+    assert call.json("GET", "/files/d/c-------") == {"b": 2}
+    [(status, _)] = refusals(merge, "/secret", "/none")
+    assert (status, call.read("/secret")) == (404, OLD)

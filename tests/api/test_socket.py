@@ -1,71 +1,38 @@
 """What only a real connection shows: streams, bodies cut off, answers broken off."""
 
 import asyncio
-import contextlib
 import os
 import resource
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import httpx
 import pytest
-import uvicorn
 from blake3 import blake3
 
 from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MAX_BODY, MIB
-from tests.api.conftest import Running, running
-
-Talk = Callable[["Server"], Awaitable[None]]
-
-
-class Server:
-    """A node on a socket."""
-
-    def __init__(self, here: Running, port: int) -> None:
-        self.here = here
-        self.port = port
-        self.token = here.token
-
-    def client(self) -> httpx.AsyncClient:
-        headers = {"Authorization": f"Bearer {self.token}"}
-        return httpx.AsyncClient(base_url=f"http://127.0.0.1:{self.port}", headers=headers)
-
-    async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        return await asyncio.open_connection("127.0.0.1", self.port)
-
-    def head(self, method: str, path: str, *fields: str) -> bytes:
-        lines = [f"{method} {path} HTTP/1.1", "Host: node", f"Authorization: Bearer {self.token}"]
-        return "\r\n".join([*lines, *fields, "", ""]).encode()
+from tests.api.conftest import Browser
+from tests.api.streams import NO_TRUST, Served, served, until
 
 
-@contextlib.asynccontextmanager
-async def serving(folder: Path) -> AsyncIterator[Server]:
-    async with running(folder) as here:
-        config = uvicorn.Config(
-            here.app, port=0, http=BoundedProtocol, ws="none", lifespan="off", log_config=None
-        )
-        server = uvicorn.Server(config)
-        server.install_signal_handlers = lambda: None  # type: ignore[attr-defined]
-        config.load()
-        server.lifespan = config.lifespan_class(config)
-        await server.startup()
-        ticking = asyncio.create_task(server.main_loop())
-        try:
-            yield Server(here, server.servers[0].sockets[0].getsockname()[1])
-        finally:
-            server.should_exit = True
-            await ticking
-            await server.shutdown()
+@pytest.fixture
+def there(call: Browser) -> Iterator[Served]:
+    """A node that speaks HTTP as the real one does."""
+    context = served(call.here, http=BoundedProtocol, ws="none")
+    yield call.run(context.__aenter__())
+    call.run(context.__aexit__(None, None, None))
 
 
-def talk(folder: Path, conversation: Talk) -> None:
-    async def whole() -> None:
-        async with serving(folder) as server:
-            await conversation(server)
+async def connect(there: Served) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    return await asyncio.open_connection("127.0.0.1", httpx.URL(there.url).port)
 
-    asyncio.run(whole())
+
+def head(there: Served, request: str, *fields: str) -> bytes:
+    lines = [f"{request} HTTP/1.1", "Host: node", f"Authorization: Bearer {there.here.token}"]
+    return "\r\n".join([*lines, *fields, "", ""]).encode()
 
 
 async def read_answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:
@@ -76,147 +43,94 @@ async def read_answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_a_large_file_streams_in_and_out_in_bounded_memory(tmp_path: Path) -> None:
-    block = os.urandom(MIB)
-    count = 160
+async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: Served) -> None:
+    block, count, whole, back = os.urandom(MIB), 160, blake3(), blake3()
 
-    async def conversation(server: Server) -> None:
-        whole = blake3()
+    async def blocks() -> AsyncIterator[bytes]:
+        for at in range(count):
+            piece = at.to_bytes(8) + block[8:]
+            whole.update(piece)
+            yield piece
 
-        async def blocks() -> AsyncIterator[bytes]:
-            for at in range(count):
-                piece = at.to_bytes(8) + block[8:]
-                whole.update(piece)
-                yield piece
-
-        async with server.client() as client:
-            await client.put("/files/warm", content=block * 8)
-            before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-            reply = await client.put(
-                "/files/big", content=blocks(), headers={"Content-Length": str(count * MIB)}
-            )
-            assert reply.status_code == 201
-            assert reply.json()["content_hash"] == whole.hexdigest()
-            back, size = blake3(), 0
-            async with client.stream("GET", "/files/big") as answer:
-                assert answer.headers["content-length"] == str(count * MIB)
-                async for piece in answer.aiter_bytes():
-                    back.update(piece)
-                    size += len(piece)
-            assert (size, back.hexdigest()) == (count * MIB, whole.hexdigest())
-            grown = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before
-            assert grown < 80 * 1024  # KiB
-
-    talk(tmp_path, conversation)
+    bearer = {"Authorization": f"Bearer {there.here.token}"}
+    async with httpx.AsyncClient(
+        base_url=there.url, headers=bearer, verify=NO_TRUST, timeout=60
+    ) as client:
+        await client.put("/files/warm", content=block * 8)
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        length = {"Content-Length": str(count * MIB)}
+        reply = await client.put("/files/big", content=blocks(), headers=length)
+        assert (reply.status_code, reply.json()["content_hash"]) == (201, whole.hexdigest())
+        async with client.stream("GET", "/files/big") as answer:
+            assert answer.headers["content-length"] == str(count * MIB)
+            async for piece in answer.aiter_bytes():
+                back.update(piece)
+    assert back.digest() == whole.digest()
+    assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 80 * 1024  # KiB
 
 
-def test_a_body_cut_off_leaves_nothing(tmp_path: Path) -> None:
-    async def conversation(server: Server) -> None:
-        for sent in (b"", b"abc", os.urandom(6 * MIB)):
-            _, writer = await server.connect()
-            length = f"Content-Length: {len(sent) + 1}"
-            writer.write(server.head("PUT", "/files/d/a", length) + sent)
-            await writer.drain()
-            await asyncio.sleep(0.05)
-            writer.close()
-            await writer.wait_closed()
-        async with server.client() as client:
-            for _ in range(20):
-                assert (await client.get("/files/d/a")).status_code == 404
-                await asyncio.sleep(0.005)
-            assert (await client.get("/files")).json()["total"] == 0
-
-    talk(tmp_path, conversation)
-
-
-def test_who_asks_before_sending_is_told_to_go_on(tmp_path: Path) -> None:
-    async def conversation(server: Server) -> None:
-        reader, writer = await server.connect()
-        fields = ("Content-Length: 5", "Expect: 100-continue")
-        writer.write(server.head("PUT", "/files/a", *fields))
-        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 100 ")
-        writer.write(b"hello")
-        status, _ = await read_answer(reader)
-        assert status == 201
+async def test_a_body_cut_off_leaves_nothing(there: Served) -> None:
+    state = there.server.server_state
+    for sent in (b"", b"abc", os.urandom(6 * MIB)):
+        _, writer = await connect(there)
+        writer.write(head(there, "PUT /files/d/a", f"Content-Length: {len(sent) + 1}") + sent)
+        await writer.drain()
+        await until(lambda: state.tasks)
         writer.close()
-
-    talk(tmp_path, conversation)
-
-
-def test_who_asks_before_sending_too_much_is_told_not_to(tmp_path: Path) -> None:
-    async def conversation(server: Server) -> None:
-        reader, writer = await server.connect()
-        fields = (f"Content-Length: {MAX_BODY + 1}", "Expect: 100-continue")
-        writer.write(server.head("PUT", "/files/a", *fields))
-        status, body = await read_answer(reader)
-        assert (status, b"PAYLOAD_TOO_LARGE" in body) == (413, True)
-        assert await reader.read() == b""  # closed
-        writer.close()
-
-    talk(tmp_path, conversation)
+        await until(lambda: not state.tasks)
+    assert (await there.call("GET", "/files")).json()["total"] == 0
 
 
-def test_a_connection_goes_on_after_a_refusal(tmp_path: Path) -> None:
-    async def conversation(server: Server) -> None:
-        reader, writer = await server.connect()
-        for path, expected in (("/files/a", 201), ("/files/x/../a", 400), ("/files/b", 201)):
-            writer.write(server.head("PUT", path, "Content-Length: 3") + b"abc")
-            assert (await read_answer(reader))[0] == expected
-        writer.write(server.head("GET", "//files//b"))
-        assert await read_answer(reader) == (200, b"abc")
-        writer.close()
+async def test_who_asks_before_sending_is_told_to_go_on_unless_it_is_too_much(
+    there: Served,
+) -> None:
+    reader, writer = await connect(there)
+    writer.write(head(there, "PUT /files/a", "Content-Length: 5", "Expect: 100-continue"))
+    assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 100 ")
+    writer.write(b"hello")
+    assert (await read_answer(reader))[0] == 201
+    too_much = f"Content-Length: {MAX_BODY + 1}"
+    writer.write(head(there, "PUT /files/a", too_much, "Expect: 100-continue"))
+    status, body = await read_answer(reader)
+    assert (status, b"PAYLOAD_TOO_LARGE" in body) == (413, True)
+    assert await reader.read() == b""  # closed
+    writer.close()
 
-    talk(tmp_path, conversation)
+
+async def test_a_connection_goes_on_after_a_refusal_and_after_head(there: Served) -> None:
+    reader, writer = await connect(there)
+    for path, expected in (("/files/a", 201), ("/files/x/../a", 400), ("/files/b", 201)):
+        writer.write(head(there, f"PUT {path}", "Content-Length: 3") + b"abc")
+        assert (await read_answer(reader))[0] == expected
+    for path in ("/files/a", "/files/no", "/nothing", "/files"):
+        writer.write(head(there, f"HEAD {path}"))
+        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 "), path
+    writer.write(head(there, "GET //files//b"))
+    assert await read_answer(reader) == (200, b"abc")
+    writer.close()
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_a_damaged_file_breaks_the_connection_off(tmp_path: Path) -> None:
+async def test_a_damaged_file_breaks_the_connection_off(there: Served, tmp_path: Path) -> None:
     data = os.urandom(6 * MIB)
+    await there.call("PUT", "/files/a", content=data)
+    with next((tmp_path / "packs").glob("*.pack")).open("r+b") as file:
+        file.seek(5 * MIB)
+        file.write(b"damage")
+    reader, writer = await connect(there)
+    writer.write(head(there, "GET /files/a"))
+    assert f"content-length: {len(data)}".encode() in await reader.readuntil(b"\r\n\r\n")
+    received = await reader.read(-1)
+    assert len(received) < len(data)
+    assert data.startswith(received)
+    writer.close()
 
-    async def conversation(server: Server) -> None:
-        async with server.client() as client:
-            await client.put("/files/a", content=data)
-        pack = next((tmp_path / "packs").glob("*.pack"))
-        with pack.open("r+b") as file:
-            file.seek(5 * MIB)
-            file.write(b"damage")
-        reader, writer = await server.connect()
-        writer.write(server.head("GET", "/files/a"))
-        head = await reader.readuntil(b"\r\n\r\n")
-        assert f"content-length: {len(data)}".encode() in head
-        received = await reader.read(-1)
-        assert len(received) < len(data)
-        assert data.startswith(received)
+
+async def test_who_goes_silent_in_a_body_is_told_that_it_took_too_long(there: Served) -> None:
+    for request in ("PUT /files/a", "POST /files/mkdir"):
+        with patch.object(http1, "BODY_SECONDS", 0.05):
+            reader, writer = await connect(there)
+            writer.write(head(there, request, "Content-Length: 100") + b"{")
+            status, body = await read_answer(reader)
+        assert (status, b"REQUEST_TIMEOUT" in body) == (408, True), request
         writer.close()
-
-    talk(tmp_path, conversation)
-
-
-def test_head_sends_no_body(tmp_path: Path) -> None:
-    async def conversation(server: Server) -> None:
-        reader, writer = await server.connect()
-        writer.write(server.head("PUT", "/files/a", "Content-Length: 3") + b"abc")
-        await read_answer(reader)
-        for path in ("/files/a", "/files/no", "/nothing", "/files"):
-            writer.write(server.head("HEAD", path))
-            await reader.readuntil(b"\r\n\r\n")
-        writer.write(server.head("GET", "/files/a"))
-        assert await read_answer(reader) == (200, b"abc")
-        writer.close()
-
-    talk(tmp_path, conversation)
-
-
-@pytest.mark.parametrize(("method", "path"), [("PUT", "/files/a"), ("POST", "/files/mkdir")])
-def test_who_goes_silent_in_a_body_is_told_that_it_took_too_long(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, method: str, path: str
-) -> None:
-    async def conversation(server: Server) -> None:
-        reader, writer = await server.connect()
-        writer.write(server.head(method, path, "Content-Length: 100") + b"{")
-        status, body = await read_answer(reader)
-        assert (status, b"REQUEST_TIMEOUT" in body) == (408, True)
-        writer.close()
-
-    monkeypatch.setattr(http1, "BODY_SECONDS", 0.05)
-    talk(tmp_path, conversation)

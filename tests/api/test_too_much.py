@@ -3,6 +3,7 @@
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, cast
+from unittest.mock import patch
 
 import httpx
 import msgspec
@@ -11,6 +12,7 @@ import pytest
 from aeorsync.api import commits
 from aeorsync.api.files import fetch
 from aeorsync.api.files.fetch import FetchRequest
+from aeorsync.api.state import caller_limits
 from aeorsync.api.state.caller_limits import FEW, WalkLimit
 from aeorsync.core.globs import Glob
 from aeorsync.errors import TooLargeError
@@ -20,6 +22,7 @@ from aeorsync.wire.sync import FRAMES_TYPE
 from tests.api.conftest import Browser
 
 READS = {"**": "-r--l---"}
+FILES = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * FEW)]
 
 
 def starred(letter: str) -> list[dict[str, str]]:
@@ -46,17 +49,19 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     return taken
 
 
-@pytest.mark.parametrize("query", ["", "?after="])
+def never(*_: object) -> None:
+    pytest.fail("that is the work which is to be spared")
+
+
 def test_a_key_with_slow_rules_takes_turns_for_what_others_list_at_once(
-    call: Browser, turns: list[bytes], query: str
+    call: Browser, turns: list[bytes]
 ) -> None:
-    files = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * FEW)]
-    call("POST", "/blobs/commit", json={"files": files})
+    call.json("POST", "/blobs/commit", json={"files": FILES})
     plain, slow = (key_with(call, rules).json()["key"] for rules in ([READS], starred("b")))
-    told = call("GET", f"/files/d/{query}", token=plain).json()
-    assert (len(told["items"]), len(turns)) == (2 * FEW, 0)
-    assert call("GET", f"/files/d/{query}", token=slow).json() == told
-    assert len(turns) == 1
+    for before, url in enumerate(("/files/d/", "/files/d/?after=")):
+        told = call.json("GET", url, token=plain)
+        assert (len(told["items"]), len(turns)) == (2 * FEW, before)
+        assert (call.json("GET", url, token=slow), len(turns)) == (told, before + 1)
 
 
 def test_keys_that_are_made_from_a_key_share_its_turns(call: Browser, turns: list[bytes]) -> None:
@@ -76,11 +81,24 @@ def test_slow_rules_cannot_be_piled_up_by_making_one_key_with_another(call: Brow
     assert key_with(call, [{"/d/**": "-r--l---"}], first).status_code == 201
 
 
-def never(*_: object) -> None:
-    pytest.fail("that is the work which is to be spared")
+def test_others_do_not_wait_with_their_writes_while_slow_rules_are_matched(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    key = key_with(call, [*starred("b")[:20], {"**": "crudl---"}]).json()["key"]
+    threads, matches = set[str](), Glob.matches
+
+    def noted(glob: Glob, path: str) -> bool:
+        if path.startswith("/d/"):
+            threads.add(threading.current_thread().name)
+        return matches(glob, path)
+
+    monkeypatch.setattr(Glob, "matches", noted)
+    assert call("POST", "/blobs/commit", json={"files": FILES}, token=key).is_success
+    assert call("DELETE", "/files/d?recursive=true", token=key).is_success
+    assert threads == {"aeorsync"}
 
 
-def test_a_body_that_says_it_is_too_long_is_not_read(call: Browser) -> None:
+def test_a_body_that_says_it_is_too_long_is_not_read(common: Browser) -> None:
     read = []
 
     async def body() -> AsyncIterator[bytes]:
@@ -88,39 +106,39 @@ def test_a_body_that_says_it_is_too_long_is_not_read(call: Browser) -> None:
         yield b"{}"
 
     length = {"Content-Length": str(limits.MAX_FETCH_BODY + 1)}
-    assert call("POST", "/files/fetch", content=body(), headers=length).status_code == 413
+    assert common("POST", "/files/fetch", content=body(), headers=length).status_code == 413
     assert not read
 
 
 def test_a_commit_that_would_never_fit_into_memory_is_not_told_to_come_again(
-    call: Browser,
+    common: Browser,
 ) -> None:
-    body = b'{"files":[%b]}' % b",".join([b'{"path":"/a","chunks":[]}'] * 900_000)
-    assert call("POST", "/blobs/commit", content=body).status_code == 413
+    with patch.object(caller_limits, "MAX_PARSED", 100_000):
+        assert common.status("POST", "/blobs/commit", json={"files": FILES * 10}) == 413
 
 
 def test_the_changes_of_a_commit_are_counted_before_they_are_looked_at(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+    common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(commits, "_plan", never)
     monkeypatch.setattr(commits, "_decode", never)
     for count in (limits.MAX_COMMIT + 1, 70_000):
         body = {"files": [{"path": "/a"}] * count}
-        assert call("POST", "/blobs/commit", json=body).status_code == 413
+        assert common("POST", "/blobs/commit", json=body).status_code == 413
         frame = framing.encode(framing.Kind.HEADER, msgspec.msgpack.encode(body))
         framed = {"Content-Type": FRAMES_TYPE}
-        assert call("POST", "/blobs/commit", content=frame, headers=framed).status_code == 413
+        assert common("POST", "/blobs/commit", content=frame, headers=framed).status_code == 413
 
 
 @pytest.mark.parametrize("span", [{"mode": "lines", "start": 1}, {"mode": "json_pointer"}])
 def test_a_fetch_that_would_search_too_much_is_refused_before_a_byte_is_read(
-    call: Browser, monkeypatch: pytest.MonkeyPatch, span: dict[str, object]
+    common: Browser, monkeypatch: pytest.MonkeyPatch, span: dict[str, object]
 ) -> None:
-    call("PUT", "/files/a", content=b"[\n]" + b" " * limits.MIB)
-    call("GET", "/files/a")
+    common("PUT", "/files/a", content=b"[\n]" + b" " * limits.MIB)
+    common("GET", "/files/a")
     monkeypatch.setattr(Repository, "read", never)
     body = {"items": [{"path": "/a", "range": span, "max_bytes": 9}] * 256}
-    refused = call("POST", "/files/fetch", json=body)
+    refused = common("POST", "/files/fetch", json=body)
     assert (refused.status_code, "looked through" in refused.text) == (413, True)
 
 
@@ -136,32 +154,6 @@ def test_large_fetches_and_patches_take_turns_and_small_ones_do_not(
         assert len(turns) == taken
 
 
-@pytest.mark.parametrize("kind", ["snapshots", "forks"])
-def test_only_who_may_read_the_root_is_told_the_names_of_snapshots_and_forks(
-    call: Browser, kind: str
-) -> None:
-    call("POST", f"/versions/{kind}", json={"name": "before the layoffs"})
-    for rule, count in ((READS, 1), ({"/team/**": "crudl---"}, 0)):
-        key = key_with(call, [rule]).json()["key"]
-        assert len(call("GET", f"/versions/{kind}", token=key).json()["items"]) == count
-
-
-def test_a_history_calls_snapshots_by_their_ids_for_who_may_not_read_the_root(
-    call: Browser,
-) -> None:
-    call("PUT", "/files/team/plan", content=b"old")
-    call("POST", "/versions/snapshots", json={"name": "before the layoffs"})
-    call("PUT", "/files/team/plan", content=b"new")
-    for rule, is_told in ((READS, True), ({"/team/**": "crudl---"}, False)):
-        key = key_with(call, [rule]).json()["key"]
-        reply = call("GET", "/versions/history/team/plan", token=key)
-        assert ("layoffs" in reply.text) == is_told
-        called = reply.json()["history"][-1]["snapshot"]
-        assert call("GET", f"/files/team/plan?snapshot={called}", token=key).content == b"old"
-    guessed = call("GET", "/files/team/plan?snapshot=before the layoff", token=key)
-    assert (guessed.status_code, "layoffs" in guessed.text) == (404, False)
-
-
 def test_a_fetch_of_too_many_paths_is_refused_without_a_look_at_the_rest() -> None:
     def paths() -> Iterator[str]:
         yield from map(str, range(limits.MAX_FETCH_ITEMS + 1))
@@ -172,19 +164,21 @@ def test_a_fetch_of_too_many_paths_is_refused_without_a_look_at_the_rest() -> No
     assert len(fetch._items(FetchRequest(paths=["/a"] * 2 * limits.MAX_FETCH_ITEMS))) == 1
 
 
-def test_others_do_not_wait_with_their_writes_while_slow_rules_are_matched(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("rule", "is_told"), [(READS, True), ({"/team/**": "crudl---"}, False)])
+def test_only_who_may_read_the_root_is_told_the_names_of_snapshots_and_forks(
+    call: Browser, rule: dict[str, str], *, is_told: bool
 ) -> None:
-    key = key_with(call, [*starred("b")[:20], {"**": "crudl---"}]).json()["key"]
-    threads, matches = set[str](), Glob.matches
-
-    def noted(glob: Glob, path: str) -> bool:
-        if path.startswith("/d/"):
-            threads.add(threading.current_thread().name)
-        return matches(glob, path)
-
-    monkeypatch.setattr(Glob, "matches", noted)
-    files = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * FEW)]
-    assert call("POST", "/blobs/commit", json={"files": files}, token=key).is_success
-    assert call("DELETE", "/files/d?recursive=true", token=key).is_success
-    assert threads == {"aeorsync"}
+    key = key_with(call, [rule]).json()["key"]
+    call("PUT", "/files/team/plan", content=b"old")
+    for kind in ("snapshots", "forks"):
+        call("POST", f"/versions/{kind}", json={"name": "before the layoffs"})
+        assert len(call.json("GET", f"/versions/{kind}", token=key)["items"]) == is_told
+    call("PUT", "/files/team/plan", content=b"new")
+    # To others a history calls snapshots by their ids.
+    reply = call("GET", "/versions/history/team/plan", token=key)
+    assert ("layoffs" in reply.text) == is_told
+    called = reply.json()["history"][-1]["snapshot"]
+    assert call.read(f"/team/plan?snapshot={called}", token=key) == b"old"
+    guessed = call("GET", "/files/team/plan?snapshot=before the layoff", token=key)
+    assert guessed.status_code == 404
+    assert is_told or "layoffs" not in guessed.text

@@ -3,11 +3,12 @@
 import asyncio
 import contextlib
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
+from functools import partial
 from unittest.mock import patch
 
+import pytest
 import uvicorn
-import uvloop
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -15,21 +16,29 @@ from uvicorn.server import ServerState
 
 from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
+from tests.api.streams import until
 
 GET = b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n"
+LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+IN_ASYNCIO = pytest.mark.parametrize("loop", [None], indirect=True, ids=["asyncio"])
+"""For tests in Python's own event loop."""
 
 
 class Site:
-    """An application that remembers who called it, behind a socket."""
+    """An application that remembers who called it, or ``app`` in its place, behind a socket."""
 
-    def __init__(self) -> None:
+    def __init__(self, app: ASGIApp | None) -> None:
+        self.app = app
         self.seen: list[tuple[str, bytes | None]] = []
         self.names: list[bytes] = []
         self.may_answer = asyncio.Event()
         self.may_answer.set()
+        self.state = ServerState()
         self.port = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if self.app is not None:
+            return await self.app(scope, receive, send)
         body: bytes | None = None
         if scope["path"] != "/early":
             with contextlib.suppress(ClientDisconnect):
@@ -37,8 +46,18 @@ class Site:
         await self.may_answer.wait()
         self.seen.append((scope["path"], body))
         self.names = [name for name, _ in scope["headers"]]
-        status = 200 if body is not None else 499
-        await Response(b"done", status)(scope, receive, send)
+        return await Response(b"done", 200 if body is not None else 499)(scope, receive, send)
+
+    def answer_in(self, seconds: float) -> None:
+        self.may_answer.clear()
+        asyncio.get_running_loop().call_later(seconds, self.may_answer.set)
+
+    async def connect(
+        self, sent: bytes = b"", **more: int
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.port, **more)
+        writer.write(sent)
+        return reader, writer
 
     async def say(self, *pieces: bytes, after: int = 0) -> bytes:
         """All that comes back until the connection is closed.
@@ -48,7 +67,7 @@ class Site:
             after: So many answers are waited for before the last piece is sent.
         """
         pieces, last = (pieces[:-1], pieces[-1]) if after else (pieces, b"")
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
+        reader, writer = await self.connect()
         with contextlib.suppress(OSError):
             for piece in pieces:
                 writer.write(piece)
@@ -65,53 +84,36 @@ class Site:
         writer.close()
         return answer
 
+    async def hear(self, *pieces: bytes, after: int = 0) -> list[int]:
+        """The statuses of what `say` gets."""
+        return statuses(await self.say(*pieces, after=after))
+
+    async def free(self) -> None:
+        """Wait until no connection is open and no request under way."""
+        await until(lambda: not (self.state.connections or self.state.tasks))
+
 
 @contextlib.asynccontextmanager
 async def serving(app: ASGIApp | None = None) -> AsyncIterator[Site]:
-    site = Site()
-    config = uvicorn.Config(
-        app or site,
-        http=BoundedProtocol,
-        ws="none",
-        lifespan="off",
-        log_config=None,
-        access_log=False,
-    )
+    site = Site(app)
+    config = uvicorn.Config(site, ws="none", lifespan="off", log_config=None, access_log=False)
     config.load()
-    state = ServerState()
-
-    def connect() -> BoundedProtocol:
-        return BoundedProtocol(config=config, server_state=state, app_state={})
-
-    server = await asyncio.get_running_loop().create_server(connect, "127.0.0.1", 0)
-    async with server:
-        site.port = server.sockets[0].getsockname()[1]
-        yield site
-        async with asyncio.timeout(30):
-            while state.connections:  # noqa: ASYNC110 - uvicorn's own set tells nobody
-                await asyncio.sleep(0.01)
-
-
-def talk(
-    conversation: Callable[[Site], Awaitable[None]],
-    linger: float = 0.05,
-    app: ASGIApp | None = None,
-) -> None:
-    """Hold a conversation with the site, or with another application in its place."""
-
-    async def whole() -> None:
-        async with serving(app) as site:
-            await conversation(site)
-
-    with patch.object(http1, "LINGER_SECONDS", linger):
-        uvloop.run(whole())
+    connect = partial(BoundedProtocol, config=config, server_state=site.state, app_state={})
+    with patch.object(http1, "LINGER_SECONDS", 0.05):
+        async with await asyncio.get_running_loop().create_server(
+            connect, "127.0.0.1", 0
+        ) as server:
+            site.port = server.sockets[0].getsockname()[1]
+            yield site
+            await until(lambda: not site.state.connections)
 
 
 def statuses(answer: bytes) -> list[int]:
     return [int(part[:3]) for part in answer.split(b"HTTP/1.1 ")[1:]]
 
 
-def problem(answer: bytes) -> dict[str, str]:
-    told: dict[str, str] = json.loads(answer.partition(b"\r\n\r\n")[2])
+def refusal(answer: bytes) -> tuple[list[int], str]:
+    """The statuses of an answer, and the code in its JSON."""
+    told = json.loads(answer.partition(b"\r\n\r\n")[2])
     assert set(told) == {"error", "code"}
-    return told
+    return statuses(answer), told["code"]

@@ -4,6 +4,7 @@ import asyncio
 import ssl
 import stat
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -13,7 +14,6 @@ from aeorsync.errors import StartupError
 from aeorsync.remote.trust import trust_cluster
 from aeorsync.server.certificate import OwnCertificate
 from tests.support.clock import FakeClock
-from tests.support.loops import run
 
 DAY_MS = 86_400_000
 NOW = 1_800_000_000_000
@@ -50,74 +50,58 @@ def kept(tmp_path: Path) -> Kept:
     return Kept(tmp_path)
 
 
-def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: Kept) -> None:
-    async def main() -> None:
-        assert await kept.renewed()
-        assert stat.S_IMODE(kept.file.stat().st_mode) == 0o600
-        for days, is_due in ((0, False), (200, False), (220, True), (0, False)):
-            kept.clock.now += days * DAY_MS
-            assert await kept.renewed() is is_due
-        key = AUTHORITY.read(kept.file.read_bytes()).serial.key_made
-        assert key == NOW // 1000, "the key stays, so a revocation does"
-
-    run(main())
+async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: Kept) -> None:
+    assert await kept.renewed()
+    assert stat.S_IMODE(kept.file.stat().st_mode) == 0o600
+    for days, is_due in ((0, False), (200, False), (220, True), (0, False)):
+        kept.clock.now += days * DAY_MS
+        assert await kept.renewed() is is_due
+    key = AUTHORITY.read(kept.file.read_bytes()).serial.key_made
+    assert key == NOW // 1000, "the key stays, so a revocation does"
 
 
-def test_new_names_and_a_clock_that_was_set_need_another_certificate(kept: Kept) -> None:
-    async def main() -> None:
-        assert await kept.renewed()
-        kept.names = ["nas"]
-        assert not await kept.renewed()
-        kept.names = ["nas", "192.0.2.8", "not a name\n"]
-        assert await kept.renewed()
-        assert {"192.0.2.7", "192.0.2.8"} <= AUTHORITY.read(kept.file.read_bytes()).names
-        assert not await kept.renewed()
-        kept.clock.now -= 20 * DAY_MS  # clocks of clients may be behind as well
-        assert not await kept.renewed()
-        kept.clock.now -= 20 * DAY_MS
-        assert await kept.renewed()
-
-    run(main())
+async def test_new_names_and_a_clock_that_was_set_need_another_certificate(kept: Kept) -> None:
+    assert await kept.renewed()
+    kept.names = ["nas"]
+    assert not await kept.renewed()
+    kept.names = ["nas", "192.0.2.8", "not a name\n"]
+    assert await kept.renewed()
+    assert {"192.0.2.7", "192.0.2.8"} <= AUTHORITY.read(kept.file.read_bytes()).names
+    assert not await kept.renewed()
+    kept.clock.now -= 20 * DAY_MS  # clocks of clients may be behind as well
+    assert not await kept.renewed()
+    kept.clock.now -= 20 * DAY_MS
+    assert await kept.renewed()
 
 
-def test_after_a_start_the_certificate_is_the_same_unless_it_is_of_another_cluster(
+async def test_after_a_start_the_certificate_is_the_same_unless_it_is_of_another_cluster(
     kept: Kept,
 ) -> None:
-    async def main() -> None:
-        assert await kept.renewed()
-        before, kept.own = kept.serial, kept.begin()
+    assert await kept.renewed()
+    before, kept.own = kept.serial, kept.begin()
+    await kept.own.renew()
+    assert kept.serial == before
+    for other in (Authority(SigningKey(b"o" * 32)).certificate.encode(), b"", b"\0garbage"):
+        kept.file.write_bytes(other)
+        kept.own = kept.begin()
         await kept.own.renew()
-        assert kept.serial == before
-        for other in (Authority(SigningKey(b"o" * 32)).certificate.encode(), b"", b"\0garbage"):
-            kept.file.write_bytes(other)
-            kept.own = kept.begin()
-            await kept.own.renew()
-            assert AUTHORITY.read(kept.file.read_bytes()).serial.node_id == 42
-
-    run(main())
+        assert AUTHORITY.read(kept.file.read_bytes()).serial.node_id == 42
 
 
-def test_without_room_the_old_certificate_stays(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def full(*_: object, **__: object) -> None:
-        raise OSError(28, "No space left on device")
-
-    async def main() -> None:
-        assert await kept.renewed()
-        before = kept.file.read_bytes()
-        kept.clock.now += 300 * DAY_MS
-        with monkeypatch.context() as patch:
-            patch.setattr("aeorsync.server.certificate.write_once", full)
-            with pytest.raises(StartupError, match="No space left"):
-                await kept.own.renew()
-        assert kept.file.read_bytes() == before
-        assert await kept.renewed()
-
-    run(main())
+async def test_without_room_the_old_certificate_stays(kept: Kept) -> None:
+    assert await kept.renewed()
+    before, full = kept.file.read_bytes(), OSError(28, "No space left on device")
+    kept.clock.now += 300 * DAY_MS
+    with (
+        patch("aeorsync.server.certificate.write_once", side_effect=full),
+        pytest.raises(StartupError, match="No space left"),
+    ):
+        await kept.own.renew()
+    assert kept.file.read_bytes() == before
+    assert await kept.renewed()
 
 
-def test_connections_stay_open_while_the_certificate_is_renewed(kept: Kept) -> None:
+async def test_connections_stay_open_while_the_certificate_is_renewed(kept: Kept) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while line := await reader.readline():
             writer.write(line)
@@ -127,24 +111,21 @@ def test_connections_stay_open_while_the_certificate_is_renewed(kept: Kept) -> N
         writer.close()
         await writer.wait_closed()
 
-    async def main() -> None:
-        await kept.own.renew()
-        server = await asyncio.start_server(answer, "127.0.0.1", 0, ssl=kept.context)
-        port = server.sockets[0].getsockname()[1]
-        trust = trust_cluster(AUTHORITY.certificate)
-        async with server:
-            serials = set()
-            first = await asyncio.open_connection("127.0.0.1", port, ssl=trust)
-            for _ in range(3):
-                reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=trust)
-                serials.add(writer.get_extra_info("peercert")["serialNumber"])
-                kept.names.append(f"name-{len(serials)}")
-                assert await kept.renewed()
-                for to, back in ((writer, reader), (first[1], first[0])):
-                    to.write(b"still there\n")
-                    assert await back.readline() == b"still there\n"
-                await leave(writer)
-            assert len(serials) == 3
-            await leave(first[1])
-
-    run(main())
+    await kept.own.renew()
+    server = await asyncio.start_server(answer, "127.0.0.1", 0, ssl=kept.context)
+    port = server.sockets[0].getsockname()[1]
+    trust = trust_cluster(AUTHORITY.certificate)
+    async with server:
+        serials = set()
+        first = await asyncio.open_connection("127.0.0.1", port, ssl=trust)
+        for _ in range(3):
+            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=trust)
+            serials.add(writer.get_extra_info("peercert")["serialNumber"])
+            kept.names.append(f"name-{len(serials)}")
+            assert await kept.renewed()
+            for to, back in ((writer, reader), (first[1], first[0])):
+                to.write(b"still there\n")
+                assert await back.readline() == b"still there\n"
+            await leave(writer)
+        assert len(serials) == 3
+        await leave(first[1])

@@ -2,17 +2,30 @@
 
 import asyncio
 import contextlib
+import logging
+import random
 from unittest.mock import patch
 
 import pytest
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
+from aeorsync.api.state.caller_limits import Budget
+from aeorsync.runtime.long_body import EXTENSION
+from aeorsync.runtime.long_body import GATHERED as MOST
 from aeorsync.server import http1
+from aeorsync.server.http1 import LONG_BODY, RequestBody
 from aeorsync.wire import limits
-from tests.server.site import GET, Site, problem, statuses, talk
+from tests.api.streams import until
+from tests.server.site import GET, LAST, Site, refusal, statuses
 
 CHUNKED = b"PUT /body HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 CLOSE = b"Host: x\r\nConnection: close\r\n"
 LONG = b"X: " + b"a" * (limits.MAX_HEAD - 200) + b"\r\n"
+UPGRADE = b"Host: x\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"
+PUT = b"PUT / HTTP/1.1\r\nHost: x\r\n"
+HEAD = b"PUT /long HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n"
+# Heads
 HEADS = {
     "fields that just fit": (b"GET / HTTP/1.1\r\n" + CLOSE + b"X: a\r\n" * 198 + b"\r\n", 200),
     "a field too many": (b"GET / HTTP/1.1\r\n" + CLOSE + b"X: a\r\n" * 199 + b"\r\n", 431),
@@ -23,178 +36,264 @@ HEADS = {
     "field without end": (b"GET / HTTP/1.1\r\nX: " + b"a" * limits.MAX_HEAD, 431),
     "name without end": (b"GET / HTTP/1.1\r\n" + b"a" * limits.MAX_HEAD, 431),
 }
+READ_IN_TWO_WAYS = {
+    "no host": b"GET / HTTP/1.1\r\n\r\n",
+    "two hosts": b"GET / HTTP/1.1\r\nHost: x\r\nHost: x\r\n\r\n",
+    "two hosts, long ago": b"GET / HTTP/1.0\r\nHost: x\r\nHost: y\r\n\r\n",
+    "a list of hosts": b"GET / HTTP/1.1\r\nHost: x, y\r\n\r\n",
+    "a host with a path": b"GET / HTTP/1.1\r\nHost: x/y\r\n\r\n",
+    "a host with a user": b"GET / HTTP/1.1\r\nHost: a@x\r\n\r\n",
+    "two lengths": PUT + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\nab",
+    "a list of lengths": PUT + b"Content-Length: 1, 1\r\n\r\nab",
+    "a signed length": PUT + b"Content-Length: +1\r\n\r\na",
+    "length and chunks": PUT + b"Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+    "another coding": PUT + b"Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n",
+    "chunks, long ago": b"PUT / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+    "a name with a space": PUT + b"Content-Length : 1\r\n\r\na",
+    "a field in two lines": b"GET / HTTP/1.1\r\nHost: x\r\nA: b\r\n c\r\n\r\n",
+    "lines without CR": b"GET / HTTP/1.1\nHost: x\n\n",
+    "a bare CR": b"GET / HTTP/1.1\r\nHost: x\r\nA: b\rC: d\r\n\r\n",
+}
 
 
 @pytest.mark.parametrize("name", HEADS)
-@pytest.mark.parametrize("size", [1 << 20, 10_000])
-def test_a_head_is_bounded_however_it_comes(name: str, size: int) -> None:
+async def test_a_head_is_bounded_however_it_comes(site: Site, name: str) -> None:
     head, expected = HEADS[name]
-    pieces = [head[at : at + size] for at in range(0, len(head), size)]
-
-    async def conversation(site: Site) -> None:
-        answer = await site.say(*pieces)
-        assert statuses(answer) == [expected]
-        assert len(site.seen) == (expected == 200)
-        if expected == 431:
-            assert problem(answer)["code"] == "HEAD_TOO_LARGE"
-
-    talk(conversation)
+    for size in (len(head), 10_000):
+        answer = await site.say(*(head[at : at + size] for at in range(0, len(head), size)))
+        assert statuses(answer) == [expected], size
+        assert expected == 200 or refusal(answer)[1] == "HEAD_TOO_LARGE"
+    assert len(site.seen) == (2 if expected == 200 else 0)
 
 
-@pytest.mark.parametrize("trailers", [b"X: a\r\n" * 201, b"X: " + b"a" * limits.MAX_HEAD])
-def test_trailers_are_bounded_too(trailers: bytes) -> None:
-    async def conversation(site: Site) -> None:
-        answer = await site.say(CHUNKED + b"1\r\na\r\n0\r\n", trailers, b"\r\n\r\n")
-        assert statuses(answer) == [499]
-        assert site.seen == [("/body", None)]
-
-    talk(conversation)
+async def test_what_is_no_http_or_could_be_read_in_two_ways_is_refused_in_json(site: Site) -> None:
+    for name, sent in {"junk": b"junk\r\n\r\n", **READ_IN_TWO_WAYS}.items():
+        assert (refusal(await site.say(sent)), site.seen) == (([400], "INVALID_INPUT"), []), name
 
 
-def test_trailers_are_not_taken_for_fields() -> None:
-    async def conversation(site: Site) -> None:
-        await site.say(CHUNKED + b"1\r\na\r\n0\r\nIf-Match: *\r\n\r\n" + b"junk\r\n")
-        assert site.seen == [("/body", b"a")]
-        assert site.names == [b"host", b"transfer-encoding"]
-
-    talk(conversation)
-
-
-@pytest.mark.parametrize("count", [limits.MAX_WAITING + 1, limits.MAX_WAITING + 2, 5000])
-def test_only_so_many_requests_wait(count: int) -> None:
-    async def conversation(site: Site) -> None:
-        site.may_answer.clear()
-        asyncio.get_running_loop().call_later(0.1, site.may_answer.set)
-        sent = b"".join(GET % at for at in range(count))
-        answer = await site.say(sent, b"junk\r\n")
-        assert statuses(answer) == [200] * (limits.MAX_WAITING + 1)
-        assert [path for path, _ in site.seen] == [f"/{at}" for at in range(17)]
-
-    talk(conversation)
-
-
-def test_what_is_no_http_is_refused_in_json() -> None:
-    async def conversation(site: Site) -> None:
-        answer = await site.say(b"junk\r\n\r\n")
-        assert statuses(answer) == [400]
-        assert problem(answer)["code"] == "INVALID_INPUT"
-
-    talk(conversation)
-
-
-def test_who_is_being_answered_hears_the_answer_and_no_other() -> None:
-    async def conversation(site: Site) -> None:
-        site.may_answer.clear()
-        asyncio.get_running_loop().call_later(0.1, site.may_answer.set)
-        assert statuses(await site.say(GET % 1 + GET % 2 + b"junk\r\n")) == [200, 200]
-        assert site.seen == [("/1", b""), ("/2", b"")]
-
-    talk(conversation)
-
-
-def test_a_broken_body_is_told_to_its_handler() -> None:
-    async def conversation(site: Site) -> None:
-        assert statuses(await site.say(GET % 1 + CHUNKED + b"1\r\na\r\nzz\r\n")) == [200, 499]
-        assert site.seen == [("/1", b""), ("/body", None)]
-
-    talk(conversation)
-
-
-def test_a_body_that_breaks_after_the_answer_gets_no_second_one() -> None:
-    async def conversation(site: Site) -> None:
-        early = CHUNKED.replace(b"/body", b"/early")
-        assert statuses(await site.say(early, b"zz\r\n")) == [499]
-
-    talk(conversation)
+async def test_every_host_there_can_be_is_taken(site: Site) -> None:
+    for host in (
+        b"X.example:80",
+        b"[::1]:6830",
+        b"[fe80::1%25eth0]",
+        b"127.0.0.1:",
+        b"",
+        b"b\xfccher.de",
+    ):
+        assert await site.hear(LAST.replace(b"Host: x", b"Host: " + host)) == [200], host
 
 
 @pytest.mark.parametrize(
-    ("sent", "expected"),
-    [
-        (b"", []),
-        (b"\r\n", []),
-        (b"GET / HT", [408]),
-        (GET % 1 + b"GET / HT", [200, 408]),
-        (CHUNKED + b"1\r\na", [499]),
-        (CHUNKED.replace(b"/body", b"/early"), [499]),
-    ],
+    "body",
+    [b"Content-Length: 3\r\n\r\nabc", b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"],
+    ids=["length", "chunks"],
 )
-def test_who_goes_silent_is_let_go(sent: bytes, expected: list[int]) -> None:
-    async def conversation(site: Site) -> None:
-        assert statuses(await site.say(sent)) == expected
+async def test_an_offer_to_upgrade_is_ignored_and_the_body_read(site: Site, body: bytes) -> None:
+    sent = b"PUT /up HTTP/1.1\r\n" + UPGRADE + body + GET % 1
+    assert await site.hear(sent, b"junk\r\n", after=2) == [200, 200, 400]
+    for at in range(0, len(sent), 7):
+        await site.say(sent[:at], sent[at:] + b"junk\r\n")
+    assert set(site.seen) == {("/up", b"abc"), ("/1", b"")}
 
+
+@pytest.mark.parametrize("kind", [b"h2c", b"websocket"])
+async def test_an_upgrade_without_a_body_is_ignored(
+    site: Site, kind: bytes, caplog: pytest.LogCaptureFixture
+) -> None:
+    sent = b"GET /up HTTP/1.1\r\n" + UPGRADE.replace(b"h2c", kind) + b"Content-Length: 0\r\n\r\n"
+    with caplog.at_level(logging.INFO), patch.object(http1, "LINGER_SECONDS", 0.5):
+        assert await site.hear(sent + GET % 1, b"junk\r\n", after=2) == [200, 200, 400]
+    assert [path for path, _ in site.seen] == ["/up", "/1"]
+    assert not [record for record in caplog.records if record.name == "uvicorn.error"]
+
+
+# Bodies, and requests behind them
+async def test_trailers_are_bounded_too_and_not_taken_for_fields(site: Site) -> None:
+    for trailers in (b"X: a\r\n" * 201, b"X: " + b"a" * limits.MAX_HEAD):
+        assert await site.hear(CHUNKED + b"1\r\na\r\n0\r\n", trailers, b"\r\n\r\n") == [499]
+    await site.say(CHUNKED + b"1\r\na\r\n0\r\nIf-Match: *\r\n\r\n" + b"junk\r\n")
+    assert site.seen == [("/body", None), ("/body", None), ("/body", b"a")]
+    assert site.names == [b"host", b"transfer-encoding"]
+
+
+@pytest.mark.parametrize("count", [2, limits.MAX_WAITING + 1, limits.MAX_WAITING + 2, 5000])
+async def test_only_so_many_requests_wait_and_hear_their_answers_and_no_other(
+    site: Site, count: int
+) -> None:
+    site.answer_in(0.1)
+    served = min(count, 17)
+    assert (
+        await site.hear(b"".join(GET % at for at in range(count)) + b"junk\r\n") == [200] * served
+    )
+    assert site.seen == [(f"/{at}", b"") for at in range(served)]
+
+
+async def test_a_broken_body_is_told_to_its_handler_and_gets_no_second_answer(site: Site) -> None:
+    assert await site.hear(GET % 1 + CHUNKED + b"1\r\na\r\nzz\r\n") == [200, 499]
+    assert site.seen == [("/1", b""), ("/body", None)]
+    assert await site.hear(CHUNKED.replace(b"/body", b"/early"), b"zz\r\n") == [499]
+
+
+def test_one_piece_is_handed_on_as_it_came_and_more_are_joined() -> None:
+    waiting, piece = RequestBody(), b"x" * 100_000
+    assert (bool(waiting), bytes(waiting)) == (False, b"")
+    waiting += piece
+    assert bytes(waiting) is piece
+    for more in (b"", b"y", b"z"):
+        waiting += more
+    assert (bytes(waiting), len(waiting)) == (piece + b"yz", 100_002)
+
+
+# Time
+async def test_who_goes_silent_is_let_go(site: Site) -> None:
+    expected = {
+        b"": [],
+        b"\r\n": [],
+        b"GET / HT": [408],
+        GET % 1 + b"GET / HT": [200, 408],
+        CHUNKED + b"1\r\na": [499],
+        CHUNKED.replace(b"/body", b"/early"): [499],
+        HEAD % LONG_BODY + b"a": [499],
+    }
     with patch.multiple(http1, HEAD_SECONDS=0.5, BODY_SECONDS=0.5):
-        talk(conversation)
+        heard = await asyncio.gather(*map(site.hear, expected))
+    assert dict(zip(expected, heard, strict=True)) == expected
 
 
-def test_who_drips_has_time_for_a_body_but_not_for_a_head() -> None:
-    async def conversation(site: Site) -> None:
-        body = [b"1\r\na\r\n"] * 60
-        answer = await site.say(CHUNKED, *body, b"0\r\n\r\n", b"junk\r\n", after=1)
-        assert statuses(answer) == [200, 400]
-        assert site.seen == [("/body", b"a" * 60)]
-        assert statuses(await site.say(b"GET / HTTP/1.1\r\n", *[b"X: a\r\n"] * 60)) == [408]
+async def test_who_drips_has_time_for_a_body_but_not_for_a_head(site: Site) -> None:
+    # Sixty drops, 20 ms apart, take longer than a silence may.
+    with patch.multiple(http1, HEAD_SECONDS=1.0, BODY_SECONDS=1.0, LINGER_SECONDS=0.5):
+        heard = await asyncio.gather(
+            site.hear(CHUNKED, *[b"1\r\na\r\n"] * 60, b"0\r\n\r\n", b"junk\r\n", after=1),
+            site.hear(HEAD % LONG_BODY, *[b"a"] * 60, b"a" * (LONG_BODY - 60) + LAST),
+            site.hear(b"GET / HTTP/1.1\r\n", *[b"X: a\r\n"] * 60),
+        )
+    assert heard == [[200, 400], [200, 200], [408]]
+    assert dict(site.seen) == {"/body": b"a" * 60, "/long": b"a" * LONG_BODY, "/last": b""}
 
-    with patch.multiple(http1, HEAD_SECONDS=1.0, BODY_SECONDS=1.0):
-        talk(conversation, linger=0.5)
 
-
-def test_who_waits_for_us_is_not_let_go() -> None:
-    async def conversation(site: Site) -> None:
-        site.may_answer.clear()
-        asyncio.get_running_loop().call_later(0.3, site.may_answer.set)
-        assert statuses(await site.say(GET % 1, b"", b"junk\r\n")) == [200]
-
+async def test_who_waits_for_us_is_not_let_go(site: Site) -> None:
+    site.answer_in(0.3)
     with patch.multiple(http1, HEAD_SECONDS=0.05, BODY_SECONDS=0.05):
-        talk(conversation)
+        assert await site.hear(GET % 1, b"", b"junk\r\n") == [200]
 
 
-def test_only_so_many_connections_are_open() -> None:
-    async def conversation(site: Site) -> None:
-        site.may_answer.clear()
-        first = await asyncio.open_connection("127.0.0.1", site.port)
-        first[1].write((GET % 1).replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
-        await asyncio.sleep(0.05)
-        answer = await site.say()
-        assert statuses(answer) == [503]
-        assert problem(answer)["code"] == "SERVICE_UNAVAILABLE"
-        site.may_answer.set()
-        assert statuses(await first[0].read()) == [200]
-        first[1].close()
-
+# Room
+@pytest.mark.parametrize("has_asked", [True, False], ids=["waiting for us", "just connected"])
+async def test_only_so_many_connections_are_open(site: Site, *, has_asked: bool) -> None:
+    site.may_answer.clear()
     with patch.object(limits, "MAX_CONNECTIONS", 1):
-        talk(conversation)
+        reader, writer = await site.connect(LAST if has_asked else b"")
+        await until(lambda: site.state.tasks if has_asked else site.state.connections)
+        assert refusal(await site.say()) == ([503], "SERVICE_UNAVAILABLE")
+    writer.write(b"" if has_asked else LAST)
+    site.may_answer.set()
+    assert statuses(await reader.read()) == [200]
+    writer.close()
 
 
-def test_who_has_asked_for_nothing_for_longest_makes_room() -> None:
-    async def conversation(site: Site) -> None:
-        silent = [await asyncio.open_connection("127.0.0.1", site.port)]
-        await asyncio.sleep(0.02)
-        silent.append(await asyncio.open_connection("127.0.0.1", site.port))
-        silent[0][1].write(b"GET / HT")
-        silent[1][1].write(GET % 1)
-        await silent[1][0].readuntil(b"done")
-        request = (GET % 2).replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n")
-        assert statuses(await site.say(request)) == [200]
-        with contextlib.suppress(ConnectionError):
-            assert await silent[0][0].read() == b""
-        silent[1][1].write(request)
-        assert statuses(await silent[1][0].read()) == [200]
-        for _, writer in silent:
-            writer.close()
-
+async def test_who_has_asked_for_nothing_for_longest_makes_room(site: Site) -> None:
     with patch.object(limits, "MAX_CONNECTIONS", 2), patch.object(http1, "IDLE_SECONDS", 0.0):
-        talk(conversation)
+        oldest, its_writer = await site.connect(b"GET / HT")
+        await until(lambda: site.state.connections)
+        reader, writer = await site.connect(GET % 1)
+        await reader.readuntil(b"done")
+        assert await site.hear(LAST) == [200]
+    with contextlib.suppress(ConnectionError):
+        assert await oldest.read() == b""
+    writer.write(LAST)
+    assert statuses(await reader.read()) == [200]
+    writer.close()
+    its_writer.close()
 
 
-def test_who_has_only_just_connected_makes_room_for_nobody() -> None:
-    async def conversation(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port)
-        await asyncio.sleep(0.02)
-        assert statuses(await site.say()) == [503]
-        writer.write((GET % 1).replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
-        assert statuses(await reader.read()) == [200]
+# Long bodies of known length, which come past the parser
+@pytest.mark.parametrize(
+    "size", [LONG_BODY - 1, LONG_BODY, LONG_BODY + 1, MOST + LONG_BODY, 5 * MOST + 7]
+)
+async def test_a_long_body_arrives_whole_and_the_next_request_is_read(
+    site: Site, size: int
+) -> None:
+    body = random.Random(size).randbytes(size)
+    sent = HEAD % size + body + GET % 2 + HEAD % size + body + LAST
+    for step in (100_000, 700_001, 10 * MOST):
+        site.seen.clear()
+        reader, writer = await site.connect()
+        for at in range(0, len(sent), step):
+            writer.write(sent[at : at + step])
+            await writer.drain()
+        assert statuses(await reader.read()) == [200] * 4, step
         writer.close()
+        assert site.seen == [("/long", body), ("/2", b""), ("/long", body), ("/last", b"")], step
 
-    with patch.object(limits, "MAX_CONNECTIONS", 1):
-        talk(conversation)
+
+class Reader:
+    """An application that notes how a body comes, and lends it memory if it has some."""
+
+    def __init__(self, memory: int = 0) -> None:
+        self.budget, self.lends = Budget(memory), bool(memory)
+        self.parts: list[bytes] = []
+        self.held: list[int] = []
+
+    async def has_read(self, size: int) -> None:
+        await until(lambda: sum(map(len, self.parts)) == size)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        lend = scope["extensions"][EXTENSION] if self.lends else contextlib.nullcontext
+        with self.budget.share() as share, lend(share):
+            message = {"more_body": True}
+            while message.get("more_body"):
+                message = await receive()
+                self.parts.append(bytes(message.get("body", b"")))
+                self.held.append(self.budget.held(b""))
+            await Response()(scope, receive, send)
+
+
+async def test_what_a_slow_client_sent_waits_for_no_full_buffer_and_is_not_lost_as_it_leaves(
+    site: Site,
+) -> None:
+    site.app = reader = Reader()
+    with patch.object(http1, "HELD_SECONDS", 0.05):
+        _, writer = await site.connect(HEAD % MOST + b"a")
+        await reader.has_read(1)
+        writer.write(b"b")
+        await reader.has_read(2)
+    writer.close()
+    _, writer = await site.connect(HEAD % MOST + b"c" * 1000)
+    await writer.drain()
+    writer.close()
+    await reader.has_read(1002)
+    assert b"".join(reader.parts) == b"ab" + b"c" * 1000
+
+
+@pytest.mark.parametrize(
+    ("memory", "lent", "piece"), [(100 * MOST, http1.BUFFER_COST, MOST), (MOST, 0, MOST // 2)]
+)
+async def test_large_pieces_are_for_requests_that_have_memory_for_them(
+    site: Site, memory: int, lent: int, piece: int
+) -> None:
+    site.app = reader = Reader(memory)
+    assert await site.hear(HEAD % (8 * MOST) + b"a" * (8 * MOST), b"junk\r\n", after=1) in (
+        [200],
+        [200, 400],
+    )
+    await site.free()
+    assert (sum(map(len, reader.parts)), max(reader.held), reader.budget.held(b"")) == (
+        8 * MOST,
+        lent,
+        0,
+    )
+    assert max(map(len, reader.parts)) <= piece
+
+
+async def test_who_takes_long_or_leaves_gives_the_memory_back(site: Site) -> None:
+    site.app = reader = Reader(100 * MOST)
+    with patch.object(http1, "HELD_SECONDS", 0.05):
+        _, writer = await site.connect(HEAD % (8 * MOST) + b"a" * (4 * MOST) + b"b")
+        await reader.has_read(4 * MOST + 1)
+        assert (http1.BUFFER_COST in reader.held, reader.budget.held(b"")) == (True, 0)
+        writer.write(b"a" * (2 * MOST))
+        await reader.has_read(6 * MOST + 1)
+        writer.close()
+        await site.free()
+    assert reader.budget.held(b"") == 0

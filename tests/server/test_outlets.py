@@ -17,12 +17,11 @@ from aeorsync.runtime import socket_writer
 from aeorsync.runtime.socket_writer import SocketWriter
 from aeorsync.server import http1
 from aeorsync.wire.limits import KIB, MIB
-from tests.server.site import GET, Site, serving, talk
+from tests.server.site import GET, IN_ASYNCIO, Site
 
 SIZE = 12 * MIB
 DATA = os.urandom(SIZE)
 CHUNK = 150_001
-HEAD_END = b"\r\n\r\n"
 
 
 class Files:
@@ -50,104 +49,68 @@ class Files:
             yield DATA[at : at + CHUNK]
 
 
-async def answer(reader: asyncio.StreamReader, pause: float = 0) -> bytes:
-    """The body of the next answer, or what there is of it."""
-    await reader.readuntil(HEAD_END)
-    body = b""
-    while len(body) < SIZE and (piece := await reader.read(min(MIB, SIZE - len(body)))):
-        body += piece
-        await asyncio.sleep(pause)
-    return body
+async def fetch(site: Site, count: int = 1, pause: float = 0) -> list[bytes]:
+    """The bodies of some answers on one connection, or what there is of them."""
+    reader, writer = await site.connect(GET % 1 * count, limit=64 * KIB)
+    bodies = [bytearray() for _ in range(count)]
+    for body in bodies:
+        await reader.readuntil(b"\r\n\r\n")
+        while len(body) < SIZE and (piece := await reader.read(min(MIB, SIZE - len(body)))):
+            body.extend(piece)
+            await asyncio.sleep(pause)
+    writer.close()
+    return bodies
 
 
-@pytest.mark.parametrize("pause", [0, 0.005], ids=["fast", "slow"])
-def test_a_long_file_comes_whole_and_the_next_one_after_it(pause: float) -> None:
-    sent: list[int] = []
-
-    class Counted(SocketWriter):
-        def __exit__(self, *error: object) -> None:
-            super().__exit__(*error)
-            sent.append(self.sent)
-
-    async def ask(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port, limit=64 * KIB)
-        writer.write(GET % 1 + GET % 2)
-        for _ in range(2):
-            assert await answer(reader, pause) == DATA
-        writer.close()
-
-    with patch("aeorsync.server.response.SocketWriter", Counted):
-        talk(ask, app=Files())
-    assert sum(sent) > SIZE  # of both, most
-
-
-def test_one_thread_at_a_time_writes_and_the_others_lose_nothing_by_it() -> None:
-    open_now, most = 0, 0
+@pytest.mark.parametrize(
+    ("readers", "count", "pause"),
+    [(1, 2, 0), (1, 2, 0.005), (3, 1, 0)],
+    ids=["fast", "slow", "at once"],
+)
+async def test_long_files_come_whole_and_one_thread_at_a_time_writes(
+    site: Site, readers: int, count: int, pause: float
+) -> None:
+    writing, sent = [0], []
 
     class Counted(SocketWriter):
         def __enter__(self) -> Self:
-            nonlocal open_now, most
-            open_now += 1
-            most = max(most, open_now)
+            writing.append(writing[-1] + 1)
             return super().__enter__()
 
         def __exit__(self, *error: object) -> None:
-            nonlocal open_now
-            open_now -= 1
+            writing.append(writing[-1] - 1)
             super().__exit__(*error)
+            sent.append(self.sent)
 
-    async def read(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port)
-        writer.write(GET % 1)
-        assert await answer(reader) == DATA
-        writer.close()
-
-    async def ask(site: Site) -> None:
-        await asyncio.gather(*(read(site) for _ in range(3)))
-
+    site.app = Files()
     with patch("aeorsync.server.response.SocketWriter", Counted):
-        talk(ask, app=Files())
-    assert (open_now, most) == (0, 1)
+        got = await asyncio.gather(*(fetch(site, count, pause) for _ in range(readers)))
+        await site.free()
+    assert got == [[DATA] * count] * readers
+    assert (writing[-1], max(writing)) == (0, 1)
+    assert readers > 1 or sum(sent) > SIZE  # of both, most
 
 
-def test_damage_on_the_way_breaks_the_answer_off() -> None:
-    async def ask(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port)
-        writer.write(GET % 1)
-        body = await answer(reader)
-        assert len(body) < SIZE
-        assert DATA.startswith(body)
-        writer.close()
-
-    talk(ask, app=Files(damaged=7 * MIB))
+async def test_damage_on_the_way_breaks_the_answer_off(site: Site) -> None:
+    site.app = Files(damaged=7 * MIB)
+    [body] = await fetch(site)
+    assert (len(body) < SIZE, DATA.startswith(body)) == (True, True)
 
 
-def test_no_more_is_read_for_who_has_gone_or_takes_nothing() -> None:
-    async def leave(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port)
-        writer.write(GET % 1)
+@IN_ASYNCIO
+async def test_no_more_is_read_for_who_has_gone_or_takes_nothing(site: Site) -> None:
+    site.app = left = Files()
+    with patch.object(http1, "SEND_SECONDS", 0.2), socket.socket() as client:
+        reader, writer = await site.connect(GET % 1)
         await reader.readexactly(MIB)
         writer.transport.abort()
-
-    async def wait(site: Site) -> None:
-        with socket.socket() as client:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            client.connect(("127.0.0.1", site.port))
-            client.sendall(GET % 1)
-            await asyncio.wait_for(files.ended.wait(), 10)
-
-    async def run() -> None:
-        nonlocal files
-        for visit in (leave, wait):
-            files = Files()
-            async with serving(files) as site:
-                await visit(site)
-                await asyncio.wait_for(files.ended.wait(), 10)
-            assert files.read < SIZE - CHUNK
-
-    files: Files
-    with patch.object(http1, "SEND_SECONDS", 0.2):
-        asyncio.run(run())
+        await asyncio.wait_for(left.ended.wait(), 10)
+        site.app = stuck = Files()
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        client.connect(("127.0.0.1", site.port))
+        client.sendall(GET % 1)
+        await asyncio.wait_for(stuck.ended.wait(), 10)
+    assert max(left.read, stuck.read) < SIZE - CHUNK
 
 
 def test_what_a_thread_writes_never_reaches_the_connection_that_came_after() -> None:

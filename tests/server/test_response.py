@@ -1,144 +1,143 @@
-"""Answers to old and to simple clients: they read them whole, or see that they are not whole."""
+"""Answers: also old, simple and slow clients read them whole, or see that they are not whole."""
 
 import asyncio
 import contextlib
 import gc
 import socket
 from collections.abc import AsyncIterator
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.server import http1, response
+from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.dates import print_date
-from tests.server.site import GET, Site, statuses, talk
+from aeorsync.wire.limits import KIB, MIB
+from tests.api.streams import until
+from tests.server.site import GET, IN_ASYNCIO, LAST, Site, statuses
 from tests.support.clock import FakeClock
 
-MIB = 1 << 20
+PIECES = (b"a" * 10, b"b" * 300_000, b"c" * 70_000, b"", b"d" * 65_535, b"e" * 2_000_000)
+PUT = b"PUT / HTTP/1.1\r\nHost: x\r\n"
+ASKS = PUT + b"Expect: 100-continue\r\nContent-Length: 3\r\n"
+REFUSING = Response(b"no", 401)
+"""Refuses before it looks at the body."""
 
 
 async def pieces(scope: Scope, receive: Receive, send: Send) -> None:
     """Answers without a length; at /torn it fails in the middle."""
 
     async def made() -> AsyncIterator[bytes]:
-        yield b"a" * 10
-        yield b"b" * 100_000
-        if scope["path"] == "/torn":
-            raise OSError
-        yield b"c"
+        for at, piece in enumerate(PIECES):
+            if at == 2 and scope["path"] == "/torn":
+                raise OSError
+            yield piece
 
     await StreamingResponse(made())(scope, receive, send)
 
 
-async def refusing(scope: Scope, receive: Receive, send: Send) -> None:
-    """Refuses before it looks at the body."""
-    await Response(b"no", 401)(scope, receive, send)
+async def test_each_piece_is_a_chunk_and_a_long_one_is_not_copied_for_that(site: Site) -> None:
+    def connection_made(self: BoundedProtocol, transport: asyncio.Transport) -> None:
+        made(self, transport)
+        self.transport = Mock(wraps=transport)
+        noted.append(self.transport.writelines)
+
+    site.app, made, noted = pieces, BoundedProtocol.connection_made, []
+    with patch.object(BoundedProtocol, "connection_made", connection_made):
+        head, _, body = (await site.say(LAST)).partition(b"\r\n\r\n")
+    assert b"transfer-encoding: chunked" in head
+    assert body == b"".join(
+        b"%x\r\n%b\r\n" % (len(one), one) for one in (*filter(None, PIECES), b"")
+    )
+    written = {id(part) for one in noted[0].call_args_list for part in one.args[0]}
+    assert {id(piece) for piece in PIECES if len(piece) >= 65_536} <= written
 
 
-def test_an_answer_to_http_1_0_has_no_chunks() -> None:
-    async def conversation(site: Site) -> None:
-        answer = await site.say(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
-        head, _, body = answer.partition(b"\r\n\r\n")
-        assert b"transfer-encoding" not in head.lower()
-        assert body == b"a" * 10 + b"b" * 100_000 + b"c"
-        answer = await site.say(b"HEAD / HTTP/1.0\r\n\r\n")
-        assert statuses(answer) == [200]
-        assert answer.endswith(b"\r\n\r\n")
-
-    talk(conversation, app=pieces)
+async def test_an_answer_to_http_1_0_has_no_chunks_and_one_to_head_no_piece(site: Site) -> None:
+    site.app = pieces
+    answer = await site.say(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+    head, _, body = answer.partition(b"\r\n\r\n")
+    assert (b"transfer-encoding" in head.lower(), body) == (False, b"".join(PIECES))
+    for asked in (b"HEAD / HTTP/1.0\r\n\r\n", LAST.replace(b"GET", b"HEAD")):
+        head, _, body = (await site.say(asked)).partition(b"\r\n\r\n")
+        assert (statuses(head), body) == ([200], b""), asked
 
 
-@pytest.mark.parametrize("version", ["1.0", "1.1"])
-def test_nobody_takes_an_answer_that_broke_off_for_whole(version: str) -> None:
-    async def conversation(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port)
-        writer.write(f"GET /torn HTTP/{version}\r\nHost: x\r\n\r\n".encode())
-        if version == "1.0":
-            with pytest.raises(ConnectionResetError):
-                await reader.read()
-        else:
-            assert not (await reader.read()).endswith(b"0\r\n\r\n")
-        writer.close()
-
-    talk(conversation, app=pieces)
+async def test_nobody_takes_an_answer_that_broke_off_for_whole(site: Site) -> None:
+    site.app = pieces
+    assert not (await site.say(b"GET /torn HTTP/1.1\r\nHost: x\r\n\r\n")).endswith(b"0\r\n\r\n")
+    reader, writer = await site.connect(b"GET /torn HTTP/1.0\r\n\r\n")
+    with pytest.raises(ConnectionResetError):
+        await reader.read()
+    writer.close()
 
 
-def test_who_expects_nothing_of_http_1_0_is_not_told_to_go_on() -> None:
-    async def conversation(site: Site) -> None:
-        fields = b"Expect: 100-continue\r\nContent-Length: 3\r\n\r\n"
-        assert statuses(await site.say(b"PUT / HTTP/1.0\r\n" + fields + b"abc")) == [200]
-
-    talk(conversation)
-
-
-def send_all_then_read(port: int, fields: str, size: int) -> bytes:
-    """What simple clients do: they look for an answer once they have sent everything."""
-    with socket.create_connection(("127.0.0.1", port), 10) as talk:
-        talk.sendall(
-            f"PUT / HTTP/1.1\r\nHost: x\r\n{fields}Content-Length: {size}\r\n\r\n".encode()
-        )
-        for _ in range(size // MIB):
-            talk.sendall(bytes(MIB))
-        answer = b""
-        while b"no" not in answer and (piece := talk.recv(65536)):
-            answer += piece
-    return answer
+async def test_the_date_of_an_answer_is_that_of_its_moment(site: Site) -> None:
+    with patch.object(response, "_clock", clock := FakeClock()):
+        for _ in range(2):
+            assert f"date: {print_date(clock.now_ms() // 1000)}\r\n".encode() in await site.say(
+                LAST
+            )
+            clock.now += 1000
 
 
-@pytest.mark.parametrize("fields", ["Connection: close\r\n", ""])
-def test_who_sends_a_long_body_still_reads_why_it_is_not_wanted(fields: str) -> None:
-    async def conversation(site: Site) -> None:
-        answer = await asyncio.to_thread(send_all_then_read, site.port, fields, 64 * MIB)
-        assert statuses(answer) == [401]
-
-    talk(conversation, app=refusing)
-
-
-def test_a_proxy_gets_no_interim_answer_together_with_the_answer() -> None:
-    async def conversation(site: Site) -> None:
-        head = b"PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 3\r\n"
-        ending = b"Connection: close\r\n\r\n"
-        assert statuses(await site.say(head + ending + b"abc")) == [100, 200]
-        forwarded = head + b"X-Forwarded-For: ::1\r\n" + ending
-        assert statuses(await site.say(forwarded + b"abc")) == [200]
-        assert statuses(await site.say(forwarded, b"abc", after=1)) == [100, 200]
-        site.may_answer.clear()
-        asyncio.get_running_loop().call_later(0.2, site.may_answer.set)
-        with patch.object(response, "SIGN_SECONDS", 0.05):
-            assert statuses(await site.say(forwarded + b"abc")) == [100, 200]
-
+async def test_http_1_0_gets_no_interim_answer_and_a_proxy_none_with_the_answer(
+    site: Site,
+) -> None:
+    direct = ASKS + b"Connection: close\r\n\r\n"
+    forwarded = direct.replace(b"Host", b"X-Forwarded-For: ::1\r\nHost")
     with patch.object(response, "SIGN_SECONDS", 30):
-        talk(conversation)
+        assert await site.hear(direct + b"abc") == [100, 200]
+        assert await site.hear(direct.replace(b"1.1", b"1.0") + b"abc") == [200]
+        assert await site.hear(forwarded + b"abc") == [200]
+        assert await site.hear(forwarded, b"abc", after=1) == [100, 200]
+    site.may_answer.clear()
+    with patch.object(response, "SIGN_SECONDS", 0.05):
+        reader, writer = await site.connect(forwarded + b"abc")
+        assert statuses(await reader.readuntil(b"\r\n\r\n")) == [100]
+    site.may_answer.set()
+    assert statuses(await reader.read()) == [200]
+    writer.close()
 
 
-def test_what_follows_half_a_body_is_no_request() -> None:
-    async def conversation(site: Site) -> None:
-        head = b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 99\r\n\r\n"
-        rest = (GET % 1).ljust(96, b"a")
-        answer = await site.say(head + b"abc", rest + GET % 2, after=1)
-        assert statuses(answer) == [401]
-        assert b"connection: close" in answer
+# Bodies that are not wanted
+@pytest.mark.parametrize("fields", [b"Connection: close\r\n", b""])
+async def test_who_sends_a_long_body_still_reads_why_it_is_not_wanted(
+    site: Site, fields: bytes
+) -> None:
+    def send_all_then_read() -> bytes:
+        with socket.create_connection(("127.0.0.1", site.port), 10) as talk:
+            talk.sendall(PUT + fields + b"Content-Length: %d\r\n\r\n" % (64 * MIB))
+            for _ in range(64):
+                talk.sendall(bytes(MIB))
+            return talk.recv(12, socket.MSG_WAITALL)
 
+    site.app = REFUSING
+    assert statuses(await asyncio.to_thread(send_all_then_read)) == [401]
+
+
+async def test_a_refusal_waits_a_while_for_its_body_and_what_follows_half_of_one_is_no_request(
+    site: Site,
+) -> None:
+    site.app = REFUSING
+    with patch.object(response, "HEAR_SECONDS", 30), patch.object(http1, "LINGER_SECONDS", 0.5):
+        sent = PUT + b"Content-Length: 6\r\n\r\n", b"abc", b"def" + GET % 1, b"junk\r\n"
+        assert await site.hear(*sent, after=2) == [401, 401, 400]
     with patch.object(response, "HEAR_SECONDS", 0.01):
-        talk(conversation, app=refusing)
+        rest = (GET % 1).ljust(96, b"a") + GET % 2
+        answer = await site.say(PUT + b"Content-Length: 99\r\n\r\nabc", rest, after=1)
+    assert (statuses(answer), b"connection: close" in answer) == ([401], True)
 
 
-def test_a_refusal_waits_for_a_body_that_is_on_its_way() -> None:
-    async def conversation(site: Site) -> None:
-        head = b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\n"
-        answer = await site.say(head, b"abc", b"def" + GET % 1, b"junk\r\n", after=2)
-        assert statuses(answer) == [401, 401, 400]
-
-    with patch.object(response, "HEAR_SECONDS", 30):
-        talk(conversation, app=refusing, linger=0.5)
-
-
-def test_who_sends_for_ever_what_is_not_wanted_is_let_go() -> None:
-    async def conversation(site: Site) -> None:
-        _, writer = await asyncio.open_connection("127.0.0.1", site.port)
-        writer.write(b"PUT / HTTP/1.0\r\nContent-Length: 99999999999\r\n\r\n")
+async def test_who_sends_for_ever_what_is_not_wanted_is_let_go(site: Site) -> None:
+    site.app = REFUSING
+    with (
+        patch.object(response, "HEAR_SECONDS", 0.01),
+        patch.object(http1, "UNWANTED_SECONDS", 0.2),
+    ):
+        _, writer = await site.connect(b"PUT / HTTP/1.0\r\nContent-Length: 99999999999\r\n\r\n")
         with contextlib.suppress(ConnectionError):
             async with asyncio.timeout(5):
                 while True:
@@ -146,42 +145,63 @@ def test_who_sends_for_ever_what_is_not_wanted_is_let_go() -> None:
                     await writer.drain()
                     await asyncio.sleep(0.01)
 
-    late = patch.object(response, "HEAR_SECONDS", 0.01)
-    with late, patch.object(http1, "UNWANTED_SECONDS", 0.2):
-        talk(conversation, app=refusing)
+
+async def test_who_asked_whether_to_send_and_may_not_need_not_and_is_forgotten(site: Site) -> None:
+    site.app = REFUSING
+    for _ in range(3):
+        answer = await site.say(ASKS + b"\r\n")
+        assert (statuses(answer), b"connection: close" in answer) == ([401], True)
+    async with asyncio.timeout(10):
+        while any(
+            isinstance(one, BoundedProtocol) and one.server_state is site.state
+            for one in gc.get_objects()
+        ):
+            await asyncio.sleep(0.05)
+            gc.collect()
 
 
-def test_who_asked_whether_to_send_and_may_not_need_not_send() -> None:
-    async def conversation(site: Site) -> None:
-        head = b"PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n"
-        answer = await site.say(head)
-        assert statuses(answer) == [401]
-        assert b"connection: close" in answer
+# Who does not take its answer is waited for, for a while, and costs nothing for ever
+def slow_reader(site: Site, mebibytes: int, buffer: int = 4096) -> socket.socket:
+    async def app(_scope: Scope, _receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        for _ in range(mebibytes):
+            await send({"type": "http.response.body", "body": bytes(MIB), "more_body": True})
+        await send({"type": "http.response.body", "body": b""})
 
-    talk(conversation, app=refusing)
-
-
-def test_of_who_went_after_a_refusal_nothing_is_kept() -> None:
-    async def conversation(site: Site) -> None:
-        head = b"PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n"
-        for _ in range(3):
-            assert statuses(await site.say(head)) == [401]
-        async with asyncio.timeout(10):
-            while any(isinstance(one, http1.BoundedProtocol) for one in gc.get_objects()):
-                await asyncio.sleep(0.05)
-                gc.collect()
-
-    talk(conversation, app=refusing)
+    site.app, talk = app, socket.socket()
+    talk.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer)
+    talk.connect(("127.0.0.1", site.port))
+    return talk
 
 
-def test_the_date_of_an_answer_is_that_of_its_moment() -> None:
-    clock = FakeClock()
+@IN_ASYNCIO
+@pytest.mark.parametrize(
+    ("mebibytes", "asked"),
+    [(50, GET % 1), (6, LAST), (6, GET % 1), (6, GET % 1 + b"NOISE\r\n")],
+    ids=["under way", "complete and last", "complete", "complete, then noise"],
+)
+async def test_who_does_not_take_an_answer_is_let_go(
+    site: Site, mebibytes: int, asked: bytes
+) -> None:
+    with (
+        patch.multiple(http1, SEND_SECONDS=0.2, HEAD_SECONDS=0.3),
+        slow_reader(site, mebibytes) as talk,
+    ):
+        talk.sendall(asked)
+        await until(lambda: site.state.connections)
+        await site.free()
 
-    async def conversation(site: Site) -> None:
-        for _ in range(2):
-            date = f"date: {print_date(clock.now_ms() // 1000)}\r\n"
-            assert date.encode() in await site.say(GET % 1)
-            clock.now += 1000
 
-    with patch.object(response, "_clock", clock):
-        talk(conversation)
+@IN_ASYNCIO
+async def test_who_reads_slowly_but_goes_on_gets_it_all(site: Site) -> None:
+    with (
+        patch.multiple(http1, SEND_SECONDS=1.0, HEAD_SECONDS=0.3),
+        slow_reader(site, 12, 256 * KIB) as talk,
+    ):
+        talk.sendall(GET % 1)
+        talk.settimeout(0)
+        size = 0
+        async with asyncio.timeout(20):
+            while size < 12 * MIB:
+                size += len(await asyncio.get_running_loop().sock_recv(talk, 256 * KIB))
+                await asyncio.sleep(0.04)

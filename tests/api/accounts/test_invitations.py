@@ -1,6 +1,7 @@
 """Codes that stand for a key, once."""
 
 import base64
+import json
 import os
 from typing import Any
 from uuid import uuid4
@@ -13,16 +14,17 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, Secret
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.wire.limits import MAX_HELLOS
-from tests.api.conftest import Browser
+from tests.api.conftest import Browser, Start
+from tests.support.repositories import put, put_many
+
+NODE = b'{"name": "attic", "is_node": true}'
 
 
 def invite(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
     reply = call("POST", "/invitations", json=body, token=token, headers={"Host": "nas:6830"})
     assert reply.status_code == 201, reply.text
     assert reply.headers["cache-control"] == "no-store"
-    made: dict[str, Any] = reply.json()
-    return made
+    return reply.json()
 
 
 def wrong(text: str) -> str:
@@ -34,158 +36,126 @@ class Guest:
     """A machine with a code, in the middle of an exchange."""
 
     def __init__(self, call: Browser, text: str) -> None:
-        self.call = call
         code = Code.parse(text)
-        self.place = f"/invitations/{code.number}"
+        self.call, self.place = call, f"/invitations/{code.number}"
         ours = Exchange(code, is_host=False, random=os.urandom)
-        message = base64.b64encode(ours.message).decode()
-        self.hello = call("POST", f"{self.place}/hello", json={"message": message}, token="")
+        greeting = {"message": base64.b64encode(ours.message).decode()}
+        self.hello = call("POST", f"{self.place}/hello", json=greeting, token="")
         if self.hello.status_code == 200:
-            told = self.hello.json()
-            self.secret: Secret = ours.agree(base64.b64decode(told["message"]))
-            self.exchange = told["exchange"]
+            self.secret: Secret = ours.agree(base64.b64decode(self.hello.json()["message"]))
 
     def take(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
         sealed = base64.b64encode(self.secret.seal(said)).decode()
-        body = {"exchange": self.exchange, "sealed": sealed}
+        body = {"exchange": self.hello.json()["exchange"], "sealed": sealed}
         return self.call("POST", f"{self.place}/take", json=body, token="")
 
-    def read(self, reply: httpx.Response) -> dict[str, Any]:
-        assert reply.status_code == 200, reply.text
-        plain = self.secret.open(base64.b64decode(reply.json()["sealed"]))
-        assert plain is not None
-        found: dict[str, Any] = httpx.Response(200, content=plain).json()
-        return found
+    def come(self, *said: bytes) -> dict[str, Any]:
+        sealed = self.take(*said).raise_for_status().json()["sealed"]
+        return json.loads(self.secret.open(base64.b64decode(sealed)))
 
 
-def come(call: Browser, text: str, said: bytes = b'{"name": "laptop"}') -> dict[str, Any]:
-    guest = Guest(call, text)
-    return guest.read(guest.take(said))
+def come(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
+    """What a machine gets that is invited and comes."""
+    return Guest(call, invite(call, token, **body)["code"]).come()
 
 
 def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> None:
-    for path in ("/notes/a.txt", "/other/b.txt"):
-        call("PUT", f"/files{path}", content=b"x")
+    put_many(call.repository, ["/notes/a", "/other/b"])
     made = invite(call, path="/notes")
     assert made["command"] == f"aeorsync accept nas {made['code']} ~/notes"
     assert (made["path"], made["url"]) == ("/notes", "http://nas:6830")
-    got = come(call, made["code"])
+    got = Guest(call, made["code"]).come()
     assert (got["label"], got["path"], got["may_write"]) == ("laptop", "/notes", True)
-    assert got["cluster"] == call.here.node.cluster
-    assert len(fingerprint(got["authority"])) == 64
+    assert (got["cluster"], len(fingerprint(got["authority"]))) == (call.here.node.cluster, 64)
     key = got["key"]
-    assert call("GET", "/files/notes/a.txt", token=key).status_code == 200
-    assert call("PUT", "/files/notes/new.txt", content=b"x", token=key).status_code == 201
-    assert call("GET", "/files/other/b.txt", token=key).status_code == 404
-    assert call("DELETE", "/files/notes?recursive=true", token=key).status_code == 404
-    assert call("GET", "/auth/keys/admin", token=key).status_code == 403
-    [record] = [one for one in call("GET", "/auth/keys").json() if one["label"] == "laptop"]
-    assert record["key_id"] == got["key_id"]
-    ten_years = 3650 * 86_400_000
-    assert record["expires_at"] - record["created_at"] == ten_years
+    assert (call.read("/notes/a", token=key), call.read("/other/b", token=key)) == (b"x", None)
+    assert call.status("PUT", "/files/notes/new", token=key) == 201
+    assert call.status("DELETE", "/files/notes?recursive=true", token=key) == 404
+    assert call.status("GET", "/auth/keys/admin", token=key) == 403
+    [record] = call.json("GET", "/auth/keys")
+    assert (record["key_id"], record["label"]) == (got["key_id"], "laptop")
+    assert record["expires_at"] - record["created_at"] == 3650 * 86_400_000
+    reader = come(call, path="/notes", may_write=False)
+    assert call.status("PUT", "/files/notes/new", token=reader["key"]) == 404
 
 
-def test_who_may_only_read_changes_nothing(call: Browser) -> None:
-    key = come(call, invite(call, path="/notes", may_write=False)["code"])["key"]
-    assert call("PUT", "/files/notes/new.txt", content=b"x", token=key).status_code == 404
-
-
-def test_a_machine_is_told_what_its_key_may_really_do(call: Browser) -> None:
-    call("PUT", "/files/notes/a.txt", content=b"x")
-    told = []
-    for flags in ("-r--l---", "crudl---"):
-        rules = [{"/notes": "-r--l---"}, {"/notes/**": flags}]
-        maker = call("POST", "/auth/keys", json={"rules": rules}).json()["key"]
-        body = {"username": f"bo{flags}", "rules": rules}
-        user = call("POST", "/system/users", json=body).json()["user_id"]
-        told.append(come(call, invite(call, maker, path="/notes")["code"])["may_write"])
-        told.append(come(call, invite(call, path="/notes", user_id=user)["code"])["may_write"])
-    assert told == [False, False, True, True]
+@pytest.mark.parametrize(("flags", "may_write"), [("-r--l---", False), ("crudl---", True)])
+def test_a_machine_is_told_what_its_key_may_really_do(
+    call: Browser, flags: str, *, may_write: bool
+) -> None:
+    put(call.repository, "/notes/a", b"x")
+    rules = (KeyRule("/notes", "-r--l---"), KeyRule("/notes/**", flags))
+    assert come(call, call.here.make_key(rules=rules)[0], path="/notes")["may_write"] is may_write
+    user = str(call.here.make_user(rules=rules).user_id)
+    got = come(call, path="/notes", user_id=user)
+    owners = {
+        one["key_id"]: one["user_id"] for one in call.json("GET", "/auth/keys/admin")["items"]
+    }
+    assert (got["may_write"], owners[got["key_id"]]) == (may_write, user)
 
 
 def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     first, late = Guest(call, text), Guest(call, text)
-    got = first.read(first.take())
-    assert first.read(first.take())["key"] == got["key"]
+    assert first.come()["key"] == first.come()["key"]
     for reply in (late.take(), Guest(call, text).hello):
         assert (reply.status_code, reply.json()["tries_left"]) == (401, 0)
-    call.here.node.wall.now += REPEAT_S * 1000  # type: ignore[attr-defined]
+    call.here.wait(REPEAT_S * 1000)
     assert first.take().status_code == 401
-    labels = [one["label"] for one in call("GET", "/auth/keys").json()]
-    assert labels.count("laptop") == 1
+    assert [one["label"] for one in call.json("GET", "/auth/keys")] == ["laptop"]
 
 
 def test_three_wrong_codes_end_one_and_a_repeated_one_counts_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
-    left = []
-    for _ in range(TRIES):
-        guest = Guest(call, wrong(text))
-        left += [guest.take().json()["tries_left"] for _ in range(2)]
-    assert left == [2, 2, 1, 1, 0, 0]
+    guests = (Guest(call, wrong(text)) for _ in range(TRIES))
+    assert [guest.take().json()["tries_left"] for guest in guests for _ in range(2)] == [
+        2,
+        2,
+        1,
+        1,
+        0,
+        0,
+    ]
     assert Guest(call, text).hello.status_code == 401
-    assert call("GET", f"/invitations/{text[0]}").json()["state"] == "ended"
-    # The next one is as good as new.
-    assert come(call, invite(call, path="/notes")["code"])["label"] == "laptop"
+    assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
+    assert come(call, path="/notes")["label"] == "laptop", "the next one is as good as new"
 
 
-def test_a_code_ends_after_a_quarter_of_an_hour(call: Browser) -> None:
-    made = invite(call, path="/notes")
-    assert made["expires_at"] - call.here.node.wall.now_ms() == pytest.approx(
-        LIFE_S * 1000, abs=1000
-    )
+def test_a_code_ends_with_the_key_that_made_it_and_after_a_quarter_of_an_hour(
+    call: Browser,
+) -> None:
+    key, record = call.here.make_key()
+    revoked, made = invite(call, key, path="/notes"), invite(call, path="/notes")
+    call("DELETE", f"/auth/keys/admin/{record.key_id}")
+    assert Guest(call, revoked["code"]).take().status_code == 401
+    assert abs(made["expires_at"] - call.here.node.wall.now_ms() - LIFE_S * 1000) < 1000
     guest = Guest(call, made["code"])
-    call.here.node.wall.now += LIFE_S * 1000  # type: ignore[attr-defined]
+    call.here.wait(LIFE_S * 1000)
     assert guest.take().status_code == 401
 
 
-def test_another_node_says_that_it_has_no_such_code(call: Browser) -> None:
-    reply = Guest(call, "9-river-lamp").hello
+def test_another_node_says_that_it_has_no_such_code(common: Browser) -> None:
+    reply = Guest(common, "9-river-lamp").hello
     assert (reply.status_code, "another node" in reply.json()["error"]) == (404, True)
 
 
 def test_machines_of_one_name_get_keys_of_different_names(call: Browser) -> None:
-    labels = [come(call, invite(call, path="/notes")["code"])["label"] for _ in range(3)]
-    assert labels == ["laptop", "laptop 2", "laptop 3"]
-    strange = come(call, invite(call, path="/notes")["code"], b'{"name": "\\u001b[2J "}')
-    assert strange["label"] == "[2J"
+    assert [come(call, path="/")["label"] for _ in range(3)] == ["laptop", "laptop 2", "laptop 3"]
+    assert Guest(call, invite(call)["code"]).come(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
 
 
-def test_a_limited_key_invites_to_no_more_than_it_may_itself(call: Browser) -> None:
-    call("PUT", "/files/open/a.txt", content=b"x")
-    call("PUT", "/files/secret/a.txt", content=b"x")
-    key, _ = call.here.make_key(rules=(KeyRule("/open/**", "-r--l---"),))
-    assert call("POST", "/invitations", json={"path": "/secret"}, token=key).status_code == 404
-    got = come(call, invite(call, key, path="/")["code"])["key"]
-    assert call("GET", "/files/open/a.txt", token=got).status_code == 200
-    assert call("PUT", "/files/open/b.txt", content=b"x", token=got).status_code == 404
-    assert call("GET", "/files/secret/a.txt", token=got).status_code == 404
-
-
-def test_a_code_is_worth_nothing_once_the_key_that_made_it_is_revoked(call: Browser) -> None:
-    key, record = call.here.make_key()
-    text = invite(call, key, path="/notes")["code"]
-    call("DELETE", f"/auth/keys/admin/{record.key_id}")
-    assert Guest(call, text).take().status_code == 401
-
-
-def test_only_root_invites_for_others_and_invites_nodes(call: Browser) -> None:
-    user = call.here.make_user()
-    got = come(call, invite(call, path="/notes", user_id=str(user.user_id))["code"])
-    [record] = [
-        one for one in call("GET", "/auth/keys/admin").json()["items"] if one["label"] == "laptop"
-    ]
-    assert (record["user_id"], record["key_id"]) == (str(user.user_id), got["key_id"])
-    key, _ = call.here.make_key(rules=(KeyRule("**", "crudl---"),))
+def test_a_limited_key_invites_to_no_more_than_it_may_and_no_other_user_or_node(
+    call: Browser,
+) -> None:
+    put_many(call.repository, ["/open/a", "/secret/a"])
+    key = call.here.key(("/open/**", "-r--l---"))
+    assert call.status("POST", "/invitations", json={"path": "/secret"}, token=key) == 404
+    got = come(call, key, path="/")["key"]
+    assert (call.read("/open/a", token=got), call.read("/secret/a", token=got)) == (b"x", None)
+    assert call.status("PUT", "/files/open/b", token=got) == 404
+    wide = call.here.key(("**", "crudl---"))
     for body in ({"is_for_node": True}, {"user_id": str(uuid4())}):
-        assert call("POST", "/invitations", json=body, token=key).status_code == 403
-
-
-def test_a_code_for_a_folder_lets_no_node_join_and_is_not_used_up_by_trying(call: Browser) -> None:
-    text = invite(call, path="/")["code"]
-    node = b'{"name": "b", "is_node": true}'
-    assert Guest(call, text).take(node).status_code == 409
-    assert come(call, text)["label"] == "laptop"
+        assert call.status("POST", "/invitations", json=body, token=wide) == 403
 
 
 def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> None:
@@ -194,26 +164,33 @@ def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> No
     join = f"aeorsync start --join http://nas:6830 --join-token {made['code']}"
     assert (made["command"], made["path"]) == (join, None)
     assert Guest(call, made["code"]).take().status_code == 409
-    before = call("GET", "/auth/keys").json()
-    got = come(call, made["code"], b'{"name": "attic", "is_node": true}')
-    assert call("GET", "/auth/keys").json() == before
-    assert call("GET", "/auth/keys/admin", token=got["key"]).status_code == 200
-    told = call("GET", f"/invitations/{made['code'][0]}").json()
+    before = call.json("GET", "/auth/keys")
+    got = Guest(call, made["code"]).come(NODE)
+    assert call.json("GET", "/auth/keys") == before
+    assert call.status("GET", "/auth/keys/admin", token=got["key"]) == 200
+    told = call.json("GET", f"/invitations/{made['code'][0]}")
     assert (told["state"], told["label"], told["key_id"]) == ("used", "attic", None)
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
-    assert call("GET", "/auth/keys/admin", token=got["key"]).status_code == 401
+    assert call.status("GET", "/auth/keys/admin", token=got["key"]) == 401
+
+
+def test_a_code_for_a_folder_is_not_used_up_by_a_node_and_one_for_a_node_signs_nobody_in(
+    call: Browser,
+) -> None:
+    text = invite(call, path="/")["code"]
+    assert Guest(call, text).take(NODE).status_code == 409
+    assert Guest(call, text).come()["label"] == "laptop"
+    text = invite(call, is_for_node=True)["code"]
+    assert call.status("POST", "/console/session", json={"key": text}, token="") == 409
 
 
 def test_who_made_a_code_sees_who_came_and_nobody_else(call: Browser) -> None:
-    key, _ = call.here.make_key(rules=(KeyRule("**", "crudl---"),))
-    other, _ = call.here.make_key(rules=(KeyRule("**", "crudl---"),))
-    text = invite(call, key, path="/")["code"]
-    place = f"/invitations/{text[0]}"
+    key, other = (call.here.key(("**", "crudl---")) for _ in range(2))
+    guest = Guest(call, invite(call, key, path="/")["code"])
     state = {"state": "open", "label": None, "key_id": None, "tries_left": TRIES}
-    assert call("GET", place, token=key).json() == state
-    assert call("GET", place, token=other).status_code == 404
-    got = come(call, text)
-    told = call("GET", place, token=key).json()
+    assert call.json("GET", guest.place, token=key) == state
+    assert call.status("GET", guest.place, token=other) == 404
+    got, told = guest.come(), call.json("GET", guest.place, token=key)
     assert (told["state"], told["label"], told["key_id"]) == ("used", "laptop", got["key_id"])
 
 
@@ -229,11 +206,6 @@ def test_a_code_signs_a_browser_in_once(call: Browser, field: str) -> None:
             assert (reply.json()["label"], reply.json()["is_root"]) == ("iPhone", False)
 
 
-def test_a_code_for_a_node_signs_nobody_in(call: Browser) -> None:
-    text = invite(call, is_for_node=True)["code"]
-    assert call("POST", "/console/session", json={"key": text}, token="").status_code == 409
-
-
 def test_the_other_machine_is_told_an_address_that_it_can_reach(call: Browser) -> None:
     given = invite(call, path="/my notes", address="files.example:7000")
     assert given["url"] == "http://files.example:7000"
@@ -242,27 +214,20 @@ def test_the_other_machine_is_told_an_address_that_it_can_reach(call: Browser) -
     assert home["command"].endswith(f"{home['code']} ~/Files")
 
 
-def test_exchanges_of_one_address_are_limited(call: Browser) -> None:
-    text = invite(call, path="/notes")["code"]
-    message = base64.b64encode(
-        Exchange(Code.parse(text), is_host=False, random=os.urandom).message
-    )
-    body, place = {"message": message.decode()}, f"/invitations/{text[0]}/hello"
-    statuses = [
-        call("POST", place, json=body, token="").status_code for _ in range(MAX_HELLOS + 1)
-    ]
-    assert statuses == [200] * MAX_HELLOS + [429]
+def test_exchanges_of_one_address_are_limited(few_tries: Browser) -> None:
+    text = invite(few_tries, path="/notes")["code"]
+    assert [Guest(few_tries, text).hello.status_code for _ in range(4)] == [200] * 3 + [429]
 
 
 def test_many_codes_of_one_key_end_its_oldest_and_none_of_others(call: Browser) -> None:
-    key, _ = call.here.make_key()
-    others = invite(call, path="/")["code"]
+    key, others = call.here.make_key()[0], invite(call, path="/")["code"]
     codes = [invite(call, key, path="/")["code"] for _ in range(MAX_OPEN + 1)]
     assert [text.partition("-")[0] for text in (others, codes[0], codes[-1])] == ["1", "2", "2"]
-    assert come(call, others)["label"] == "laptop"
+    assert Guest(call, others).come()["label"] == "laptop"
 
 
-def test_without_auth_nobody_needs_a_code(call: Browser) -> None:
-    object.__setattr__(call.here.node, "is_open", True)  # a frozen node
-    reply = call("POST", "/invitations", json={}, headers={"Host": "localhost"})
-    assert reply.status_code == 409
+def test_without_auth_nobody_needs_a_code(start: Start) -> None:
+    assert (
+        start(is_open=True).status("POST", "/invitations", json={}, headers={"Host": "localhost"})
+        == 409
+    )

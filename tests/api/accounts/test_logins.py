@@ -1,127 +1,262 @@
-"""POST /auth/token."""
+"""POST /auth/token and /auth/refresh: logging in, staying so, and who uses a token twice."""
 
 from uuid import uuid4
 
 import httpx
 import pytest
 
-from aeorsync.core.auth import tokens
+from aeorsync.core.auth import refresh_tokens, tokens
+from aeorsync.wire import limits
 from tests.api.conftest import JWT_EXPIRY, KEY, Browser
+from tests.support.repositories import put_many
 
-HOUR_MS = 3_600_000
+DAY_MS = 86_400_000
 
 
-def test_a_key_becomes_a_token(call: Browser) -> None:
+@pytest.fixture
+def key(call: Browser) -> str:
+    return call.here.make_key()[0]
+
+
+def log_in(call: Browser, key: str, **more: bool) -> httpx.Response:
+    return call("POST", "/auth/token", json={"api_key": key, **more}, token="")
+
+
+def chain(call: Browser, key: str) -> str:
+    """The first refresh token of a login."""
+    return log_in(call, key, include_refresh=True).json()["refresh_token"]
+
+
+def use(call: Browser, token: str) -> httpx.Response:
+    return call("POST", "/auth/refresh", json={"refresh_token": token}, token="")
+
+
+def used(call: Browser, token: str) -> str:
+    return use(call, token).raise_for_status().json()["refresh_token"]
+
+
+def statuses(call: Browser, *tokens: str) -> set[int]:
+    return {call.status("GET", "/files", token=token) for token in tokens}
+
+
+def wrong(key: str) -> str:
+    return key[:-64] + "0" * 64
+
+
+def test_a_key_becomes_a_token_and_a_refresh_token_another_and_the_next_one(call: Browser) -> None:
     text, record = call.here.make_key()
-    reply = call("POST", "/auth/token", json={"api_key": text, "include_refresh": False}, token="")
-    assert reply.status_code == 200
-    assert set(reply.json()) == {"token", "expires_in"}
-    assert reply.json()["expires_in"] == JWT_EXPIRY
-    assert reply.headers["cache-control"] == "no-store"
-    token = reply.json()["token"]
-    now = call.here.node.wall.now_ms() // 1000
-    claims = tokens.verify(KEY, token, now)
-    assert (claims.key_id, claims.is_root, claims.scope) == (record.key_id, True, None)
-    assert now <= claims.expires <= now + JWT_EXPIRY
-    assert call("GET", "/files", token=token).status_code == 200
+    first = chain(call, text)
+    plain = [log_in(call, text), log_in(call, text, include_refresh=False)]
+    for reply in (*plain, renewed := use(call, first)):
+        told, now = reply.json(), call.here.node.wall.now_ms() // 1000
+        assert (reply.status_code, reply.headers["cache-control"]) == (200, "no-store")
+        assert set(told) - {"token", "expires_in"} == (
+            {"refresh_token"} if reply is renewed else set()
+        )
+        claims = tokens.verify(KEY, told["token"], now)
+        assert (claims.key_id, claims.is_root, claims.scope) == (record.key_id, True, None)
+        assert now <= claims.expires <= now + JWT_EXPIRY == now + told["expires_in"]
+        assert statuses(call, told["token"]) == {200}
+    assert told["refresh_token"] != first
+    assert claims.chain not in told["refresh_token"], "a token does not tell its chain"
 
 
-def test_a_token_lives_no_longer_than_its_key(call: Browser) -> None:
-    now = call.here.node.wall.now_ms()
-    text, _ = call.here.make_key(expires_at=now + 100_000)
-    life = call("POST", "/auth/token", json={"api_key": text}).json()["expires_in"]
-    assert 90 <= life < 100
-
-
-def test_a_token_speaks_for_the_user_of_its_key(call: Browser) -> None:
-    text, _ = call.here.make_key(user_id=uuid4())
-    token = call("POST", "/auth/token", json={"api_key": text}).json()["token"]
-    assert call("GET", "/files", token=token).status_code == 404
-
-
-def test_malformed_unknown_and_wrong_keys_are_refused_alike(call: Browser) -> None:
-    text, _ = call.here.make_key()
-    wrong = text[:-64] + "0" * 64
-    unknown = "aeor_k_" + "0" * 16 + "_" + "0" * 64
-    refused = [
-        call("POST", "/auth/token", json={"api_key": key})
-        for key in ("", "nonsense", "aeor_k_", text + " ", text.upper(), wrong, unknown)
+def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
+    text, _ = call.here.make_key(expires_at=call.here.node.wall.now_ms() + 100_000)
+    assert 90 <= log_in(call, text).json()["expires_in"] < 100
+    assert statuses(
+        call, log_in(call, call.here.make_key(user_id=uuid4())[0]).json()["token"]
+    ) == {404}
+    put_many(call.repository, ["/b", "/docs/a"])
+    token = use(call, used(call, chain(call, call.here.key(("/docs/**", "-r--l---"))))).json()[
+        "token"
     ]
-    assert {reply.status_code for reply in refused} == {401}
-    assert len({reply.text for reply in refused}) == 1
+    assert (call.read("/docs/a", token=token), call.read("/b", token=token)) == (b"x", None)
 
 
-@pytest.mark.parametrize(
-    ("change", "word"), [({"is_revoked": True}, "revoked"), ({"expires_at": 1}, "expired")]
-)
-def test_a_key_that_is_no_longer_good_says_why_to_its_holder(
-    call: Browser, change: dict[str, object], word: str
+def test_bad_keys_are_refused_alike_and_only_its_holder_is_told_why(
+    call: Browser, key: str
 ) -> None:
-    text, _ = call.here.make_key(**change)
-    reply = call("POST", "/auth/token", json={"api_key": text})
-    assert reply.status_code == 401
-    assert word in reply.json()["error"]
-    wrong = call("POST", "/auth/token", json={"api_key": text[:-64] + "0" * 64})
-    assert word not in wrong.json()["error"]
+    bad = [
+        "",
+        "nonsense",
+        "aeor_k_",
+        key + " ",
+        key.upper(),
+        wrong(key),
+        f"aeor_k_{0:016}_{0:064}",
+    ]
+    for word, change in (("revoked", {"is_revoked": True}), ("expired", {"expires_at": 1})):
+        text, _ = call.here.make_key(**change)
+        reply = log_in(call, text)
+        assert (reply.status_code, word in reply.json()["error"]) == (401, True)
+        bad.append(wrong(text))
+    [(status, told)] = {
+        (reply.status_code, reply.text) for reply in (log_in(call, one) for one in bad)
+    }
+    assert (status, "revoked" in told, "expired" in told) == (401, False, False)
 
 
 @pytest.mark.parametrize(
     ("url", "field"), [("/auth/token", "api_key"), ("/auth/refresh", "refresh_token")]
 )
-def test_nobody_in_particular_may_send_no_more_than_it_takes(
-    call: Browser, url: str, field: str
+def test_nobody_in_particular_may_send_more_than_it_takes(
+    common: Browser, url: str, field: str
 ) -> None:
-    told = [call("POST", url, json={field: "x" * size}, token="") for size in (3_000, 5_000)]
-    assert [reply.status_code for reply in told] == [401, 413]
+    bodies = [{field: "x" * 3_000}, {field: "x" * 5_000}, {field: 1}, {}]
+    assert [common.status("POST", url, json=body, token="") for body in bodies] == [
+        401,
+        413,
+        422,
+        422,
+    ]
 
 
-def log_in(call: Browser, key: str) -> httpx.Response:
-    return call("POST", "/auth/token", json={"api_key": key})
-
-
-def test_guessing_is_slowed_down_for_each_key_alone(call: Browser) -> None:
-    text, _ = call.here.make_key()
-    other, _ = call.here.make_key()
-    wrong = text[:-64] + "0" * 64
-    assert [log_in(call, wrong).status_code for _ in range(30)] == [401] * 30
-    reply = log_in(call, wrong)
+# Guessing
+def test_guessing_is_slowed_down_for_each_key_alone_and_never_for_its_holder(
+    call: Browser, key: str
+) -> None:
+    assert [log_in(call, wrong(key)).status_code for _ in range(30)] == [401] * 30
+    reply = log_in(call, wrong(key))
     assert (reply.status_code, reply.json()["code"]) == (429, "RATE_LIMITED")
     wait = int(reply.headers["retry-after"])
     assert 0 < wait <= 60
-    assert log_in(call, other[:-64] + "0" * 64).status_code == 401
-    call.here.node.wall.now += wait * 1000  # type: ignore[attr-defined]
-    assert log_in(call, wrong).status_code == 401
+    assert log_in(call, wrong(call.here.make_key()[0])).status_code == 401
+    assert log_in(call, key).status_code == 200
+    call.here.wait(wait * 1000)
+    assert log_in(call, wrong(key)).status_code == 401
 
 
-def test_whoever_knows_the_id_of_a_key_cannot_lock_its_holder_out(call: Browser) -> None:
-    text, _ = call.here.make_key()
-    assert {log_in(call, text[:-64] + "0" * 64).status_code for _ in range(31)} == {401, 429}
-    assert log_in(call, text).status_code == 200
+def test_a_key_logs_in_so_often_and_not_more_often(few_tries: Browser) -> None:
+    text, other = (few_tries.here.make_key()[0] for _ in range(2))
+    assert [log_in(few_tries, text).status_code for _ in range(4)] == [200] * 3 + [429]
+    assert log_in(few_tries, other).status_code == 200
 
 
-def test_a_key_logs_in_so_often_and_not_more_often(call: Browser) -> None:
-    text, _ = call.here.make_key()
-    other, _ = call.here.make_key()
-    assert [log_in(call, text).status_code for _ in range(31)] == [200] * 30 + [429]
-    assert log_in(call, other).status_code == 200
+def test_one_program_with_a_bad_key_locks_nobody_else_out(few_tries: Browser) -> None:
+    for key in (f"aeor_k_{0:016}_{0:064}", "aeor_k_cut"):
+        for _ in range(10):
+            log_in(few_tries, key)
+        assert log_in(few_tries, f"aeor_k_{1:016}_{0:064}").status_code == 401
 
 
-@pytest.mark.parametrize("key", ["aeor_k_" + "0" * 16 + "_" + "0" * 64, "aeor_k_cut"])
-def test_one_program_with_a_bad_key_locks_nobody_else_out(call: Browser, key: str) -> None:
-    for _ in range(300):
-        call("POST", "/auth/token", json={"api_key": key})
-    other = call("POST", "/auth/token", json={"api_key": "aeor_k_" + "1" * 16 + "_" + "0" * 64})
-    assert other.status_code == 401
-
-
-def test_guessing_is_slowed_down_for_each_address_whatever_the_key(call: Browser) -> None:
+def test_guessing_is_slowed_down_for_each_address_whatever_the_key(few_tries: Browser) -> None:
     def guess() -> int:
-        key = "aeor_k_" + uuid4().hex[:16] + "_" + "0" * 64
-        return call("POST", "/auth/token", json={"api_key": key}).status_code
+        return log_in(few_tries, f"aeor_k_{uuid4().hex[:16]}_{0:064}").status_code
 
-    assert {guess() for _ in range(300)} == {401}
-    assert guess() == 429
-    text, _ = call.here.make_key()
-    assert call("POST", "/auth/token", json={"api_key": text}).status_code == 200
-    call.here.node.wall.now += 61_000  # type: ignore[attr-defined]
+    assert [guess() for _ in range(11)] == [401] * 10 + [429]
+    assert log_in(few_tries, few_tries.here.make_key()[0]).status_code == 200
+    few_tries.here.wait(61_000)
     assert guess() == 401
+    assert limits.MAX_ADDRESS_LOGINS == 300
+
+
+def test_guessing_refresh_tokens_is_slowed_down_too(few_tries: Browser) -> None:
+    token = chain(few_tries, few_tries.here.make_key()[0])
+    codes = [use(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
+    assert codes == [401] * 3 + [429]
+    codes = [use(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)]
+    assert (codes[0], codes[-1]) == (401, 429)
+
+
+# Chains
+def test_a_token_that_was_used_before_ends_its_whole_chain(call: Browser, key: str) -> None:
+    first, other = (log_in(call, key, include_refresh=True).json() for _ in range(2))
+    second = use(call, first["refresh_token"]).json()
+    third = use(call, second["refresh_token"]).json()
+    given = [told["token"] for told in (first, second, third)]
+    assert statuses(call, *given) == {200}
+    assert use(call, first["refresh_token"]).status_code == 401
+    assert statuses(call, *given) == {401}
+    assert {use(call, told["refresh_token"]).status_code for told in (third, second, first)} == {
+        401
+    }
+    # The key and its other chains are as good as ever.
+    assert statuses(call, other["token"], log_in(call, key).json()["token"]) == {200}
+    assert {use(call, one).status_code for one in (other["refresh_token"], chain(call, key))} == {
+        200
+    }
+
+
+def test_a_lost_answer_may_be_asked_for_again_for_a_minute_then_it_ends_the_chain(
+    call: Browser, key: str
+) -> None:
+    shared = chain(call, key)
+    for _ in range(2):  # as two programs do that renew one token at once
+        one = use(call, shared).json()
+        call.here.wait(refresh_tokens.GRACE_MS - 5000)
+        other = use(call, shared).json()
+        assert statuses(call, one["token"], other["token"]) == {200}
+        assert one["refresh_token"] == other["refresh_token"]
+        before, shared = shared, one["refresh_token"]
+        call.here.wait(5001)
+    assert [use(call, token).status_code for token in (before, shared)] == [401, 401]
+
+
+def test_a_chain_ends_with_its_key_or_after_30_days_without_use(call: Browser, key: str) -> None:
+    text, record = call.here.make_key()
+    revoked, token = chain(call, text), chain(call, key)
+    call("DELETE", f"/auth/keys/{record.key_id}")
+    assert use(call, revoked).status_code == 401
+    brief = chain(call, call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)[0])
+    call.here.wait(DAY_MS + 1)
+    assert use(call, brief).status_code == 401
+    for days in (28, 29, 29):
+        call.here.wait(days * DAY_MS)
+        token = used(call, token)
+    call.here.wait(30 * DAY_MS)
+    assert use(call, token).status_code == 401
+
+
+def test_all_refusals_are_alike(call: Browser) -> None:
+    text, record = call.here.make_key()
+    first = chain(call, text)
+    used(call, used(call, first))
+    other = chain(call, text)
+    call.here.wait(31 * DAY_MS)
+    unknown = "aeor_r_" + record.key_id.hex[:16] + "0" * 48
+    bad = ("", "nonsense", text, unknown, first, other, other[:-1], other[:-32] + "0" * 32)
+    refused = [use(call, token) for token in bad]
+    assert {reply.status_code for reply in refused} == {401}
+    assert len({reply.text for reply in refused}) == 1
+
+
+def test_a_key_has_no_endless_number_of_chains_but_a_revoked_one_is_not_forgotten(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(refresh_tokens, "MAX_CHAINS", 3)
+    text, record = call.here.make_key()
+    oldest, _, third = (chain(call, text) for _ in range(3))
+    call.here.wait(3000)
+    oldest = used(call, oldest)
+    call.here.wait(60_000)
+    told = log_in(call, text, include_refresh=True).json()
+    assert len(list(call.here.node.accounts.chains._chains.all(record.key_id.hex[:16]))) == 3
+    # Those that were used last stay.
+    assert {use(call, token).status_code for token in (oldest, third)} == {200}
+
+    used(call, used(call, told["refresh_token"]))
+    assert use(call, told["refresh_token"]).status_code == 401
+    for _ in range(5):
+        call.here.wait(3000)
+        chain(call, text)
+    assert statuses(call, told["token"]) == {401}
+
+
+def test_a_cleanup_forgets_what_is_over_and_tells_it(call: Browser, key: str) -> None:
+    def cleaned() -> tuple[int, int]:
+        told = call.json("POST", "/system/tasks/cleanup")
+        return told["tokens_cleaned"], told["keys_cleaned"]
+
+    accounts = call.here.node.accounts
+    chain(call, key)
+    gone, record = call.here.make_key(expires_at=call.here.node.wall.now_ms() + DAY_MS)
+    assert cleaned() == (0, 0)
+    call.here.wait(32 * DAY_MS)
+    kept = chain(call, key)
+    assert cleaned() == (1, 0)
+    call.here.wait(60 * DAY_MS)
+    assert cleaned() == (1, 1)
+    assert (accounts.by_id(record.key_id), list(accounts.chains._chains.all())) == (None, [])
+    assert (use(call, kept).status_code, log_in(call, gone).status_code) == (401, 401)
+    assert log_in(call, key).status_code == 200

@@ -1,213 +1,158 @@
 """`POST /sync/chunks` as clients see it."""
 
-import base64
-from typing import Any
+from random import Random
 from unittest.mock import patch
-from uuid import uuid4
 
 import msgspec
 import pytest
 
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id
-from aeorsync.core.paths import parse
+from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.changes import operations
-from aeorsync.storage.repository import Repository
+from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.maintenance.released import Released, mark_of
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
+from aeorsync.storage.transfer.deltas import made
 from aeorsync.wire import framing
-from aeorsync.wire.framing import Kind
+from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
+from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
+from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_json, names
 from tests.api.conftest import Browser
-from tests.support.repositories import put
+from tests.support.clock import FakeClock
+from tests.support.keeping import Keeps
+from tests.support.repositories import entry_at, put
 
 UNKNOWN = b"\x01" * 32
 
 
-def store(repository: Repository, *texts: bytes) -> list[bytes]:
+def store(call: Browser, *texts: bytes) -> list[bytes]:
     """Chunks that the node holds."""
-    for number, text in enumerate(texts):
-        put(repository, f"/{number}", text)
+    for text in texts:
+        call.repository.store_small(text)
     return [chunk_id(text) for text in texts]
 
 
-def in_json(call: Browser, hashes: list[str], **fields: object) -> list[tuple[str, bytes]]:
-    reply = call("POST", "/sync/chunks", json={"hashes": hashes}, **fields)
-    assert reply.status_code == 200, reply.text
-    chunks = reply.json()["chunks"]
-    assert all(set(chunk) == {"hash", "data", "size"} for chunk in chunks)
-    found = [(chunk["hash"], base64.b64decode(chunk["data"])) for chunk in chunks]
-    assert [chunk["size"] for chunk in chunks] == [len(data) for _, data in found]
-    return found
-
-
-def in_frames(
-    call: Browser, ids: list[bytes], **fields: object
-) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
-    headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
-    fields = {"content": b"".join(ids), "headers": headers, **fields}
-    reply = call("POST", "/sync/chunks", **fields)
-    assert reply.headers["content-type"] == FRAMES_TYPE
-    decoder = framing.Decoder()
-    frames = decoder.feed(reply.content)
-    decoder.finish()
-    assert frames[0].kind == Kind.HEADER
-    assert msgspec.msgpack.decode(frames[0].payload) == {}
-    chunks = [framing.parse_chunk(frame.payload) for frame in frames if frame.kind == Kind.CHUNK]
-    plain = [(c.id, bytes(unpack(StoredChunk(c.id, c.codec, c.size, c.stored)))) for c in chunks]
-    missing = [
-        name
-        for frame in frames
-        if frame.kind == Kind.MISSING
-        for name in framing.parse_missing(frame.payload)
+def test_json_has_chunks_in_the_order_and_spelling_asked_and_leaves_out_others(
+    common: Browser,
+) -> None:
+    one, two = store(common, b"one", b"two" * 1000)
+    others = [
+        UNKNOWN.hex(),
+        "",
+        "ab",
+        "abc123...",
+        "abc",
+        "\u0000",
+        "\u0661" * 64,
+        "zz" * 32,
+        "a\n",
     ]
-    return plain, missing
+    asked = [two.hex().upper(), *others, one.hex()]
+    assert in_json(common, asked) == [(asked[0], b"two" * 1000), (asked[-1], b"one")]
+    assert in_json(common, others) == in_json(common, []) == []
 
 
-def test_chunks_come_in_the_order_asked_and_spelled_as_asked(call: Browser) -> None:
-    one, two = store(call.here.node.repository, b"one", b"two" * 1000)
-    asked = [two.hex().upper(), UNKNOWN.hex(), "", "ab", one.hex()]
-    assert in_json(call, asked) == [(asked[0], b"two" * 1000), (asked[4], b"one")]
-
-
-@pytest.mark.parametrize(
-    "text", ["abc123...", "def456...", "no hash", "abc", "\u0000", "\u0661" * 64, "zz" * 32, "a\n"]
-)
-def test_what_is_no_hash_is_left_out_and_costs_nobody_the_others(call: Browser, text: str) -> None:
-    [one] = store(call.here.node.repository, b"one")
-    assert in_json(call, [text, one.hex()]) == [(one.hex(), b"one")]
-    assert in_json(call, [text]) == []
-
-
-def test_frames_carry_chunks_as_stored_and_name_the_missing(call: Browser) -> None:
-    one, two = store(call.here.node.repository, b"one", b"two" * 1000)
-    chunks, missing = in_frames(call, [two, UNKNOWN, one, two])
-    assert chunks == [(two, b"two" * 1000), (one, b"one")]
-    assert missing == [UNKNOWN]
-
-
-def test_either_body_may_be_answered_in_either_form(call: Browser) -> None:
-    [one] = store(call.here.node.repository, b"one")
-    frames = {"Accept": FRAMES_TYPE}
-    hashes = {"hashes": [one.hex()]}
-    assert in_frames(call, [], content=None, json=hashes, headers=frames)[0] == [(one, b"one")]
-    reply = call("POST", "/sync/chunks", content=one, headers={"Content-Type": IDS_TYPE})
-    assert [chunk["hash"] for chunk in reply.json()["chunks"]] == [one.hex()]
-
-
-def test_no_chunks_are_an_answer_too(call: Browser) -> None:
-    assert in_json(call, []) == []
-    assert in_json(call, [UNKNOWN.hex()]) == []
-    assert in_frames(call, []) == ([], [])
-
-
-def test_more_hashes_than_aeordb_takes_are_accepted(call: Browser) -> None:
-    texts = [b"%d" % number for number in range(300)]
-    repository = call.here.node.repository
-    for text in texts:
-        repository.store_small(text)
-    names = [chunk_id(text) for text in texts]
-    strangers = [chunk_id(b"no %d" % number) for number in range(20_000)]
-    found = in_json(call, [name.hex() for name in (*strangers, *names)])
-    assert found == [(name.hex(), text) for name, text in zip(names, texts, strict=True)]
-    chunks, missing = in_frames(call, [*strangers, *names])
-    assert chunks == list(zip(names, texts, strict=True))
-    assert missing == strangers
-
-
-def test_many_missing_ids_take_several_frames(call: Browser) -> None:
+def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> None:
+    one, two = store(common, b"one", b"two" * 1000)
+    assert in_frames(common, [two, UNKNOWN, one, two]) == (
+        [(two, b"two" * 1000), (one, b"one")],
+        [UNKNOWN],
+    )
+    assert in_frames(common, []) == ([], [])
     strangers = [chunk_id(b"no %d" % number) for number in range(10)]
     with patch("aeorsync.api.cluster.chunks._MISSING_MAX", 3):
-        assert in_frames(call, strangers)[1] == strangers
+        assert in_frames(common, strangers)[1] == strangers
+
+
+def test_either_body_may_be_answered_in_either_form(common: Browser) -> None:
+    [one] = store(common, b"one")
+    asked = {"json": {"hashes": [one.hex()]}, "headers": {"Accept": FRAMES_TYPE}}
+    assert in_frames(common, [], content=None, **asked)[0] == [(one, b"one")]
+    # In JSON bases change nothing.
+    for kind, body in (
+        (IDS_TYPE, one),
+        (WANTS_TYPE, encode_wants([one], {one: store(common, b"on")})),
+    ):
+        told = common.json("POST", "/sync/chunks", content=body, headers={"Content-Type": kind})
+        assert [chunk["hash"] for chunk in told["chunks"]] == [one.hex()]
+
+
+def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
+    call: Browser,
+) -> None:
+    texts = [b"%d" % number for number in range(150)]
+    ids = store(call, *texts)
+    strangers = [chunk_id(b"no %d" % number) for number in range(10_001)]
+    found = in_json(call, [name.hex() for name in (*strangers, *ids)])
+    assert found == list(zip(names(*texts), texts, strict=True))
+    assert in_frames(call, [*strangers, *ids]) == (list(zip(ids, texts, strict=True)), strangers)
+    with patch.object(
+        call.repository, "stored_chunks", wraps=call.repository.stored_chunks
+    ) as read:
+        assert len(in_frames(call, [UNKNOWN, *ids])[0]) == 150
+    assert [len(one.args[0]) for one in read.call_args_list] == [8, 64, 64, 15]
 
 
 @pytest.mark.parametrize("fitting", [0, 1, 2])
 def test_what_does_not_fit_into_one_answer_is_refused_before_it_begins(
-    call: Browser, fitting: int
+    common: Browser, fitting: int
 ) -> None:
-    names = store(call.here.node.repository, b"a" * 300, b"b" * 300, b"c" * 300)
-    with patch("aeorsync.api.cluster.chunks.PROJECTED_MAX", fitting * 528 + 1):
-        asked = {"hashes": [UNKNOWN.hex(), *(name.hex() for name in names)]}
-        reply = call("POST", "/sync/chunks", json=asked)
-        assert reply.status_code == 413
-        assert reply.json()["code"] == "PAYLOAD_TOO_LARGE"
+    ids = store(common, b"a" * 300, b"b" * 300, b"c" * 300)
+    hashes = [name.hex() for name in ids]
+    with patch("aeorsync.api.cluster.chunks.PROJECTED_MAX", fitting * 528):
+        reply = common("POST", "/sync/chunks", json={"hashes": [UNKNOWN.hex(), *hashes]})
+        assert (reply.status_code, reply.json()["code"]) == (413, "PAYLOAD_TOO_LARGE")
         assert reply.json()["chunks_so_far"] == fitting + 1
-        assert len(in_frames(call, names)[0]) == 3
-
-
-def test_what_just_fits_is_served(call: Browser) -> None:
-    names = store(call.here.node.repository, b"a" * 300, b"b" * 300)
-    with patch("aeorsync.api.cluster.chunks.PROJECTED_MAX", 2 * 528):
-        assert len(in_json(call, [name.hex() for name in names])) == 2
+        assert len(in_json(common, hashes[:fitting])) == fitting
+        assert len(in_frames(common, ids)[0]) == 3
 
 
 def test_a_damaged_chunk_is_never_sent_as_a_sound_one(call: Browser) -> None:
-    repository = call.here.node.repository
-    one, two = store(repository, b"one", b"two")
-    wrong = StoredChunk(one, 0, 3, b"bad")
-    sound = repository.stored_chunks([two])
-    with patch.object(repository, "stored_chunks", return_value=[wrong, *sound]):
+    one, two = store(call, b"one", b"two")
+    found = [StoredChunk(one, 0, 3, b"bad"), *call.repository.stored_chunks([two])]
+    with patch.object(call.repository, "stored_chunks", return_value=found):
         assert in_json(call, [one.hex(), two.hex()]) == [(two.hex(), b"two")]
-
-
-def test_memory_holds_a_batch_at_a_time(call: Browser) -> None:
-    repository = call.here.node.repository
-    texts = [b"%d" % number for number in range(100)]
-    texts += [bytes([number]) * 100 for number in range(50)]
-    for text in texts:
-        repository.store_small(text)
-    names = [chunk_id(text) for text in texts]
-    asked: list[int] = []
-    read = repository.stored_chunks
-
-    def spy(ids: list[bytes]) -> list[StoredChunk]:
-        asked.append(len(ids))
-        return read(ids)
-
-    with patch.object(repository, "stored_chunks", spy):
-        assert len(in_frames(call, [UNKNOWN, *names])[0]) == 150
-    assert asked == [8, 64, 64, 15]
 
 
 @pytest.mark.usefixtures("in_folder")
 def test_a_failure_is_told_whether_the_answer_has_begun_or_not(call: Browser) -> None:
-    repository = call.here.node.repository
-    names = store(repository, b"one")
+    one = put(call.repository, "/a", b"one").content.refs[:32]
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
-    broken = UnavailableError("the disk is gone")
-    with patch.object(repository, "stored_chunks", side_effect=broken):
-        assert call("POST", "/sync/chunks", content=names[0], headers=headers).status_code == 503
-        reply = call("POST", "/sync/chunks", content=names[0] + UNKNOWN, headers=headers)
+    with patch.object(call.repository, "stored_chunks", side_effect=UnavailableError("no disk")):
+        assert call.status("POST", "/sync/chunks", content=one, headers=headers) == 503
+        reply = call("POST", "/sync/chunks", content=one + UNKNOWN, headers=headers)
     frames = framing.Decoder().feed(reply.content)
     assert [frame.kind for frame in frames] == [Kind.HEADER, Kind.ERROR]
     assert msgspec.msgpack.decode(frames[1].payload)["code"] == "SERVICE_UNAVAILABLE"
 
 
 @pytest.mark.parametrize(
-    ("fields", "status"),
+    ("body", "kind", "status"),
     [
-        ({"content": b"{"}, 400),
-        ({"content": b""}, 400),
-        ({"json": {}}, 422),
-        ({"json": {"hashes": "x"}}, 422),
-        ({"json": {"hashes": [5]}}, 422),
-        ({"json": []}, 422),
-        ({"content": b"x" * 33, "headers": {"Content-Type": IDS_TYPE}}, 400),
+        (b"{", "", 400),
+        (b"", "", 400),
+        (b"{}", "", 422),
+        (b'{"hashes": "x"}', "", 422),
+        (b'{"hashes": [5]}', "", 422),
+        (b"[]", "", 422),
+        (b'{"hashes": ["%b"]}' % (b"a" * 600), "", 413),
+        (b"x" * 33, IDS_TYPE, 400),
+        (b"\1" + bytes(32), WANTS_TYPE, 400),
+        (b"\xff" * 500, WANTS_TYPE, 400),
+        (b"\0", WANTS_TYPE, 400),
     ],
+    ids=lambda one: repr(one)[:20],
 )
 def test_a_request_without_sense_is_refused(
-    call: Browser, fields: dict[str, Any], status: int
+    common: Browser, body: bytes, kind: str, status: int
 ) -> None:
-    reply = call("POST", "/sync/chunks", **fields)
-    assert reply.status_code == status
-    assert set(reply.json()) == {"error", "code"}
-
-
-def test_a_body_over_the_limit_is_refused(call: Browser) -> None:
-    with patch("aeorsync.wire.limits.MAX_CHUNKS_BODY", 100):
-        reply = call("POST", "/sync/chunks", json={"hashes": ["a" * 100]})
-    assert reply.status_code == 413
+    with patch("aeorsync.wire.limits.MAX_CHUNKS_BODY", 600):
+        reply = common("POST", "/sync/chunks", content=body, headers={"Content-Type": kind})
+    assert (reply.status_code, set(reply.json())) == (status, {"error", "code"})
 
 
 def test_who_is_no_peer_asks_within_the_memory_there_is_for_bodies(call: Browser) -> None:
@@ -225,30 +170,79 @@ def test_who_is_no_peer_asks_within_the_memory_there_is_for_bodies(call: Browser
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: bool) -> None:
-    repository = call.here.node.repository
-    secret = b"".join(number.to_bytes(4) * 64 for number in range(40_000))
-    upload = repository.upload()
-    upload.feed(secret)
-    content = upload.finish()
+    parts = [b"%04d" % number * 1000 for number in range(40)]
+    commit_framed(call, [file("/long", *parts)], parts)
+    repository, path = call.repository, parse("/.aeordb-system/k", allow_system=True)
+    content = entry_at(repository, "/long").versions[0].content
     assert content.depth
-    path = parse("/.aeordb-system/k", allow_system=True)
+    call("DELETE", "/files/long")
     state = operations.FileState(content, "text/plain")
     repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
     if is_deleted:
         repository.commit(lambda draft: operations.delete(draft, path)).result()
-    names = [name for _, name, _ in repository.references(content)]
-    names += [content.refs[:32]]
-    [open_one] = store(repository, b"open")
-    peer = call.here.mint(scope=SYNC)
-    hashes = [name.hex() for name in (*names, open_one)]
-    assert in_json(call, hashes) == [(open_one.hex(), b"open")]
-    assert [name for name, _ in in_frames(call, [*names, open_one])[0]] == [open_one]
-    assert in_frames(call, [*names, open_one])[1] == names
-    assert len(in_json(call, hashes, token=peer)) == len(set(hashes))
+    secret, [shown] = [*map(chunk_id, parts), content.refs[:32]], store(call, b"open")
+    hashes = [name.hex() for name in (*secret, shown)]
+    assert in_json(call, hashes) == [(shown.hex(), b"open")]
+    assert in_frames(call, [*secret, shown]) == ([(shown, b"open")], secret)
+    assert len(in_json(call, hashes, token=call.here.mint(scope=SYNC))) == len(hashes)
 
 
-def test_only_root_and_peers_may_ask(call: Browser) -> None:
-    other = call.here.mint(subject=uuid4())
-    body = {"hashes": [UNKNOWN.hex()]}
-    assert call("POST", "/sync/chunks", json=body, token=other).status_code == 403
-    assert call("POST", "/sync/chunks", json=body, token="").status_code == 401
+def test_a_file_whose_nodes_are_away_is_not_there_now_but_not_damaged(call: Browser) -> None:
+    repository = call.repository
+    repository.placement = Keeps()
+    assert call("PUT", "/files/away/film", content=b"film" * 5000).is_success
+    key = to_key(parse("/away/film"))
+    with repository.view() as view:
+        marks = [mark_of(key, one.content.hash) for one in view.entry(key).versions]
+    Collector(repository, FakeClock()).run(released=Released(marks, repository.placement.digest))
+    refused = call("GET", "/files/away/film")
+    assert (refused.status_code, refused.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
+    assert "no node that can be reached has all of this" in refused.json()["error"]
+
+
+# Deltas
+OLD = Random(1).randbytes(20_000)
+NEW = OLD[:9000] + b"edited" + OLD[9000:]
+
+
+@pytest.fixture
+def held(call: Browser) -> Browser:
+    for top, step in (("/open", 1), ("/closed", -1)):
+        put(call.repository, f"{top}/old", OLD[::step])
+        put(call.repository, f"{top}/new", NEW[::step])
+    return call
+
+
+def ask(
+    call: Browser, wanted: bytes, *bases: bytes, token: str | None = None, **headers: str
+) -> list[Chunk | Delta]:
+    """What comes for a chunk when bases are named."""
+    headers |= {"Accept": FRAMES_TYPE, "Content-Type": WANTS_TYPE}
+    body = encode_wants([chunk_id(wanted)], {chunk_id(wanted): [chunk_id(base) for base in bases]})
+    frames = frames_of(call("POST", "/sync/chunks", content=body, headers=headers, token=token))
+    readers = {Kind.CHUNK: framing.parse_chunk, Kind.DELTA: parse_delta}
+    return [readers[frame.kind](frame.payload) for frame in frames if frame.kind in readers]
+
+
+def test_who_names_a_base_of_use_gets_the_difference_unless_he_wants_chunks_whole(
+    held: Browser,
+) -> None:
+    for token in (None, held.here.mint(scope=SYNC)):
+        [delta] = ask(held, NEW, OLD, token=token)
+        assert (type(delta), len(delta.stored) < 100) == (Delta, True)
+        assert [unpack(chunk) for chunk in made(held.repository, [delta])] == [NEW]
+    for bases in ((), (b"unknown",), (OLD[::-1],), (NEW,)):
+        [chunk] = ask(held, NEW, *bases)
+        assert (type(chunk), unpack(StoredChunk(*chunk))) == (Chunk, NEW)
+    for headers in ({"Accept-Encoding": "identity"}, {"X-AeorSync-Chunks": "checked"}):
+        assert [type(one) for one in ask(held, NEW, OLD, **headers)] == [Chunk], headers
+
+
+def test_a_base_that_may_not_be_read_is_as_good_as_none(held: Browser) -> None:
+    half = OLD[::-1][:9000] + b"edited" + OLD[::-1][9000:]
+    put(held.repository, "/open/half", half)
+    token = held.here.key(("/open/**", "-r--l---"))
+    assert [type(one) for one in ask(held, NEW, OLD, token=token)] == [Delta]
+    for bases in ([OLD[::-1]], [OLD[::-1], OLD]):
+        assert [type(one) for one in ask(held, half, *bases, token=token)] == [Chunk]
+    assert ask(held, NEW[::-1], OLD, token=token) == [], "nor does such a chunk come as a delta"

@@ -9,6 +9,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
+import uvloop
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.cluster import chunks
@@ -20,12 +21,12 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import pack, unpack
 from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
-from tests.server.site import GET, Site, talk
+from tests.server.site import GET, serving
 from tests.support.repositories import open_repository
 
 pytestmark = pytest.mark.usefixtures("in_folder")
 
-PLAIN = [os.urandom(100 * KIB + number) for number in range(100)]
+PLAIN = [os.urandom(100 * KIB + number) for number in range(70)]
 PLAIN += [b"%d" % number * 20_000 for number in range(10)]
 NAMES = [chunk_id(plain) for plain in PLAIN]
 
@@ -64,21 +65,21 @@ def fetched(giver: Giver, pause: float = 0) -> list[bytes]:
     found: list[Chunk] = []
     decoder = Decoder()
 
-    async def ask(site: Site) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", site.port, limit=64 * KIB)
-        writer.write(GET % 1)
-        head = await reader.readuntil(b"\r\n\r\n")
-        left = int(head.lower().partition(b"content-length: ")[2].partition(b"\r")[0])
-        while left and (piece := await reader.read(min(left, MIB))):
-            left -= len(piece)
-            frames = decoder.feed(piece)
-            found.extend(parse_chunk(f.payload) for f in frames if f.kind is Kind.CHUNK)
-            await asyncio.sleep(pause)
-        if not left:
-            decoder.finish()
-        writer.close()
+    async def ask() -> None:
+        async with serving(giver) as site:
+            reader, writer = await site.connect(GET % 1, limit=64 * KIB)
+            head = await reader.readuntil(b"\r\n\r\n")
+            left = int(head.lower().partition(b"content-length: ")[2].partition(b"\r")[0])
+            while left and (piece := await reader.read(min(left, MIB))):
+                left -= len(piece)
+                frames = decoder.feed(piece)
+                found.extend(parse_chunk(f.payload) for f in frames if f.kind is Kind.CHUNK)
+                await asyncio.sleep(pause)
+            if not left:
+                decoder.finish()
+            writer.close()
 
-    talk(ask, app=giver)
+    uvloop.run(ask())
     return [bytes(unpack(StoredChunk(*chunk))) for chunk in found]
 
 

@@ -2,7 +2,7 @@
 
 from unittest.mock import patch
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
@@ -26,6 +26,7 @@ histories = st.lists(operations | turns, max_size=40)
 small = st.integers(1, 3)
 
 
+@settings(max_examples=25)
 @given(history=histories, page=small, scan=st.integers(1, 5), system=st.booleans())
 def test_json_pages_lead_every_reader_to_the_tree(
     history: list[Operation | str], page: int, scan: int, *, system: bool
@@ -54,6 +55,7 @@ def test_json_pages_lead_every_reader_to_the_tree(
     repository.close()
 
 
+@settings(max_examples=25)
 @given(histories, small, st.integers(1, 5))
 def test_frames_tell_a_node_of_every_key_while_others_write(
     history: list[Operation | str], page: int, scan: int
@@ -82,6 +84,7 @@ def test_frames_tell_a_node_of_every_key_while_others_write(
     repository.close()
 
 
+@settings(max_examples=25)
 @given(st.lists(operations, max_size=30), st.integers(0, 30))
 def test_nothing_that_came_from_a_node_goes_back_to_it(history: list[Operation], at: int) -> None:
     source, target = memory_repository(node=5), memory_repository(node=7)

@@ -1,8 +1,6 @@
 """`GET /sync/events` over a real connection."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
-from pathlib import Path
+from contextlib import closing
 
 import pytest
 
@@ -13,23 +11,11 @@ from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
 from aeorsync.wire.peers import Taken
-from tests.api.conftest import running
-from tests.api.streams import Served, served
+from tests.api.conftest import Browser
+from tests.api.streams import Served
 from tests.support.repositories import memory_repository, pull, put
 
-Script = Callable[[Served], Awaitable[None]]
 HEAD = Head(b"", b"", 2, 0, 1, 0, 7)
-
-
-@pytest.fixture
-def run(tmp_path: Path) -> Callable[[Script], None]:
-    """Runs a script against a node of its own."""
-
-    async def play(script: Script) -> None:
-        async with running(tmp_path) as here, served(here) as there:
-            await script(there)
-
-    return lambda script: asyncio.run(play(script))
 
 
 def committed(*via: int) -> Committed:
@@ -56,126 +42,81 @@ def test_what_came_from_the_asker_is_no_news_to_it(
     assert is_news(Batch(commits, lagged=True), asker)
 
 
-def test_a_peer_hears_where_we_stand_and_when_we_move(run: Callable[[Script], None]) -> None:
-    async def script(there: Served) -> None:
-        repository = there.here.node.repository
-        token = there.here.mint(scope=SYNC)
-        async with there.listen("/sync/events?node_id=5", token) as stream:
-            hello = await stream.event()
-            assert hello.kind == "hello"
-            head = repository.head
-            assert hello.data["root_hash"] == head.root.hex()
-            assert (hello.data["node_id"], hello.data["seq"]) == (7, head.seq)
-            assert hello.data["database"] == repository.database_id
-            await asyncio.to_thread(put, repository, "/a", b"1")
-            moved = await stream.of("root")
-            assert moved.data == {
-                "root_hash": repository.head.root.hex(),
-                "seq": repository.head.seq,
-            }
-
-    run(script)
-
-
-def test_a_peer_does_not_hear_its_own_echo(run: Callable[[Script], None]) -> None:
-    async def script(there: Served) -> None:
-        repository = there.here.node.repository
-        token = there.here.mint(scope=SYNC)
-        source = memory_repository(node=5)
-        put(source, "/from5", b"1")
-        async with (
-            there.listen("/sync/events?node_id=5", token) as theirs,
-            there.listen("/sync/events?node_id=6", token) as others,
-        ):
-            await theirs.event()
-            await others.event()
-            await asyncio.to_thread(pull, repository, source)
-            after = repository.head.seq
-            assert (await others.of("root")).data["seq"] == after
-            await asyncio.to_thread(put, repository, "/ours", b"2")
-            assert (await theirs.of("root")).data["seq"] > after
-        source.close()
-
-    run(script)
-
-
-def test_what_a_peer_takes_from_its_sender_is_told_with_the_next_sign_of_life(
-    run: Callable[[Script], None],
+async def test_a_peer_hears_where_we_stand_and_when_we_move_but_not_its_echo(
+    there: Served,
 ) -> None:
-    async def script(there: Served) -> None:
-        node = there.here.node
-        token = there.here.mint(scope=SYNC)
-        node.member.guarantees.positions.hear(6, 0, Taken(None, hears=[5]), "")
-        source = memory_repository(node=5)
-        path, seldom = "/sync/events?node_id=6", {"X-AeorSync-Pulse": "60"}
-        async with (
-            there.listen(path, token, **seldom) as late,
-            there.listen(path, token, **{"X-AeorSync-Pulse": "1"}) as soon,
-            there.listen("/sync/events?node_id=7", token, **seldom) as others,
-        ):
-            for stream in (late, soon, others):
-                await stream.event()
-            for name in "abc":
-                put(source, f"/{name}", b"1")
-                await asyncio.to_thread(pull, node.repository, source)
-                assert (await others.of("root")).data["via"] == [5]
-            head = node.repository.head
-            while (moved := (await soon.of("root")).data)["seq"] != head.seq:
-                pass
-            assert moved["via"] == [5]
-            assert (moved["root_hash"], moved["graves_hash"]) == (
-                head.root.hex(),
-                head.graves.hex(),
-            )
-            # What was written here is told at once.
-            await asyncio.to_thread(put, node.repository, "/ours", b"2")
-            assert "via" not in (await late.of("root")).data
-        source.close()
-
-    run(script)
+    repository, token = there.repository, there.here.mint(scope=SYNC)
+    async with (
+        there.listen("/sync/events?node_id=5", token) as theirs,
+        there.listen("/sync/events?node_id=6", token) as others,
+    ):
+        hello, head = await theirs.event(), repository.head
+        assert (hello.kind, hello.data["root_hash"]) == ("hello", head.root.hex())
+        assert (hello.data["node_id"], hello.data["seq"]) == (7, head.seq)
+        assert hello.data["database"] == repository.database_id
+        with closing(memory_repository(node=5)) as source:
+            put(source, "/from5", b"1")
+            pull(repository, source)
+        assert (await others.of("root")).data["seq"] == repository.head.seq
+        put(repository, "/ours", b"2")
+        head = repository.head
+        assert (await theirs.of("root")).data == {"root_hash": head.root.hex(), "seq": head.seq}
 
 
-def test_many_commits_are_one_event(run: Callable[[Script], None]) -> None:
-    async def script(there: Served) -> None:
-        node = there.here.node
-        async with there.listen("/sync/events") as stream:
+async def test_what_a_peer_takes_from_its_sender_is_told_with_the_next_sign_of_life(
+    there: Served,
+) -> None:
+    node = there.here.node
+    token = there.here.mint(scope=SYNC)
+    node.member.guarantees.positions.hear(6, 0, Taken(None, hears=[5]), "")
+    source = memory_repository(node=5)
+    path, seldom = "/sync/events?node_id=6", {"X-AeorSync-Pulse": "60"}
+    async with (
+        there.listen(path, token, **seldom) as late,
+        there.listen(path, token, **{"X-AeorSync-Pulse": "1"}) as soon,
+        there.listen("/sync/events?node_id=7", token, **seldom) as others,
+    ):
+        for stream in (late, soon, others):
             await stream.event()
-            for _ in range(2000):
-                node.bus.publish(committed(0))
-            await asyncio.to_thread(put, node.repository, "/a", b"1")
-            while (await stream.of("root")).data["seq"] != node.repository.head.seq:
-                pass
-            assert len(stream.seen) <= 3
+        for name in "abc":
+            put(source, f"/{name}", b"1")
+            pull(node.repository, source)
+            assert (await others.of("root")).data["via"] == [5]
+        head = node.repository.head
+        while (moved := (await soon.of("root")).data)["seq"] != head.seq:
+            pass
+        assert moved["via"] == [5]
+        assert (moved["root_hash"], moved["graves_hash"]) == (
+            head.root.hex(),
+            head.graves.hex(),
+        )
+        # What was written here is told at once.
+        put(node.repository, "/ours", b"2")
+        assert "via" not in (await late.of("root")).data
+    source.close()
 
-    run(script)
+
+async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there: Served) -> None:
+    async with there.listen("/sync/events") as stream:
+        await stream.event()
+        for _ in range(2000):
+            there.here.node.bus.publish(committed(0))
+        put(there.repository, "/a", b"1")
+        while (await stream.of("root")).data["seq"] != there.repository.head.seq:
+            pass
+        there.here.node.bus.close()
+        assert len(stream.seen + await stream.rest()) <= 3
 
 
-def test_hearts_beat(run: Callable[[Script], None], monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hearts_beat(there: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sse, "BEAT_S", 0.05)
 
-    async def script(there: Served) -> None:
-        async with there.listen("/sync/events") as stream:
-            for _ in range(2):
-                beat = await stream.of("heartbeat")
-                assert set(beat.data["clock"]) == {"intent_time", "construct_time", "node_id"}
-                assert beat.data["clock"]["node_id"] == 7
-
-    run(script)
+    async with there.listen("/sync/events") as stream:
+        for _ in range(2):
+            beat = await stream.of("heartbeat")
+            assert set(beat.data["clock"]) == {"intent_time", "construct_time", "node_id"}
+            assert beat.data["clock"]["node_id"] == 7
 
 
-def test_a_stream_ends_with_its_node(run: Callable[[Script], None]) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/sync/events") as stream:
-            await stream.event()
-            there.here.node.bus.close()
-            assert await stream.rest() == []
-
-    run(script)
-
-
-def test_a_node_id_that_is_none_is_refused(run: Callable[[Script], None]) -> None:
-    async def script(there: Served) -> None:
-        async with there.listen("/sync/events?node_id=x") as stream:
-            assert stream.response.status_code == 400
-
-    run(script)
+def test_a_node_id_that_is_none_is_refused(call: Browser) -> None:
+    assert call.status("GET", "/sync/events?node_id=x") == 400

@@ -1,133 +1,99 @@
 """/sync/policies: what holds in which folder."""
 
-import asyncio
-from collections.abc import Iterator
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.storage.records.node_facts import NodeFacts
-from tests.api.conftest import Browser, running
-from tests.support.repositories import open_repository
+from tests.api.conftest import Browser, Start
 
 GONE = 6
 
 
 @pytest.fixture
-def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
+def call(start: Start) -> Browser:
     """Node 7, called "desk", in a cluster with node 8, "nas"; another "nas" was removed."""
-
-    async def present() -> frozenset[int]:
-        return frozenset({7, 8})
-
-    async def removed() -> set[int]:
-        return {GONE}
-
-    repository = open_repository(tmp_path)
-    member = SimpleNamespace(
-        node_id=7,
-        names=lambda: {7: "desk", 8: "nas", GONE: "nas"},
-        roster=SimpleNamespace(
-            present=present,
-            removed=removed,
-            facts=SimpleNamespace(
-                all=lambda: {7: NodeFacts("desk"), 8: NodeFacts("nas", zone="attic")}
-            ),
+    roster = SimpleNamespace(
+        present=AsyncMock(return_value=frozenset({7, 8})),
+        removed=AsyncMock(return_value={GONE}),
+        facts=SimpleNamespace(
+            all=lambda: {7: NodeFacts("desk"), 8: NodeFacts("nas", zone="attic")}
         ),
     )
-    context = running(tmp_path, member=member, repository=repository)
-    here = loop.run(context.__aenter__())
-    yield Browser(loop, here)
-    loop.run(context.__aexit__(None, None, None))
+    known = {7: "desk", 8: "nas", GONE: "nas"}
+    return start(member=SimpleNamespace(node_id=7, names=known.copy, roster=roster))
 
 
-def policies(call: Browser) -> list[dict[str, Any]]:
-    items: list[dict[str, Any]] = call("GET", "/sync/policies").json()["items"]
-    return items
+def policies(call: Browser, field: str = "path") -> list[Any]:
+    return [one[field] for one in call.json("GET", "/sync/policies")["items"]]
+
+
+def say(call: Browser, path: str, **body: Any) -> dict[str, Any]:
+    return call.json("PUT", "/sync/policies", json={"path": path, **body})
 
 
 def test_a_policy_is_made_changed_and_removed(call: Browser) -> None:
-    body: dict[str, Any] = {"path": "/photos", "writers": ["nas", 7]}
-    made = call("PUT", "/sync/policies", json=body).json()
-    assert made == {
+    unsaid = dict.fromkeys(("consistency", "conflicts", "copies", "zones", "keep_versions"))
+    said = {
         "path": "/photos/**",
-        "consistency": None,
-        "conflicts": None,
         "writers": [7, 8],
         "writer_names": ["desk", "nas"],
-        "copies": None,
-        "zones": None,
         "warnings": [],
-        "keep_versions": None,
     }
-    body = {"path": "photos/**", "consistency": 2, "conflicts": "global_lww"}
-    made = call("PUT", "/sync/policies", json=body).json()
+    assert say(call, "/photos", writers=["nas", 7]) == unsaid | said
+    made = say(call, "photos/**", consistency=2, conflicts="global_lww")
     assert (made["consistency"], made["conflicts"], made["writers"]) == ("2", "newest", [7, 8])
-    body = {"path": "/photos/", "writers": None}
-    assert call("PUT", "/sync/policies", json=body).json() == {
-        **made,
-        "writers": None,
-        "writer_names": None,
+    assert say(call, "/photos/", writers=None) == {**made, "writers": None, "writer_names": None}
+    assert policies(call) == ["/photos/**"]
+    assert call.json("DELETE", "/sync/policies?path=/photos") == {
+        "removed": True,
+        "path": "/photos/**",
     }
-    assert [one["path"] for one in policies(call)] == ["/photos/**"]
-    gone = call("DELETE", "/sync/policies", params={"path": "/photos"})
-    assert gone.json() == {"removed": True, "path": "/photos/**"}
-    assert policies(call) == []
-    assert call("DELETE", "/sync/policies", params={"path": "/photos"}).status_code == 404
+    assert (policies(call), call.status("DELETE", "/sync/policies?path=/photos")) == ([], 404)
 
 
-@pytest.mark.parametrize(
-    "body",
-    [
-        {"path": "/photos"},
+def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
+    for body in (
+        {},
         {"path": "/photos/*.jpg", "conflicts": "newest"},
-        {"path": "/photos", "conflicts": "oldest"},
-        {"path": "/photos", "consistency": "most"},
-        {"path": "/photos", "consistency": 1001},
-        {"path": "/photos", "writers": ["nas2"]},
-        {"path": "/photos", "copies": 0},
-        {"path": "/photos", "copies": "some"},
-        {"path": "/photos", "zones": [""]},
-        {"path": "/photos", "writers": [9]},
-        {"path": "/photos", "writer": ["nas"]},
-    ],
-)
-def test_what_cannot_be_meant_changes_nothing(call: Browser, body: dict[str, Any]) -> None:
-    assert call("PUT", "/sync/policies", json=body).status_code in {400, 422}
+        {"conflicts": "oldest"},
+        {"consistency": "most"},
+        {"consistency": 1001},
+        {"writers": ["nas2"]},
+        {"writers": [9]},
+        {"writer": ["nas"]},
+        {"copies": 0},
+        {"copies": "some"},
+        {"zones": [""]},
+    ):
+        assert call.status("PUT", "/sync/policies", json={"path": "/photos", **body}) in {
+            400,
+            422,
+        }, body
     assert policies(call) == []
 
 
-def test_writers_nested_too_deeply_are_refused(call: Browser) -> None:
-    path, answers = "", []
-    for writers in (["nas"], [], ["nas"], []):
-        path += "/a"
-        answer = call("PUT", "/sync/policies", json={"path": path, "writers": writers})
-        answers.append(answer.status_code)
-    assert answers == [200, 200, 200, 400]
-    assert len(policies(call)) == 3
-
-
-def test_an_empty_list_of_writers_means_all_nodes(call: Browser) -> None:
-    assert call("PUT", "/sync/policies", json={"path": "/", "writers": []}).json()["writers"] == []
+def test_no_writers_mean_all_nodes_and_writers_nested_too_deeply_are_refused(
+    call: Browser,
+) -> None:
+    assert say(call, "/", writers=[])["writers"] == []
+    for path, writers in (("/a", ["nas"]), ("/a/a", []), ("/a/a/a", ["nas"])):
+        say(call, path, writers=writers)
+    assert call.status("PUT", "/sync/policies", json={"path": "/a/a/a/a", "writers": []}) == 400
+    assert len(policies(call)) == 4
 
 
 def test_a_folder_is_kept_on_some_nodes_and_what_may_lose_files_is_told(call: Browser) -> None:
-    def said(**body: Any) -> dict[str, Any]:
-        answer = call("PUT", "/sync/policies", json={"path": "/films", **body})
-        made: dict[str, Any] = answer.json()
-        return made
-
-    made = said(copies=2, zones=["attic"])
+    made = say(call, "/films", copies=2, zones=["attic"])
     assert (made["copies"], made["zones"], made["warnings"]) == (2, ["attic"], [])
-    assert "on one node only" in said(copies="1")["warnings"][0]
-    assert policies(call)[0]["warnings"]
-    made = said(copies="all", zones=["attic", "cellar"])
-    assert made["copies"] == "all"
-    assert ["cellar" in warning for warning in made["warnings"]] == [True]
-    made = said(copies=None, zones=None)
+    assert "on one node only" in say(call, "/films", copies="1")["warnings"][0]
+    assert policies(call, "warnings") != [[]]
+    made = say(call, "/films", copies="all", zones=["attic", "cellar"])
+    assert (made["copies"], ["cellar" in one for one in made["warnings"]]) == ("all", [True])
+    made = say(call, "/films", copies=None, zones=None)
     assert (made["copies"], made["zones"], made["warnings"]) == (None, None, [])
 
 
@@ -140,9 +106,6 @@ def test_a_node_cannot_change_policies_with_its_own_token(call: Browser) -> None
 
 
 def test_a_writer_that_was_removed_is_told_from_its_successor(call: Browser) -> None:
-    policies = call.here.node.repository.policies
-    policies.change("/old", {"writers": (GONE,)}).result()
-    body = {"path": "/new", "writers": ["nas"]}
-    assert call("PUT", "/sync/policies", json=body).json()["writers"] == [8]
-    items = call("GET", "/sync/policies").json()["items"]
-    assert [one["writer_names"] for one in items] == [["nas"], ["nas (removed)"]]
+    call.repository.policies.change("/old", {"writers": (GONE,)}).result()
+    assert say(call, "/new", writers=["nas"])["writers"] == [8]
+    assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]

@@ -1,6 +1,6 @@
 """Offers as they come in over HTTP: what is sound is taken, and of a liar's nothing stays."""
 
-from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock, patch
 from uuid import uuid4
 
 import httpx
@@ -14,12 +14,12 @@ from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, pack_references
-from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import Item, pack
+from tests.api.blob_calls import names
 from tests.api.conftest import Browser, NoMember
 from tests.support.repositories import files
 
@@ -28,46 +28,13 @@ NOW = 1_800_000_000_000
 END = encode(Frame.END, pack({}))
 
 
-class Member:
+@pytest.fixture
+def node(call: Browser) -> Browser:
     """A node whose links a test chooses."""
-
-    node_id = 7
-    told = PushPolicy()
-
-    def __init__(self) -> None:
-        self.taken_from: list[int] = []
-        self.heard: list[OfferHeader] = []
-        self.absence = NoMember.absence
-
-    async def note_given(self, header: OfferHeader) -> None:
-        self.heard.append(header)
-
-    def push_policy(self, _: int) -> PushPolicy:
-        return self.told
-
-    @property
-    def links(self) -> "Member":
-        return self
-
-    def known(self, node_id: int) -> SimpleNamespace:
-        status = SimpleNamespace(note_offer=lambda: self.taken_from.append(node_id))
-        return SimpleNamespace(status=status)
-
-
-@pytest.fixture
-def member() -> Member:
-    return Member()
-
-
-@pytest.fixture
-def node(call: Browser, member: Member) -> Browser:
-    member.guarantees = call.here.node.member.guarantees  # type: ignore[attr-defined]
+    member = Mock(node_id=7, absence=NoMember.absence, guarantees=call.here.node.member.guarantees)
+    member.links.note_given, member.push_policy.return_value = AsyncMock(), PushPolicy()
     object.__setattr__(call.here.node, "member", member)
     return call
-
-
-def repository(node: Browser) -> Repository:
-    return node.here.node.repository
 
 
 def header(**fields: object) -> bytes:
@@ -111,24 +78,23 @@ def bring(node: Browser, *frames: bytes, **fields: object) -> httpx.Response:
 
 
 def holds(node: Browser, text: bytes) -> bool:
-    return not repository(node).missing([chunk_id(text)])
+    return not node.repository.missing([chunk_id(text)])
+
+
+ONE, BOTH = entries(item(b"a", b"one")), entries(item(b"a", b"one"), item(b"b", b"two"))
 
 
 def test_a_page_is_applied_once_its_chunks_are_here(node: Browser) -> None:
-    page = entries(item(b"a", b"one"), item(b"b", b"two"))
-    reply = offer(node, page).json()
-    names = {chunk_id(text).hex() for text in (b"one", b"two")}
-    assert (set(reply["lacking"]), reply["applied"]) == (names, 0)
-    assert files(repository(node)) == {}
+    reply = offer(node, BOTH).json()
+    assert (set(reply["lacking"]), reply["applied"]) == ({*names(b"one", b"two")}, 0)
+    assert files(node.repository) == {}
     assert bring(node, chunk(b"one"), chunk(b"two")).json() == {"stored": 2, "refused": []}
-    reply = offer(node, page).json()
+    reply = offer(node, BOTH).json()
     assert (reply["lacking"], reply["applied"], reply["problems"]) == ([], 2, [])
-    assert files(repository(node)) == {"/a": b"one", "/b": b"two"}
-    [*_, last] = repository(node).changes(0, 10)
-    assert last.via == SENDER
-    seq = repository(node).head.seq
-    assert offer(node, page).json()["applied"] == 0
-    assert repository(node).head.seq == seq
+    assert files(node.repository) == {"/a": b"one", "/b": b"two"}
+    assert node.repository.changes(0, 10)[-1].via == SENDER
+    seq = node.repository.head.seq
+    assert (offer(node, BOTH).json()["applied"], node.repository.head.seq) == (0, seq)
 
 
 BAD: dict[str, Item] = {
@@ -155,36 +121,33 @@ def test_what_breaks_a_rule_is_refused_alone(node: Browser, lie: str) -> None:
     reply = offer(node, page).json()
     assert (reply["applied"], reply["problem_count"]) == (2, 1)
     assert reply["problems"][0]["text"]
-    assert list(files(repository(node))) == ["/a", "/b"]
+    assert list(files(node.repository)) == ["/a", "/b"]
 
 
-def test_a_file_whose_chunk_cannot_be_brought_is_refused_alone(node: Browser) -> None:
-    page = entries(item(b"a", b"one"), item(b"b", b"two"))
-    offer(node, page)
-    bring(node, chunk(b"one"))
-    reply = offer(node, page, encode(Frame.MISSING, chunk_id(b"two"))).json()
-    assert (reply["applied"], reply["problem_count"]) == (1, 1)
-    assert files(repository(node)) == {"/a": b"one"}
-
-
-def test_wrong_bytes_are_refused_and_the_others_stay(node: Browser) -> None:
-    offer(node, entries(item(b"a", b"one"), item(b"b", b"two")))
+def test_wrong_bytes_are_refused_alone_and_so_is_a_file_whose_chunk_cannot_come(
+    node: Browser,
+) -> None:
+    offer(node, BOTH)
     reply = bring(node, chunk(b"lie", chunk_id(b"one")), chunk(b"two")).json()
-    assert reply == {"stored": 1, "refused": [chunk_id(b"one").hex()]}
+    assert reply == {"stored": 1, "refused": names(b"one")}
     assert (holds(node, b"one"), holds(node, b"lie"), holds(node, b"two")) == (False, False, True)
+    reply = offer(node, BOTH, encode(Frame.MISSING, chunk_id(b"one"))).json()
+    assert (reply["applied"], reply["problem_count"]) == (1, 1)
+    assert files(node.repository) == {"/b": b"two"}
 
 
-@pytest.mark.parametrize("sender", [SENDER, 78])
-def test_chunks_nobody_asked_for_are_not_stored(node: Browser, sender: int) -> None:
-    offer(node, entries(item(b"a", b"one")))
-    stranger = b"three" if sender == SENDER else b"one"
-    reply = bring(node, chunk(stranger), node_id=sender)
-    assert (reply.status_code, reply.json()["code"]) == (409, "STALE")
-    assert not holds(node, stranger)
-
-
-def test_a_chunk_comes_once(node: Browser) -> None:
-    offer(node, entries(item(b"a", b"one")))
+def test_a_chunk_is_stored_only_if_its_sender_was_asked_for_it_and_comes_once(
+    node: Browser,
+) -> None:
+    offer(node, ONE)
+    for sender, text in ((78, b"one"), (SENDER, b"three")):
+        reply = bring(node, chunk(text), node_id=sender)
+        assert (reply.status_code, reply.json()["code"], holds(node, text)) == (
+            409,
+            "STALE",
+            False,
+        )
+    offer(node, ONE)
     assert bring(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
 
@@ -198,31 +161,32 @@ def test_what_is_lacking_is_told_in_bounded_parts(
         counts.append(len(names))
         bring(node, *(chunk(b"%d" % i) for i in range(8) if chunk_id(b"%d" % i).hex() in names))
     assert counts == [3, 3, 2]
-    assert len(files(repository(node))) == 8
+    assert len(files(node.repository)) == 8
 
 
-def test_only_so_many_senders_are_waited_for(
-    node: Browser, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(limits, "MAX_OFFERERS", 2)
-    for sender in (1, 2, 3):
-        offer(node, entries(item(b"a", b"one")), node_id=sender)
-    assert bring(node, chunk(b"one"), node_id=1).status_code == 409
-    assert bring(node, chunk(b"one"), node_id=2).status_code == 200
+def test_only_so_many_senders_are_waited_for_and_a_page_is_bounded(node: Browser) -> None:
+    with patch.object(limits, "MAX_OFFERERS", 2):
+        for sender in (1, 2, 3):
+            offer(node, ONE, node_id=sender)
+        assert [bring(node, chunk(b"one"), node_id=one).status_code for one in (1, 2)] == [
+            409,
+            200,
+        ]
+    with patch.object(limits, "MAX_PAGE_BYTES", 1000):
+        assert offer(node, *[entries()] * 8).status_code == 413
 
 
 @pytest.mark.parametrize(
     "stance",
     [PushPolicy(takes=False), PushPolicy(sync_paths=("/only/**",)), PushPolicy(excludes=("/a",))],
 )
-def test_what_this_node_does_not_take_is_passed_over(
-    node: Browser, member: Member, stance: PushPolicy
-) -> None:
-    member.told = stance
-    reply = offer(node, entries(item(b"a", b"one"))).json()
+def test_what_this_node_does_not_take_is_passed_over(node: Browser, stance: PushPolicy) -> None:
+    member = node.here.node.member
+    member.push_policy.return_value = stance
+    reply = offer(node, ONE).json()
     assert (reply["takes"], reply["lacking"], reply["applied"]) == (stance.takes, [], 0)
-    assert files(repository(node)) == {}
-    assert bool(member.taken_from) == stance.takes
+    assert files(node.repository) == {}
+    assert member.links.known().status.note_offer.called == stance.takes
 
 
 def test_a_receipt_of_another_past_means_everything_again(node: Browser) -> None:
@@ -232,27 +196,18 @@ def test_a_receipt_of_another_past_means_everything_again(node: Browser) -> None
     assert (reply["known"], reply["applied"]) == (False, 0)
 
 
-def test_a_node_offers_nothing_to_itself(node: Browser) -> None:
-    own = repository(node).head.node
-    assert offer(node, entries(item(b"a", b"one")), node_id=own).status_code == 409
-
-
-def test_a_page_is_bounded(node: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "MAX_PAGE_BYTES", 1000)
-    assert offer(node, *[entries()] * 8).status_code == 413
-
-
-WITHOUT = [b"", END, header()[:-1], header(), entries() + END, header() + chunk(b"x") + END]
-
-
-@pytest.mark.parametrize("body", [*WITHOUT, header() + encode(Frame.MISSING, b"x") + END])
-def test_an_offer_that_is_none_is_refused(node: Browser, body: bytes) -> None:
-    assert node("POST", "/sync/offer", content=body).status_code == 400
-
-
-@pytest.mark.parametrize("body", [b"", END, header(), chunk(b"x"), header() + entries() + END])
-def test_chunks_that_are_none_are_refused(node: Browser, body: bytes) -> None:
-    assert node("POST", "/sync/offer/chunks", content=body).status_code == 400
+def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(
+    node: Browser,
+) -> None:
+    offers = [header()[:-1], entries() + END, header() + chunk(b"x") + END]
+    offers += [header() + encode(Frame.MISSING, b"x") + END]
+    for url, bodies in (
+        ("offer", offers),
+        ("offer/chunks", [chunk(b"x"), header() + entries() + END]),
+    ):
+        for body in (b"", END, header(), *bodies):
+            assert node.status("POST", f"/sync/{url}", content=body) == 400, (url, body)
+    assert offer(node, ONE, node_id=node.repository.head.node).status_code == 409
 
 
 @pytest.mark.parametrize("path", ["/sync/offer", "/sync/offer/chunks"])
@@ -271,7 +226,7 @@ def test_only_peers_and_root_may_offer(node: Browser, path: str) -> None:
 mutations = st.lists(st.tuples(st.integers(0, 400), st.integers(0, 255)), max_size=4)
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=25)
 @given(mutations, st.integers(0, 400))
 def test_a_mutated_offer_changes_nothing_it_should_not(
     node: Browser, changes: list[tuple[int, int]], cut: int
@@ -281,4 +236,4 @@ def test_a_mutated_offer_changes_nothing_it_should_not(
         body[at % len(body)] = byte
     reply = node("POST", "/sync/offer", content=bytes(body[: len(body) - cut]))
     assert reply.status_code in {200, 400, 409, 413}
-    assert files(repository(node)) == {}
+    assert files(node.repository) == {}

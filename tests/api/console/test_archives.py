@@ -6,33 +6,30 @@ import zipfile
 import pytest
 
 from aeorsync.api.state.chosen_paths import LIFE_S, MAX_HELD, MAX_OWN, ChosenPaths
-from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
-from tests.api.asking import fill
+from tests.support.repositories import put_many
 
 LARGE = ["/" + "x" * (MAX_OWN * 9 // 10)]
 
 
 def test_the_address_gives_what_was_chosen_to_the_same_key_and_for_a_while(call: Browser) -> None:
-    fill(call, "/a/1.txt", "/a/2.txt", "/b/3.txt")
-    key, _ = call.here.make_key()
-    made = call("POST", "/console/archives", json={"paths": ["/a/2.txt", "/b/3.txt"]}, token=key)
-    url = made.json()["url"]
+    put_many(call.repository, ["/a/1.txt", "/a/2.txt", "/b/3.txt"])
+    key, chosen = call.here.make_key()[0], {"paths": ["/a/2.txt", "/b/3.txt"]}
+    url = call.json("POST", "/console/archives", json=chosen, token=key)["url"]
     with zipfile.ZipFile(io.BytesIO(call("GET", url, token=key).content)) as archive:
         assert archive.namelist() == ["2.txt", "3.txt"]
-    assert call("GET", url).status_code == 404
-    call.here.node.wall.now += LIFE_S * 1000  # type: ignore[attr-defined]
-    assert call("GET", url, token=key).status_code == 404
+    assert call.status("GET", url) == 404
+    call.here.wait(LIFE_S * 1000)
+    assert call.status("GET", url, token=key) == 404
 
 
-@pytest.mark.parametrize("path", ["/open/none.txt", "/closed/1.txt"])
-def test_what_the_archive_would_refuse_gets_no_address(call: Browser, path: str) -> None:
-    fill(call, "/open/1.txt", "/closed/1.txt")
-    key, _ = call.here.make_key(rules=(KeyRule("/open/**", "-r--l---"),))
-    reply = call("POST", "/console/archives", json={"paths": ["/open/1.txt", path]}, token=key)
-    assert reply.status_code == 404
-    assert path in reply.json()["error"]
+def test_what_the_archive_would_refuse_gets_no_address(call: Browser) -> None:
+    put_many(call.repository, ["/open/1.txt", "/closed/1.txt"])
+    key = call.here.key(("/open/**", "-r--l---"))
+    for path in ("/open/none.txt", "/closed/1.txt"):
+        reply = call("POST", "/console/archives", json={"paths": ["/open/1.txt", path]}, token=key)
+        assert (reply.status_code, path in reply.json()["error"]) == (404, True)
 
 
 def test_large_choices_end_older_ones_of_the_same_caller_and_none_of_others() -> None:

@@ -43,7 +43,7 @@ def test_a_link_ends_with_its_time_and_with_its_key(call: Browser) -> None:
     late, revoked = make(call, key), make(call, key)
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
     assert use(call, revoked).status_code == 401
-    call.here.node.wall.now += LIFE_S * 1000  # type: ignore[attr-defined]
+    call.here.wait(LIFE_S * 1000)
     assert use(call, late).status_code == 401
 
 
@@ -56,26 +56,15 @@ def test_who_is_signed_in_makes_links_for_other_browsers(call: Browser) -> None:
     assert use(call, made.json()["url"].partition("#sign-in=")[2]).status_code == 200
 
 
-def test_guessing_links_is_slowed_down(call: Browser) -> None:
-    assert {use(call, f"{n}").status_code for n in range(300)} == {401}
-    assert use(call, "x").status_code == 429
-    assert use(call, make(call, call.here.make_key()[0])).status_code == 200
+def test_guessing_links_is_slowed_down(few_tries: Browser) -> None:
+    assert [use(few_tries, f"{n}").status_code for n in range(11)] == [401] * 10 + [429]
+    assert use(few_tries, make(few_tries, few_tries.here.make_key()[0])).status_code == 200
 
 
-def test_a_key_and_a_link_at_once_are_refused(call: Browser) -> None:
-    body = {"key": "a", "link": "b"}
-    assert call("POST", "/console/session", json=body, token="").status_code == 400
-
-
-def test_the_node_keeps_no_link_that_could_be_used() -> None:
-    links = SignInLinks()
-    assert links.make(uuid4(), 0.0) not in repr(links._links)
-
-
-def test_many_links_of_one_key_end_its_oldest_and_none_of_others() -> None:
-    links = SignInLinks()
-    other, mine = uuid4(), uuid4()
+def test_many_links_of_one_key_end_its_oldest_and_none_is_kept_as_it_is_used() -> None:
+    links, other, mine = SignInLinks(), uuid4(), uuid4()
     others = links.make(other, 0.0)
+    assert others not in repr(links._links)
     codes = [links.make(mine, 0.0) for _ in range(MAX_LINKS + 1)]
     assert [links.take(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS
     assert links.take(others, 1.0) == other

@@ -1,36 +1,14 @@
-"""`GET /system/stats`, `POST /system/repair`, `GET /events/me`."""
+"""`GET /system/stats`, `POST /system/repair`."""
 
-import asyncio
-from collections.abc import Iterator
-from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 from uuid import uuid4
 
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import Browser, NoMember, running
-
-
-@dataclass
-class Repaired:
-    results: list[object] = field(default_factory=list)
-    skipped: list[object] = field(default_factory=list)
-
-
-class Alone(NoMember):
-    """A member without peers."""
-
-    async def repair(self, _peer: int | None) -> Repaired:
-        return Repaired()
-
-
-@pytest.fixture
-def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
-    context = running(tmp_path, member=Alone())
-    here = loop.run(context.__aenter__())
-    yield Browser(loop, here)
-    loop.run(context.__aexit__(None, None, None))
+from tests.api.conftest import Browser
 
 
 def test_the_node_is_told_in_figures(call: Browser) -> None:
@@ -57,20 +35,24 @@ def test_figures_are_for_who_may_look_at_the_node(call: Browser) -> None:
 
 @pytest.mark.usefixtures("in_folder")
 def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path) -> None:
+    call.here.node.member.repair = AsyncMock(return_value=SimpleNamespace(results=[], skipped=[]))
     call("PUT", "/files/good", content=b"good")
     call("PUT", "/files/bad", content=b"precious")
-    call.here.node.repository.store.flush()
-    pack = next((tmp_path / "packs").glob("*.pack"))
-    whole = call("POST", "/system/repair").json()
-    assert (whole["damaged_chunks"], whole["damaged_nodes"]) == (0, 0)
+    call.repository.store.flush()
+    whole = call.json("POST", "/system/repair")
+    assert (whole["damaged_chunks"], whole["damaged_nodes"], whole["peers"]["results"]) == (
+        0,
+        0,
+        [],
+    )
     assert whole["chunks"] >= 2
-    assert whole["peers"]["results"] == []
+
+    pack = next((tmp_path / "packs").glob("*.pack"))
     pack.write_bytes(pack.read_bytes().replace(b"precious", b"precioux"))
-    found = call("POST", "/system/repair").json()
+    found = call.json("POST", "/system/repair")
     assert (found["damaged_chunks"], found["recovered_chunks"]) == (1, 0)
-    assert call("GET", "/files/bad").status_code == 500
-    assert call("GET", "/files/good").content == b"good"
+    assert (call.status("GET", "/files/bad"), call.read("/good")) == (500, b"good")
     # Whoever has the bytes puts them, and all is well.
     call("PUT", "/files/bad", content=b"precious")
-    assert call("GET", "/files/bad").content == b"precious"
-    assert call("POST", "/system/repair").json()["damaged_chunks"] == 0
+    assert call.read("/bad") == b"precious"
+    assert call.json("POST", "/system/repair")["damaged_chunks"] == 0

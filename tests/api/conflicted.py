@@ -1,0 +1,31 @@
+"""Short words for conflicts."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import httpx
+
+from tests.api.conftest import Browser
+from tests.support.repositories import put
+
+
+def conflict(call: Browser, *paths: str, texts: Sequence[bytes] = (b"loser", b"winner")) -> None:
+    """Versions of which none had seen another, at /a or at some paths; the last one wins."""
+    for path in paths or ["/a"]:
+        for text in texts:
+            put(call.repository, path, text, base=())
+
+
+def conflicts(call: Browser) -> list[str]:
+    return [one["path"] for one in call.json("GET", "/sync/conflicts")["items"]]
+
+
+def show(call: Browser, path: str = "/a") -> dict[str, Any]:
+    return call.json("GET", f"/sync/conflicts{path}")
+
+
+def settle(
+    call: Browser, path: str = "/a", token: str | None = None, **asked: Any
+) -> httpx.Response:
+    """Settle the conflict at a path, or many if that is empty."""
+    return call("POST", f"/sync/conflicts{path}", json=asked, token=token)

@@ -1,0 +1,330 @@
+"""`POST /blobs/commit`: files are made of chunks, all in one step or none."""
+
+import asyncio
+import os
+import threading
+from typing import Any
+from unittest.mock import patch
+from uuid import uuid4
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.etags import make_etag
+from aeorsync.core.hashing import HASH_SIZE, chunk_id, content_hash
+from aeorsync.core.paths import parse
+from aeorsync.storage.changes.operations import delete
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.content.files import FileReader
+from aeorsync.wire import limits
+from aeorsync.wire.headers import print_etag
+from tests.api.blob_calls import (
+    check,
+    commit,
+    commit_framed,
+    committed,
+    file,
+    names,
+    upload,
+)
+from tests.api.conftest import Browser
+from tests.support.loops import until
+from tests.support.repositories import entry_at, put
+
+PARTS = [b"%04d" % number * 1000 for number in range(40)]
+"""More chunks than an entry names itself."""
+
+
+def test_chunks_may_come_with_their_commit(call: Browser) -> None:
+    parts = [os.urandom(3000) for _ in range(3)]
+    reply = commit_framed(call, [file("/one", parts[0]), file("/all", *parts), file("/no")], parts)
+    assert [told["size"] for told in reply.json()["files"]] == [3000, 9000, 0]
+    assert [call.read(path) for path in ("/one", "/all", "/no")] == [
+        parts[0],
+        b"".join(parts),
+        b"",
+    ]
+
+
+def test_a_long_list_of_chunks_is_kept_out_of_the_entry(call: Browser) -> None:
+    parts = [b"%06d" % number * 500 for number in range(300)]
+    upload(call, *parts)
+    committed(call, file("/long", *parts))
+    assert call.read("/long") == b"".join(parts)
+    reply = call("GET", "/files/long", headers={"Range": "bytes=300000-300099"})
+    assert reply.content == b"".join(parts)[300_000:300_100]
+
+
+def test_missing_chunks_are_named(common: Browser) -> None:
+    upload(common, b"one")
+    reply = commit(common, file("/ok", b"one"), file("/bad", b"one", b"lost", b"too"))
+    assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
+    assert reply.json()["missing"] == names(b"lost", b"too")
+
+
+@pytest.mark.parametrize("chunks", [[b"one"], [b"one", b"two"]], ids=["one chunk", "two"])
+@pytest.mark.parametrize(
+    "wrong", [{"size": 4}, {"size": 0}, {"content_hash": content_hash(b"twoone").hex()}]
+)
+def test_what_is_said_of_a_file_is_checked(
+    common: Browser, wrong: dict[str, object], chunks: list[bytes]
+) -> None:
+    files = [file("/ok", b"one"), file("/bad", *chunks, **wrong)]
+    upload(common, *chunks)
+    for reply in (commit(common, *files), commit_framed(common, files, chunks)):
+        assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
+
+
+def test_a_file_of_more_chunks_than_any_needs_is_refused(call: Browser) -> None:
+    crumbs = [b"%d" % number for number in range(100)]
+    upload(call, *crumbs, b"x" * 200_000)
+    assert commit(call, file("/crumbs", *crumbs)).status_code == 400
+    assert commit(call, file("/hidden", b"x" * 200_000, *crumbs)).status_code == 400
+    committed(call, file("/few", *crumbs[:64]))
+    assert call.read("/few") == b"".join(crumbs[:64])
+
+
+@pytest.mark.parametrize(
+    ("path", "status"),
+    [("/", 400), ("", 400), ("/a/", 400), ("/../b", 400), ("/.aeordb-system/x", 404)],
+)
+def test_bad_paths_refuse_the_whole_and_are_named(common: Browser, path: str, status: int) -> None:
+    reply = commit(common, file("/ok"), file(path))
+    assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (status, path, None)
+
+
+def test_a_commit_has_some_changes_not_too_many_and_each_path_once(call: Browser) -> None:
+    upload(call, b"one", b"two")
+    twice = commit(call, file("/a", b"one"), file("/a", b"two"))
+    assert (twice.status_code, twice.json()["path"]) == (400, "/a")
+    assert commit(call, file("/a"), links=[{"path": "/a", "target": "/b"}]).status_code == 400
+    assert commit(call, file("/a"), folders=[{"path": "/a"}]).status_code == 400
+    assert commit(call, deletes=[{"path": "/a"}] * 2).status_code == 400
+    assert commit(call).status_code == 400
+    with patch.object(limits, "MAX_COMMIT", 2):
+        assert commit(call, file("/a"), file("/b"), file("/c")).status_code == 413
+        assert call.read("/a") is None
+        committed(call, file("/a"), file("/b"))
+
+
+def test_everything_happens_in_one_step(call: Browser) -> None:
+    upload(call, b"one")
+    committed(call, file("/old/a", b"one"), file("/kept", b"one"))
+    before = call.repository.head.seq
+    reply = commit(
+        call,
+        file("/new/a", b"one", mtime_ns=1_700_000_000_123_456_789, executable=True),
+        deletes=[{"path": "/old/a"}, {"path": "/old"}, {"path": "/never"}],
+        folders=[{"path": "/empty/deep", "mtime_ns": 5_000_000}],
+        links=[{"path": "/link", "target": "kept", "mtime_ns": 7_000_000}],
+    )
+    assert (reply.status_code, reply.json()["committed"]) == (200, 6)
+    assert [call.read(path) for path in ("/new/a", "/old/a", "/old/")] == [b"one", None, None]
+    assert call.json("GET", "/links/link")["target"] == "kept"
+    head = call("HEAD", "/files/new/a").headers
+    assert (head["x-aeorsync-mtime"], head["x-aeorsync-mode"]) == ("1700000000123.456789", "755")
+    assert call.status("GET", "/files/empty/deep/") == 200
+    assert len(call.repository.changes(before, 100)) == call.repository.head.seq - before
+
+
+def test_a_date_that_no_version_can_have_becomes_the_nearest(common: Browser) -> None:
+    upload(common, b"one")
+    far = {"mtime_ns": (1 << 63) - 1}
+    links = [{"path": "/link", "target": "late", **far}]
+    committed(common, file("/late", b"one", **far), folders=[{"path": "/d", **far}], links=links)
+    assert common("HEAD", "/files/late").headers["x-aeorsync-mtime"] == "4611686018427.387903"
+
+
+def test_what_has_not_come_here_yet_cannot_be_deleted_here(common: Browser) -> None:
+    """Its writer has the ETag of another node, which told this one nothing so far."""
+    assert common("PUT", "/files/stays", content=b"1").status_code == 201
+    base = print_etag(make_etag(common.here.node.seal_secret, "/a", ((4711, 1),)))
+    reply = commit(common, deletes=[{"path": "/stays"}, {"path": "/a", "base": base}])
+    assert (reply.status_code, reply.json()["code"]) == (409, "STALE")
+    assert reply.json()["path"] == "/a"
+    assert common("GET", "/files/stays").status_code == 200
+
+
+def test_a_refused_change_undoes_all_of_them_and_is_named(call: Browser) -> None:
+    committed(call, file("/folder/a"), file("/file"))
+    for kind, change in (
+        ("deletes", {"path": "/folder"}),
+        ("files", file("/folder")),
+        ("files", file("/file/below")),
+        ("folders", {"path": "/file"}),
+        ("links", {"path": "/folder", "target": "x"}),
+    ):
+        body = {"files": [file("/other")]}
+        body.setdefault(kind, []).append(change)
+        reply = call("POST", "/blobs/commit", json=body)
+        assert reply.status_code in {400, 409}, reply.text
+        assert (reply.json()["path"], call.read("/other")) == (change["path"], None)
+
+
+def test_a_type_is_guessed_where_none_is_stated(call: Browser) -> None:
+    texts = {"/a.json": b"{}", "/b": b"words", "/c": b"\0\1", "/d.bin": b"words"}
+    upload(call, *texts.values())
+    files = [file(path, data) for path, data in texts.items()]
+    committed(call, *files, file("/e", b"words", content_type="x/y"))
+    told = [call("HEAD", f"/files{path}").headers["content-type"] for path in (*texts, "/e")]
+    plain, unknown = "text/plain", "application/octet-stream"
+    assert told == ["application/json", plain, unknown, unknown, "x/y"]
+    attached = [file("/f", b"fresh words"), file("/g", b"\0\2", b"more")]
+    assert commit_framed(call, attached, [b"fresh words", b"\0\2", b"more"]).status_code == 200
+    told = [call("HEAD", f"/files{path}").headers["content-type"] for path in ("/f", "/g")]
+    assert told == [plain, unknown]
+
+
+# Damage
+def damaged(call: Browser, name: bytes, **changes: object) -> Any:
+    """For a ``with`` block, in which the store gives a chunk with other bytes."""
+    store, sound = call.repository.store, call.repository.store.chunks
+    return patch.object(
+        store,
+        "chunks",
+        lambda ids: [replace(c, **changes) if c.id == name else c for c in sound(ids)],
+    )
+
+
+def test_a_long_file_is_proven_by_its_own_hash_and_a_wrong_part_is_found(call: Browser) -> None:
+    upload(call, *PARTS)
+    with patch.object(FileReader, "hash_of", side_effect=AssertionError("chunk by chunk")):
+        committed(call, file("/right", *PARTS))
+    assert call.read("/right") == b"".join(PARTS)
+    reply = commit(call, file("/lie", *PARTS, content_hash=content_hash(b"other").hex()))
+    assert (reply.status_code, reply.json()["path"]) == (400, "/lie")
+    with damaged(call, chunk_id(PARTS[33]), codec=0, data=b"x" * 4000):
+        reply = commit(call, file("/bad", *PARTS))
+    assert (reply.status_code, reply.json()["missing"]) == (400, names(PARTS[33]))
+
+
+def test_a_damaged_list_of_chunks_is_noticed_and_made_anew(call: Browser) -> None:
+    upload(call, *PARTS)
+    committed(call, file("/a", *PARTS))
+    content = entry_at(call.repository, "/a").versions[0].content
+    assert content.depth == 1
+    with damaged(call, content.refs[:HASH_SIZE], data=b"x"):
+        assert commit(call, file("/b", *PARTS)).status_code == 400
+    committed(call, file("/b", *PARTS))
+    assert call.read("/a") == call.read("/b") == b"".join(PARTS)
+
+
+def test_a_damaged_chunk_is_asked_for_again(call: Browser) -> None:
+    upload(call, b"one", b"two")
+    with damaged(call, chunk_id(b"one"), data=b"bad"):
+        reply = commit(call, file("/a", b"one", b"two"))
+    assert (reply.status_code, reply.json()["missing"]) == (400, names(b"one"))
+    assert check(call, b"one", b"two")[1] == names(b"one")
+    upload(call, b"one")
+    committed(call, file("/a", b"one", b"two"))
+    assert call.read("/a") == b"onetwo"
+
+
+# Who stands where a commit begins is told where it ends, and misses nothing by that
+class Sender:
+    """Somebody who follows the changes in /d, and commits there."""
+
+    def __init__(self, call: Browser, token: str | None) -> None:
+        self.call, self.token = call, token
+
+    def diff(self, since: str | None = None) -> tuple[str, set[str]]:
+        """The place of now, and the paths that changed since another."""
+        told = self.call.json(
+            "POST", "/sync/diff", json={"since_root_hash": since}, token=self.token
+        )
+        assert not told["more"]
+        assert since is None or not told["full"]
+        return told["root_hash"], {
+            one["path"] for some in told["changes"].values() for one in some
+        }
+
+    def place(self) -> str:
+        return self.diff()[0]
+
+    def commit(self, since: str | None, *files: dict[str, object], **more: Any) -> Any:
+        body = {"files": files, **more} | ({} if since is None else {"since_root_hash": since})
+        return self.call.json("POST", "/blobs/commit", json=body, token=self.token)
+
+
+@pytest.fixture(params=["root", "a key with rules"])
+def sender(request: pytest.FixtureRequest, call: Browser) -> Sender:
+    files = [file("/d/one", b"one"), file("/d/two", b"two"), file("/hidden")]
+    commit_framed(call, files, [b"one", b"two"]).raise_for_status()
+    if request.param == "root":
+        return Sender(call, None)
+    rules = (KeyRule("/d/**", "crudl---"),)
+    return Sender(call, call.here.make_key(user_id=uuid4(), rules=rules)[0])
+
+
+def test_the_answer_says_where_its_sender_stands_and_what_came_unnamed(sender: Sender) -> None:
+    begin = sender.place()
+    new = file("/d/so/far/in", b"one", base="", mtime_ns=5)
+    first = sender.commit(begin, new, on_conflict="keep")
+    place = first["root_hash"]
+    assert first["above"] == ["/d/so", "/d/so/far"]
+    assert sender.diff(begin) == (place, {"/d/so", "/d/so/far", "/d/so/far/in"})
+    # What changes nothing leads to where it began.
+    assert sender.commit(place, new, on_conflict="keep")["root_hash"] == place != begin
+    end = sender.commit(
+        place,
+        folders=[{"path": "/d/folder"}],
+        links=[{"path": "/d/link", "target": "new"}],
+        deletes=[{"path": "/d/one"}],
+    )["root_hash"]
+    assert sender.diff(end) == (end, set())
+    assert sender.diff(place) == (end, {"/d/folder", "/d/link", "/d/one"})
+
+
+def test_who_has_not_heard_of_everything_or_names_no_place_is_to_ask(sender: Sender) -> None:
+    for where in ("/d/two", "/hidden"):
+        begin = sender.place()
+        put(sender.call.repository, where, b"meanwhile")
+        assert sender.commit(begin, file(f"/d/after{where}", b"one"))["root_hash"] == "", where
+    for at, since in enumerate((None, "", "00" * 32, "no place", "x" * 100_000)):
+        assert sender.commit(since, file(f"/d/{at}", b"one"))["root_hash"] == "", at
+
+
+def test_who_leaves_a_conflict_or_writes_over_a_deletion_is_to_ask(sender: Sender) -> None:
+    reply = sender.commit(sender.place(), file("/d/two", b"one", base=""))
+    assert (reply["files"][0]["conflict"], reply["root_hash"]) == (True, "")
+    commit(sender.call, deletes=[{"path": "/d/one"}])
+    reply = sender.commit(sender.place(), file("/d/one", b"one", base=""))
+    # Its ETag does not cover the deletion.
+    assert (reply["files"][0]["conflict"], reply["root_hash"]) == (False, "")
+
+
+def test_where_an_unnamed_folder_came_for_what_was_deleted_is_to_be_asked(sender: Sender) -> None:
+    reply = sender.commit(sender.place(), file("/d/one/in", b"one"), deletes=[{"path": "/d/one"}])
+    assert reply["root_hash"] == ""
+    begin, named = sender.place(), [{"path": "/d/two"}]
+    reply = sender.commit(begin, file("/d/two/in", b"one"), deletes=named, folders=named)
+    assert reply["root_hash"] == sender.diff(begin)[0]
+
+
+def test_who_shares_a_commit_with_others_is_to_ask(call: Browser) -> None:
+    upload(call, b"mine", b"theirs")
+    begin = call("POST", "/sync/diff", json={}).json()["root_hash"]
+    call("PUT", "/files/brief", content=b"brief")
+    repository, runs, goes = call.repository, threading.Event(), threading.Event()
+
+    def hold(draft: Draft) -> None:
+        delete(draft, parse("/brief"))
+        runs.set()
+        goes.wait(20)
+
+    repository.commit(hold)
+    assert runs.wait(20)
+    wanted = {"files": [file("/p", b"mine", base="")], "since_root_hash": begin}
+
+    async def both() -> dict[str, Any]:
+        mine = asyncio.ensure_future(call.client.post("/blobs/commit", json=wanted))
+        await until(lambda: repository.waiting == 1)
+        theirs = asyncio.ensure_future(call.client.put("/files/p", content=b"theirs"))
+        await until(lambda: repository.waiting == 2)
+        goes.set()
+        assert (await theirs).status_code in {200, 201}
+        return (await mine).json()
+
+    assert call.run(both())["root_hash"] == ""
+    assert call("GET", "/files/p").content == b"theirs"
