@@ -1,6 +1,7 @@
 """Small pools, so that collisions happen: the bugs are in the collisions."""
 
-from hypothesis import strategies as st
+from functools import cache
+from random import Random
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.hlc import make_stamp
@@ -45,8 +46,12 @@ def version(  # noqa: PLR0913
     )
 
 
-@st.composite
-def histories(draw: st.DrawFn, *, steps: int = 8) -> list[Entry]:
+@cache
+def histories() -> list[list[Entry]]:
+    return [_history(Random(seed)) for seed in range(400)]
+
+
+def _history(draw: Random) -> list[Entry]:
     """Entries as a few nodes come to hold them: each step writes or exchanges.
 
     Vectors are closed, as all real ones are: a writer's context is that of an entry it holds.
@@ -54,26 +59,21 @@ def histories(draw: st.DrawFn, *, steps: int = 8) -> list[Entry]:
     held: dict[int, Entry | None] = dict.fromkeys(NODES)
     counters = dict.fromkeys(NODES, 0)
     states: list[Entry] = []
-    for _ in range(draw(st.integers(1, steps))):
-        node = draw(st.sampled_from(NODES))
-        ours = held[node]
-        other = held[draw(st.sampled_from(NODES))]
-        if other is not None and draw(st.booleans()):
-            held[node] = join(ours, other)
-        else:
+    for _ in range(draw.randint(1, 8)):
+        node, other = draw.choice(NODES), held[draw.choice(NODES)]
+        if other is None or draw.random() < 0.5:
             counters[node] += 1
-            seen = draw(st.sampled_from([ours, *states])) if states else ours
+            seen = draw.choice([held[node], *states])
             written = version(
                 node,
                 counters[node],
-                body=draw(st.sampled_from(BODIES)),
+                body=draw.choice(BODIES),
                 vector=seen.context if seen else (),
-                wall_ms=draw(st.integers(1, 4)),
-                deleted=draw(st.booleans()),
-                base=draw(st.sampled_from(BODIES)),
+                wall_ms=draw.randint(1, 4),
+                deleted=draw.random() < 0.5,
+                base=draw.choice(BODIES),
             )
-            held[node] = join(ours, Entry((written,)))
-        entry = held[node]
-        assert entry is not None
-        states.append(entry)
+            other = Entry((written,))
+        held[node] = join(held[node], other)
+        states.append(held[node])
     return states

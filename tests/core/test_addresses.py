@@ -27,23 +27,10 @@ def test_an_address_has_one_spelling(given: str, address: str) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "",
-        "nodeB:6830",
-        "ftp://nodeB",
-        "http://",
-        "http://:6830",
-        "file:///etc/passwd",
-        "http://host/path",
-        "http://host?q=1",
-        "http://host/#f",
-        "http://user:secret@host",
-        "http://host:99999",
-        "http://host:x",
-        "http://[::1",
-        "http://ho st",
-        "http://host\n",
-        "http://host\x00",
-        "http://" + "h" * 2048,
+        *("", "nodeB:6830", "ftp://nodeB", "http://", "http://:6830", "file:///etc/passwd"),
+        *("http://host/path", "http://host?q=1", "http://host/#f", "http://user:secret@host"),
+        *("http://host:99999", "http://host:x", "http://[::1"),
+        *("http://ho st", "http://host\n", "http://host\x00", "http://" + "h" * 2048),
     ],
 )
 def test_what_is_no_base_url_is_refused(text: str) -> None:

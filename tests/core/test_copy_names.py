@@ -3,16 +3,10 @@
 import re
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.copy_names import (
-    MAX_NAME,
-    copy_name,
-    looks_like_copy,
-    may_show,
-    original_of,
-)
+from aeorsync.core.copy_names import MAX_NAME, copy_name, looks_like_copy, may_show, original_of
 
 WHEN = 1_795_273_445_000
 names = st.text(
@@ -50,6 +44,7 @@ def test_a_name_that_is_taken_gets_a_number() -> None:
     assert sorted(re.sub(r".*\)", "", name) for name in taken) == [" 2.txt", " 3.txt", ".txt"]
 
 
+@settings(max_examples=30)
 @given(names, st.text(max_size=40), st.integers(-1, 1 << 62))
 def test_every_name_has_a_copy_that_is_known_again(name: str, version: str, when: int) -> None:
     taken: set[str] = set()

@@ -4,119 +4,82 @@ What a link takes.
 """
 
 import time
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import product
+from random import Random
 
 import pytest
-from hypothesis import example, given
-from hypothesis import strategies as st
 
 from aeorsync.core.globs import Filter, Glob, Globs, parse_stated, read_globs
 from aeorsync.errors import BadRequestError
 
+TABLE = {
+    # A glob: the paths that it matches, and those that it does not.
+    "*": (["a", ""], ["/a"]),
+    "/*": (["/.hidden"], ["/a/b"]),
+    "/a*c": (["/abbc"], []),
+    "/a/**": (["/a/x", "/a/x/y", "/a/"], ["/a", "/ab/x"]),
+    "**/*.txt": (["/x/y/z.txt", "/z.txt", "z.txt"], ["/z.txt/a"]),
+    "/a/**/b": (["/a/b", "/a/x/y/b"], ["/a/bb", "/ab"]),
+    "/a/**/**/b": (["/a/b"], []),
+    "**": (["/anything/at/all", ""], []),
+    "/a**": (["/abc/d"], []),
+    "/a**b": (["/axb"], ["/ax/b"]),
+    "/a**/b": (["/ax/b"], ["/ax/y/b"]),
+    "assets/**": ([], ["/assets/a"]),
+    "/?": (["/a"], ["//", "/é"]),
+    "/??": (["/é"], []),
+    "/*é": (["/aé"], []),
+    "/[ab]": (["/b"], ["/c"]),
+    "/[a-c]x": (["/bx"], ["/dx"]),
+    "/[!a]": (["/b"], []),
+    "/[^a]": ([], ["/a"]),
+    "/a[!b]c": ([], ["/a/c"]),
+    "/a[/]c": ([], ["/a/c"]),
+    "/[]a]": (["/]"], []),
+    "/[a-]": (["/-"], []),
+    r"/[\]]": (["/]"], []),
+    r"/[a\-z]": ([], ["/b"]),
+    "/[*?]": (["/*"], []),
+    "/[é][é]": (["/é"], []),
+    "/{a,b}": (["/b"], ["/c"]),
+    "/{a,b/{c,d}}/e": (["/b/d/e"], []),
+    "/x{,y}": (["/x"], []),
+    "/{a}": (["/a"], []),
+    "/{a,**}/b": (["/x/y/b"], []),
+    "/x{a,**}y": ([], ["/x/y"]),
+    "/{[,],a}": (["/,"], []),
+    r"/{\,,a}": (["/,"], []),
+    "/*.{jpg,png}": (["/a.png"], []),
+    "/a,b}": (["/a,b}"], []),
+    "!/a": (["/b"], ["/a"]),
+    "!!/a": (["/a"], []),
+    r"/\*": (["/*"], ["/a"]),
+    r"/\{a,b\}": (["/{a,b}"], []),
+    r"/a\/**": (["/a/b/c"], []),
+    "/A": ([], ["/a"]),
+    "/a.b": ([], ["/axb"]),
+    "/a+|b$": (["/a+|b$"], []),
+    "/a\nb*": (["/a\nbc"], []),
+    "/**": (["/a\nb"], []),
+    "": ([""], ["/"]),
+}
 
-@pytest.mark.parametrize(
-    ("glob", "path", "expected"),
-    [
-        ("*", "a", True),
-        ("*", "", True),
-        ("*", "/a", False),
-        ("/*", "/.hidden", True),
-        ("/*", "/a/b", False),
-        ("/a*c", "/abbc", True),
-        ("/a/**", "/a/x", True),
-        ("/a/**", "/a/x/y", True),
-        ("/a/**", "/a/", True),
-        ("/a/**", "/a", False),
-        ("/a/**", "/ab/x", False),
-        ("**/*.txt", "/x/y/z.txt", True),
-        ("**/*.txt", "/z.txt", True),
-        ("**/*.txt", "z.txt", True),
-        ("**/*.txt", "/z.txt/a", False),
-        ("/a/**/b", "/a/b", True),
-        ("/a/**/b", "/a/x/y/b", True),
-        ("/a/**/b", "/a/bb", False),
-        ("/a/**/b", "/ab", False),
-        ("/a/**/**/b", "/a/b", True),
-        ("**", "/anything/at/all", True),
-        ("**", "", True),
-        ("/a**", "/abc/d", True),
-        ("/a**b", "/axb", True),
-        ("/a**b", "/ax/b", False),
-        ("/a**/b", "/ax/b", True),
-        ("/a**/b", "/ax/y/b", False),
-        ("assets/**", "/assets/a", False),
-        ("/?", "/a", True),
-        ("/?", "//", False),
-        ("/?", "/é", False),
-        ("/??", "/é", True),
-        ("/*é", "/aé", True),
-        ("/[ab]", "/b", True),
-        ("/[ab]", "/c", False),
-        ("/[a-c]x", "/bx", True),
-        ("/[a-c]x", "/dx", False),
-        ("/[!a]", "/b", True),
-        ("/[^a]", "/a", False),
-        ("/a[!b]c", "/a/c", False),
-        ("/a[/]c", "/a/c", False),
-        ("/[]a]", "/]", True),
-        ("/[a-]", "/-", True),
-        (r"/[\]]", "/]", True),
-        (r"/[a\-z]", "/b", False),
-        ("/[*?]", "/*", True),
-        ("/[é][é]", "/é", True),
-        ("/{a,b}", "/b", True),
-        ("/{a,b}", "/c", False),
-        ("/{a,b/{c,d}}/e", "/b/d/e", True),
-        ("/x{,y}", "/x", True),
-        ("/{a}", "/a", True),
-        ("/{a,**}/b", "/x/y/b", True),
-        ("/x{a,**}y", "/x/y", False),
-        ("/{[,],a}", "/,", True),
-        (r"/{\,,a}", "/,", True),
-        ("/*.{jpg,png}", "/a.png", True),
-        ("/a,b}", "/a,b}", True),
-        ("!/a", "/b", True),
-        ("!/a", "/a", False),
-        ("!!/a", "/a", True),
-        (r"/\*", "/*", True),
-        (r"/\*", "/a", False),
-        (r"/\{a,b\}", "/{a,b}", True),
-        (r"/a\/**", "/a/b/c", True),
-        ("/A", "/a", False),
-        ("/a.b", "/axb", False),
-        ("/a+|b$", "/a+|b$", True),
-        ("/a\nb*", "/a\nbc", True),
-        ("/**", "/a\nb", True),
-        ("", "", True),
-        ("", "/", False),
-    ],
-)
-def test_the_table(glob: str, path: str, *, expected: bool) -> None:
-    assert Glob.parse(glob).matches(path) is expected
-    assert Globs.parse([glob]).matches(path) is expected
+
+@pytest.mark.parametrize("glob", TABLE)
+def test_the_table(glob: str) -> None:
+    good, others = TABLE[glob]
+    for parsed in (Glob.parse(glob), Globs.parse([glob])):
+        assert list(filter(parsed.matches, good + others)) == good
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        "/[a",
-        "/[",
-        "/[!",
-        "/[]",
-        "/[a-",
-        "/{a",
-        "/{a,{b}",
-        "\\",
-        "/[\\",
-        "/[z-a]",
-        "/***",
-        "/****/a",
-        "a" * 1025,
-        "é" * 513,
-        "{" * 11 + "}" * 11,
-        "{a,b}" * 9,
-        "{" + ",".join("a" * 257) + "}",
-        "{" + ",".join("ab") + "}" + "{c,d,e,f,g,h,i,j}" + "x" * 500,
-        "\ud800",
+        *("/[a", "/[", "/[!", "/[]", "/[a-", "/[\\", "/[z-a]", "/{a", "/{a,{b}", "\\", "\ud800"),
+        *("/***", "/****/a", "a" * 1025, "é" * 513, "{" * 11 + "}" * 11, "{a,b}" * 9),
+        *("{" + ",".join("a" * 257) + "}", "{a,b}{c,d,e,f,g,h,i,j}" + "x" * 500),
     ],
 )
 def test_a_glob_without_meaning_or_beyond_a_limit_is_refused(text: str) -> None:
@@ -127,19 +90,15 @@ def test_a_glob_without_meaning_or_beyond_a_limit_is_refused(text: str) -> None:
 def test_the_limits_themselves_are_allowed() -> None:
     assert Glob.parse("{" * 10 + "a" + "}" * 10).matches("a")
     assert Glob.parse("a" * 1024).matches("a" * 1024)
-    assert Glob.parse("{a,b}" * 8).matches("abababab")
-    assert Globs.parse(["/a"] * 100).matches("/a")
 
 
-def test_a_hundred_and_first_glob_is_refused() -> None:
+@pytest.mark.parametrize(
+    ("glob", "most", "path"), [("/a", 100, "/a"), ("{a,b}" * 8, 8, "abababab")]
+)
+def test_a_set_has_only_so_many_globs_and_alternatives(glob: str, most: int, path: str) -> None:
+    assert Globs.parse([glob] * most).matches(path)
     with pytest.raises(BadRequestError):
-        Globs.parse(["/a"] * 101)
-
-
-def test_a_set_whose_braces_grow_too_large_is_refused() -> None:
-    assert Globs.parse(["{a,b}" * 8] * 8).matches("abababab")
-    with pytest.raises(BadRequestError):
-        Globs.parse(["{a,b}" * 8] * 9)
+        Globs.parse([glob] * (most + 1))
 
 
 def _reference(glob: str, path: str, before: str = "/") -> bool:
@@ -160,52 +119,11 @@ def _reference(glob: str, path: str, before: str = "/") -> bool:
     return _reference(glob[1:], path[1:], glob[0])
 
 
-simple_globs = st.lists(st.sampled_from(["a", "b", "/", "/", "*", "**", "?"]), max_size=7).map(
-    "".join
-)
-simple_paths = st.text("ab/", max_size=7)
-
-
-@given(simple_globs.filter(lambda glob: "***" not in glob), simple_paths)
-@example("/a/**/b", "/a/b")
-def test_matching_agrees_with_trying_everything(glob: str, path: str) -> None:
-    assert Glob.parse(glob).matches(path) is _reference(glob, path)
-
-
-parts = st.sampled_from(["", "a", "b", "/", "*", "**", "/**", "**/", "?", "a/b"])
-
-
-@given(st.tuples(parts, parts, parts, parts), simple_paths)
-def test_braces_are_their_alternatives(some: tuple[str, str, str, str], path: str) -> None:
-    head, one, other, tail = some
-    texts = [head + one + tail, head + other + tail]
-    if any("***" in text for text in texts) or head.endswith("*") or tail.startswith("*"):
-        return  # stars that only meet once the braces are gone stay apart
-    either = Glob.parse(f"{head}{{{one},{other}}}{tail}").matches(path)
-    assert either is any(Glob.parse(text).matches(path) for text in texts)
-
-
-@given(st.lists(simple_globs.filter(lambda glob: "***" not in glob), max_size=4), simple_paths)
-def test_a_set_matches_when_any_of_it_does(globs: list[str], path: str) -> None:
-    some = [*globs, *(f"!{glob}" for glob in globs[:1])]
-    expected = any(Glob.parse(glob).matches(path) for glob in some)
-    assert Globs.parse(some).matches(path) is expected
-
-
-@given(st.text(st.sampled_from("ab/*?[]{},!^-\\é\0\ud800"), max_size=20), simple_paths)
-def test_any_text_is_a_glob_or_refused(text: str, path: str) -> None:
-    try:
-        glob = Glob.parse(text)
-    except BadRequestError:
-        return
-    assert Glob.parse(f"!{text}").matches(path) is not glob.matches(path)
-
-
 def test_a_hostile_glob_takes_no_exponential_time() -> None:
     glob = Glob.parse("/" + "*a" * 400 + "b")
-    began = time.monotonic()
+    began = time.thread_time()
     assert not glob.matches("/" + "a" * 4000)
-    assert time.monotonic() - began < 5
+    assert time.thread_time() - began < 5
 
 
 @pytest.mark.parametrize(
@@ -270,3 +188,51 @@ def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
 def test_what_matches_nothing_is_named() -> None:
     with pytest.raises(BadRequestError, match=r"'docs/\*\*': it matches nothing"):
         read_globs(["/a", "docs/**"])
+
+
+PATHS = ["".join(path) for size in range(5) for path in product("ab/", repeat=size)]
+
+
+def matched(glob: Glob | Globs) -> set[str]:
+    return set(filter(glob.matches, PATHS))
+
+
+def drawn(parts: Sequence[str], most: int) -> list[str]:
+    draw = Random(1)
+    return ["".join(draw.choices(parts, k=draw.randint(0, most))) for _ in range(150)]
+
+
+SIMPLE = [one for one in drawn(["a", "b", "/", "/", "*", "**", "?"], 6) if "***" not in one]
+
+
+def test_matching_agrees_with_trying_everything() -> None:
+    for glob in SIMPLE:
+        assert matched(Glob.parse(glob)) == {path for path in PATHS if _reference(glob, path)}, (
+            glob
+        )
+
+
+def test_a_set_matches_when_any_of_it_does() -> None:
+    for at in range(0, 60, 3):
+        some = SIMPLE[at : at + at % 4] + [f"!{SIMPLE[at + 4]}"] * (at % 2)
+        assert matched(Globs.parse(some)) == set().union(*map(matched, map(Glob.parse, some))), (
+            some
+        )
+
+
+def test_braces_are_their_alternatives() -> None:
+    draw = Random(1)
+    for _ in range(100):
+        head, one, other, tail = draw.choices(
+            ["", "a", "b", "/", "*", "**", "/**", "**/", "?", "a/b"], k=4
+        )
+        if head.endswith("*") or tail.startswith("*"):
+            continue  # stars that only meet once the braces are gone stay apart
+        glob, first, second = (head + part + tail for part in (f"{{{one},{other}}}", one, other))
+        assert matched(Glob.parse(glob)) == matched(Globs.parse([first, second])), glob
+
+
+def test_any_text_is_a_glob_or_refused() -> None:
+    for text in drawn("ab/*?[]{},!^-\\é\0\ud800", 9):
+        with suppress(BadRequestError):
+            assert Glob.parse(text).matches("/a") is not Glob.parse(f"!{text}").matches("/a"), text

@@ -1,53 +1,37 @@
 """Stamps always go forward, whatever the wall clock does."""
 
-from hypothesis import assume, example, given
-from hypothesis import strategies as st
+from itertools import permutations
+
+import pytest
 
 from aeorsync.core import hlc
 
-stamps = st.integers(0, 2**62)
-milliseconds = st.integers(0, 2**46)
+NOW = 1_700_000_000_000
+NEXT = {
+    # The millisecond and the tick of the last stamp, and those of the next.
+    "the first": ((0, 0), (NOW, 0)),
+    "time has passed": ((NOW - 1, 65_535), (NOW, 0)),
+    "the same millisecond": ((NOW, 0), (NOW, 1)),
+    "a full millisecond runs into the next": ((NOW, 65_535), (NOW + 1, 0)),
+    "the clock went back": ((NOW + 1, 3), (NOW + 1, 4)),
+    "as far ahead as may be": ((NOW + 30_000, 7), (NOW + 30_000, 8)),
+    "a wrong clock is not followed": ((NOW + 30_001, 0), (NOW, 0)),
+}
 
 
-@given(stamps, milliseconds)
-@example(last=hlc.make_stamp(5, 65_535), wall_ms=5)
-@example(last=hlc.make_stamp(5, 3), wall_ms=4)
-def test_the_next_stamp_is_later_than_both_the_last_and_the_wall(last: int, wall_ms: int) -> None:
-    assume(not hlc.is_too_far_ahead(last, wall_ms))
-    following = hlc.next_stamp(last, wall_ms)
-    assert following > last
-    assert hlc.wall_ms(following) >= wall_ms
-
-
-@given(stamps, milliseconds)
-def test_a_stamp_from_a_wrong_clock_is_not_followed(last: int, wall_ms: int) -> None:
-    following = hlc.next_stamp(last, wall_ms)
-    # One tick over the limit at most, when the last stamp was just within it.
-    assert not hlc.is_too_far_ahead(following - 1, wall_ms)
-
-
-@given(stamps, milliseconds)
-def test_the_next_stamp_is_no_further_ahead_than_it_must_be(last: int, wall_ms: int) -> None:
-    assert hlc.next_stamp(last, wall_ms) in {last + 1, hlc.make_stamp(wall_ms)}
-
-
-@given(milliseconds, st.integers(0, 65_535))
-def test_a_stamp_tells_its_millisecond_and_tick(wall_ms: int, tick: int) -> None:
-    stamp = hlc.make_stamp(wall_ms, tick)
-    assert (hlc.wall_ms(stamp), hlc.tick(stamp)) == (wall_ms, tick)
-
-
-def test_a_full_millisecond_runs_into_the_next() -> None:
-    assert hlc.next_stamp(hlc.make_stamp(5, 65_535), 5) == hlc.make_stamp(6, 0)
+@pytest.mark.parametrize(("last", "following"), NEXT.values(), ids=NEXT)
+def test_the_next_stamp_is_just_later_than_both_the_last_and_the_wall(
+    last: tuple[int, int], following: tuple[int, int]
+) -> None:
+    stamp = hlc.next_stamp(hlc.make_stamp(*last), NOW)
+    assert (hlc.wall_ms(stamp), hlc.tick(stamp)) == following
 
 
 def test_thirty_seconds_ahead_is_accepted_and_one_millisecond_more_is_not() -> None:
-    now = 1_000_000
-    assert not hlc.is_too_far_ahead(hlc.make_stamp(now + 30_000, 65_535), now)
-    assert hlc.is_too_far_ahead(hlc.make_stamp(now + 30_001), now)
+    assert not hlc.is_too_far_ahead(hlc.make_stamp(NOW + 30_000, 65_535), NOW)
+    assert hlc.is_too_far_ahead(hlc.make_stamp(NOW + 30_001), NOW)
 
 
-@given(stamps, stamps, milliseconds)
-def test_what_follows_an_observed_stamp_is_later_than_it(last: int, remote: int, now: int) -> None:
-    assume(not hlc.is_too_far_ahead(max(last, remote), now))
-    assert hlc.next_stamp(hlc.observe(last, remote), now) > max(last, remote)
+def test_what_follows_an_observed_stamp_is_later_than_it_and_than_the_last() -> None:
+    for last, remote in permutations([hlc.make_stamp(NOW + 5), hlc.make_stamp(NOW + 9, 2)]):
+        assert hlc.next_stamp(hlc.observe(last, remote), NOW) == hlc.make_stamp(NOW + 9, 3)

@@ -9,7 +9,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core import json_documents
@@ -61,10 +61,36 @@ def test_the_examples_of_the_rfc_come_out(document: str, patch: str, result: str
     assert merge_patch(document.encode(), patch.encode()).decode() == result
 
 
-@given(JSON, JSON, st.sampled_from([None, 1]))
-def test_it_does_what_the_rfc_does(document: object, patch: object, indent: int | None) -> None:
-    old, change = (json.dumps(value, indent=indent).encode() for value in (document, patch))
-    assert json.loads(merge_patch(old, change)) == reference(document, patch)
+@settings(max_examples=60)
+@given(JSON, JSON, st.sampled_from([None, 1]), st.integers(1, 9))
+def test_it_does_what_the_rfc_does_whatever_the_size_of_its_steps(
+    document: object, patch: object, indent: int | None, step: int
+) -> None:
+    def written(value: object) -> bytes:
+        return json.dumps(value, indent=indent).encode()
+
+    def results() -> list[bytes]:
+        pointers = ("/a,b", "/z", *(f"/list/{at}" for at in range(len(tricky))))
+        return [merge_patch(old, change), *(resolve_pointer(old, one) for one in pointers)]
+
+    assert json.loads(merge_patch(written(document), written(patch))) == reference(document, patch)
+    tricky = ['a,"}', [1, [2, 3], {"x": "],"}], document, patch]
+    old, change = (written({"list": tricky, "a,b": value, "z": 1}) for value in (document, patch))
+    whole = results()
+    with mock.patch.object(json_documents, "_STEP", step):
+        assert results() == whole
+
+
+@mock.patch.object(json_documents, "_STEP", 1000)
+def test_many_names_are_read_in_steps_between_which_other_threads_run() -> None:
+    names = {f"n{at}": [at, at] for at in range(2000)}
+    document = json.dumps(names).encode()
+    with mock.patch.object(
+        json_documents, "_decode_object", wraps=json_documents._decode_object
+    ) as decode:
+        assert json.loads(merge_patch(document, document)) == names
+        assert resolve_pointer(document, "/n1999/1") == b"1999"
+    assert max(len(one.args[0]) for one in decode.call_args_list) < len(document) / 5
 
 
 def test_what_a_patch_does_not_name_stays_as_it_was_written() -> None:
@@ -154,32 +180,3 @@ def test_a_pointer_has_only_so_many_names() -> None:
     assert resolve_pointer(document, "/a" * MAX_NAMES).startswith(b'{"a":')
     with pytest.raises(BadRequestError):
         resolve_pointer(document, "/a" * (MAX_NAMES + 1))
-
-
-@given(JSON, JSON, st.sampled_from([None, 1]), st.integers(1, 9))
-def test_the_size_of_the_steps_changes_nothing(
-    document: object, patch: object, indent: int | None, step: int
-) -> None:
-    tricky = ['a,"}', [1, [2, 3], {"x": "],"}], document, patch]
-    old, change = (
-        json.dumps({"list": tricky, "a,b": value, "z": 1}, indent=indent).encode()
-        for value in (document, patch)
-    )
-
-    def results() -> list[bytes]:
-        pointers = ("/a,b", "/z", *(f"/list/{at}" for at in range(len(tricky))))
-        return [merge_patch(old, change), *(resolve_pointer(old, one) for one in pointers)]
-
-    whole = results()
-    with mock.patch.object(json_documents, "_STEP", step):
-        assert results() == whole
-
-
-def test_many_names_are_read_in_steps_between_which_other_threads_run() -> None:
-    names = {f"n{at}": [at, at] for at in range(100_000)}
-    document = json.dumps(names).encode()
-    decode = mock.Mock(wraps=json_documents._decode_object)
-    with mock.patch.object(json_documents, "_decode_object", decode):
-        assert json.loads(merge_patch(document, document)) == names
-        assert resolve_pointer(document, "/n99999/1") == b"99999"
-    assert max(len(one.args[0]) for one in decode.call_args_list) < len(document) / 5

@@ -1,88 +1,65 @@
 """Joining is a semilattice; what readers see follows the table in `core.merge`."""
 
 from functools import reduce
-from itertools import permutations
+from itertools import permutations, product
 
 import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.merge import join, visible_versions
-from aeorsync.core.policies import Conflicts, PathPolicy
+from aeorsync.core.policies import PathPolicy
 from aeorsync.core.versions import Entry, Kind, Version, covers, encode_entry, parse_entry
 from tests.core.strategies import histories, version
 
 
 def entry(*versions: Version) -> Entry:
-    return Entry(tuple(sorted(versions, key=lambda v: v.dot)))
+    return Entry(versions)
 
 
-@given(histories(), st.data())
-def test_the_order_of_joining_does_not_matter(states: list[Entry], data: st.DataObject) -> None:
-    some = data.draw(st.lists(st.sampled_from(states), min_size=1, max_size=4))
-    results = {encode_entry(reduce(join, order)) for order in permutations(some)}
-    assert len(results) == 1
+def test_the_order_of_joining_does_not_matter() -> None:
+    for states in histories():
+        some = states[:1] + states[-3:]
+        assert len({encode_entry(reduce(join, order)) for order in permutations(some)}) == 1, some
 
 
-@given(histories())
-def test_joining_twice_is_joining_once(states: list[Entry]) -> None:
-    for a in states:
+def test_joining_twice_is_joining_once() -> None:
+    for a, b in (pair for states in histories() for pair in product(states, repeat=2)):
+        both = join(a, b)
         assert join(a, a) is a
-        for b in states:
-            both = join(a, b)
-            assert join(both, b) is both
-            assert join(b, both) is (both if both != b else b)
-            assert join(both, a) is both
+        assert join(both, a) is join(both, b) is both
+        assert join(b, both) is (both if both != b else b)
 
 
-@given(histories())
-def test_no_version_is_lost(states: list[Entry]) -> None:
-    everything = reduce(join, states)
-    for state in states:
-        for one in state.versions:
+def test_no_version_is_lost() -> None:
+    for states in histories():
+        everything = reduce(join, states)
+        for one in (one for state in states for one in state.versions):
             assert one in everything.versions or covers(everything.context, one.dot)
 
 
-@given(histories())
-def test_what_remains_are_the_maximal_versions(states: list[Entry]) -> None:
-    everything = reduce(join, states)
-    for one in everything.versions:
-        assert not any(covers(other.vector, one.dot) for other in everything.versions)
-    assert parse_entry(encode_entry(everything)) == everything
+def test_what_remains_are_the_maximal_versions() -> None:
+    for everything in (reduce(join, states) for states in histories()):
+        for one, other in product(everything.versions, repeat=2):
+            assert not covers(other.vector, one.dot)
+        assert parse_entry(encode_entry(everything)) == everything
 
 
-@given(histories())
-def test_a_delete_never_hides_an_edit_it_had_not_seen(states: list[Entry]) -> None:
-    everything = reduce(join, states)
-    sight = visible_versions(everything)
-    if sight.winner.deleted:
-        hashes = {v.base for v in everything.versions if v.deleted}
-        live = [v for v in everything.versions if not v.deleted]
-        # Whatever live version is hidden, a deletion was made from its very content.
-        for one in live:
-            assert one.content.hash in hashes or any(one.content.hash == v.base for v in live)
+def test_a_delete_never_hides_an_edit_it_had_not_seen() -> None:
+    for everything in (reduce(join, states) for states in histories()):
+        if visible_versions(everything).winner.deleted:
+            # Whatever live version is hidden, another was made from its very content.
+            live = {one.content.hash for one in everything.versions if not one.deleted}
+            assert live <= {one.base for one in everything.versions}, everything
 
 
-@given(histories())
-def test_seeing_picks_the_same_winner_on_every_node(states: list[Entry]) -> None:
-    everything = reduce(join, states)
-    sight = visible_versions(everything)
-    assert sight.winner in everything.versions
-    assert set(sight.losers) <= set(everything.versions)
-    assert sight.winner not in sight.losers
-
-
-@given(histories(), st.sampled_from(["keep", "newest"]))
-def test_a_policy_changes_neither_what_is_kept_nor_what_readers_see(
-    states: list[Entry], conflicts: Conflicts
-) -> None:
-    everything = reduce(join, states)
-    sight = visible_versions(everything)
-    shown = PathPolicy(conflicts=conflicts).shown(sight)
-    assert shown.winner is sight.winner
-    assert shown.losers == (sight.losers if conflicts == "keep" else ())
-    assert not any(covers(other.vector, shown.winner.dot) for other in everything.versions)
+def test_readers_see_one_winner_beside_its_losers_and_a_policy_hides_only_those() -> None:
+    for everything in (reduce(join, states) for states in histories()):
+        sight = visible_versions(everything)
+        assert {sight.winner, *sight.losers} <= set(everything.versions)
+        assert sight.winner not in sight.losers
+        for conflicts, losers in (("keep", sight.losers), ("newest", ())):
+            shown = PathPolicy(conflicts=conflicts).shown(sight)
+            assert (shown.winner, shown.losers) == (sight.winner, losers)
 
 
 X, Y = b"x-content", b"y-content"

@@ -26,29 +26,20 @@ def folder(files):
     return own_files.of_folder(files, files.__getitem__)
 
 
-@pytest.mark.parametrize(
-    "lost",
-    [(), ("signing.key",), ("packs",), ("meta.sqlite3",), ("lock", "ledger.sqlite3")],
-    ids=" ".join,
-)
-def test_a_data_folder_is_known_also_when_a_part_of_it_is_lost(lost):
-    assert folder({k: v for k, v in NODE.items() if k not in lost}) is Own.DATA_FOLDER
+DATA_FOLDERS = {
+    "whole": NODE,
+    **{f"without {lost}": {k: v for k, v in NODE.items() if k != lost} for lost in NODE},
+    "without lock and ledger": {k: NODE[k] for k in ("meta.sqlite3", "packs", "signing.key")},
+    "its data was moved": {"meta.sqlite3.moved": SQLITE, "packs": b"", "moved": b""},
+    "one of many processes": {"lock": b"", "foreign.sqlite3": SQLITE, "ledger.sqlite3": SQLITE},
+    "being made": {"lock": b"", "meta.sqlite3": SQLITE, "meta.sqlite3-wal": b""},
+    "emptied, but with its key": NODE | {"meta.sqlite3": b"", "ledger.sqlite3": b""},
+}
 
 
-def test_a_data_folder_is_known_after_its_data_was_moved_and_as_that_of_one_of_many_processes():
-    assert folder({"meta.sqlite3.moved": SQLITE, "packs": b"", "moved": b""}) is Own.DATA_FOLDER
-    process = {"lock": b"", "foreign.sqlite3": SQLITE, "ledger.sqlite3": SQLITE}
-    assert folder(process) is Own.DATA_FOLDER
-
-
-def test_a_data_folder_is_known_while_it_is_being_made():
-    assert (
-        folder({"lock": b"", "meta.sqlite3": SQLITE, "meta.sqlite3-wal": b""}) is Own.DATA_FOLDER
-    )
-
-
-def test_a_data_folder_with_an_emptied_database_is_known_by_its_key():
-    assert folder(NODE | {"meta.sqlite3": b"", "ledger.sqlite3": b""}) is Own.DATA_FOLDER
+@pytest.mark.parametrize("files", DATA_FOLDERS.values(), ids=DATA_FOLDERS)
+def test_a_data_folder_is_known_in_every_state(files):
+    assert folder(files) is Own.DATA_FOLDER
 
 
 def test_a_ledger_is_known_by_names_alone():
@@ -102,11 +93,8 @@ def test_a_single_file_is_known_by_name_and_content(name, content, what):
     assert own_files.of_file(name, lambda _: content) == what
 
 
-def test_an_identity_file_is_known_under_every_name():
+def test_an_identity_file_is_known_under_every_name_and_another_programs_key_is_not_ours():
     identity = b'{\n  "signing_key": "%s",\n  "root_key": {' % KEY.to_text().encode()
     assert own_files.of_content(identity) is Own.IDENTITY
     assert own_files.of_content(KEY.to_file().encode()) is Own.IDENTITY
-
-
-def test_another_programs_key_of_the_same_form_is_not_ours():
     assert own_files.of_content(KEY.to_text().encode() + b"\n") is None

@@ -1,41 +1,25 @@
 """Which names are allowed, and that nothing reaches the system namespace by another spelling."""
 
 import unicodedata
+from itertools import product
 from urllib.parse import quote
 
 import pytest
-from hypothesis import example, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, NotFoundError
 
-names = st.one_of(
-    st.sampled_from(["a", "b", "c.txt", ".a", "...", "%", "100%25", "a%2Fb", "é", "a b", "-rf"]),
-    st.text(
-        st.characters(exclude_characters="/", exclude_categories=["Cc", "Cs"]),
-        min_size=1,
-        max_size=20,
-    ),
-)
-
-
-def _allowed(text: str) -> bool:
-    try:
-        paths.parse(text)
-    except (BadRequestError, NotFoundError):
-        return False
-    return True
-
-
-tree_paths = (
-    st.lists(names, max_size=4)
-    .map(lambda parts: "/" + "/".join(parts))
-    .filter(_allowed)
-    .map(TreePath)
-)
-
+NAMES = ["a", "a b", "a.txt", ".a", "...", "%", "100%25", "a%2Fb", "é", "-rf", "\U0001f600?#"]
+PATHS = ["/" + "/".join(names) for depth in range(4) for names in product(NAMES, repeat=depth)]
+ALLOWED = [
+    *("/", "/a/b", "/...", "/.a/..b/c..", "/.aeordb", "/.aeordb-systems", "/x/.aeordb-system"),
+    *("/a%2Fb", "/100%25", "/100%", "/%zz%", "/a b/ c ", "/a\\b", "/C:\\x", "/nul.txt"),
+    *("/\uff0e\uff0e", "/e\u0301", "/\u00e9", "/\u202e"),
+    *("/" + "a" * 255, "/" + "é" * 127, "/a" * 2048),
+]
 SYSTEM_SPELLINGS = [
     ".aeordb-system",
     ".AeorDB-System",
@@ -70,153 +54,82 @@ SYSTEM_SPELLINGS = [
     ".aeordb-system%20",
     ".aeordb-%E2%80%8Dsystem",
 ]
+FORBIDDEN = [
+    *("a//b", "/a/./b", "/a/../b", "..", "/.", "./a", "/a/.."),
+    *("/" + "a" * 256, "/" + "é" * 128, "/" + "a" * 4096, "/a" * 2049, "/é" * 1366),
+    "/" * 8192 + "a" * 65536,
+    *("/%2e%2e", "/%2E./x", "/.%2e", "/a/%2e", "/%252e%252e", "/%25252e%25252e", "/a%2f.."),
+    *("/..%2f..%2fetc", "/a%00", "/a%2500b", "/a%0d%0a", "/a%7f", "/a%C2%85"),
+]
 
 
-@pytest.mark.parametrize(
-    ("text", "path"),
-    [
-        ("", "/"),
-        ("/", "/"),
-        ("///", "/"),
-        ("a", "/a"),
-        ("/a/b", "/a/b"),
-        ("a/b/", "/a/b"),
-        ("//a/b//", "/a/b"),
-        ("/...", "/..."),
-        ("/.a/..b/c..", "/.a/..b/c.."),
-        ("/.aeordb", "/.aeordb"),
-        ("/.aeordb-systems", "/.aeordb-systems"),
-        ("/x/.aeordb-system", "/x/.aeordb-system"),
-        ("/a%2Fb", "/a%2Fb"),
-        ("/100%25", "/100%25"),
-        ("/100%", "/100%"),
-        ("/%zz%", "/%zz%"),
-        ("/a b/ c ", "/a b/ c "),
-        ("/a\\b", "/a\\b"),
-        ("/C:\\x", "/C:\\x"),
-        ("/nul.txt", "/nul.txt"),
-        ("/\uff0e\uff0e", "/\uff0e\uff0e"),
-        ("/e\u0301", "/e\u0301"),
-        ("/\u00e9", "/\u00e9"),
-        ("/\u202e", "/\u202e"),
-        ("/" + "a" * 255, "/" + "a" * 255),
-        ("/" + "é" * 127, "/" + "é" * 127),
-        ("/a" * 2048, "/a" * 2048),
-    ],
-)
-def test_an_allowed_path_is_kept_verbatim_but_for_outer_slashes(text: str, path: str) -> None:
-    assert paths.parse(text) == path
+def outcome(text: str, **how: bool) -> object:
+    """The path, or the kind of the refusal."""
+    try:
+        return paths.parse(text, **how)
+    except (BadRequestError, NotFoundError) as error:
+        return type(error)
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        "a//b",
-        "/a/./b",
-        "/a/../b",
-        "..",
-        "/.",
-        "./a",
-        "/a/..",
-        "/" + "a" * 256,
-        "/" + "é" * 128,
-        "/" + "a" * 4096,
-        "/a" * 2049,
-        "/é" * 1366,
-        "/" * 8192 + "a" * 65536,
-        "/%2e%2e",
-        "/%2E./x",
-        "/.%2e",
-        "/a/%2e",
-        "/%252e%252e",
-        "/%25252e%25252e",
-        "/..%2f..%2fetc",
-        "/a%2f..",
-        "/a%00",
-        "/a%2500b",
-        "/a%0d%0a",
-        "/a%7f",
-        "/a%C2%85",
-    ],
-)
+@pytest.mark.parametrize("path", ALLOWED, ids=lambda path: path[:20])
+def test_an_allowed_path_is_kept_verbatim_but_for_outer_slashes(path: str) -> None:
+    assert {paths.parse(text) for text in (path, path[1:], path[1:] + "/", f"/{path}//")} == {path}
+
+
+@pytest.mark.parametrize("text", FORBIDDEN, ids=lambda text: f"{text[:20]} ({len(text)})")
 def test_a_forbidden_path_is_refused(text: str) -> None:
-    with pytest.raises(BadRequestError):
-        paths.parse(text)
+    assert outcome(text) is BadRequestError
 
 
-@pytest.mark.parametrize("code", [*range(0x20), *range(0x7F, 0xA0), 0xD800, 0xDFFF])
 @pytest.mark.parametrize("form", ["/{}", "/a{}", "/a{}b", "a/b{}/c"])
-def test_control_characters_and_surrogates_are_refused_anywhere(code: int, form: str) -> None:
-    with pytest.raises(BadRequestError):
-        paths.parse(form.format(chr(code)))
+def test_control_characters_and_surrogates_are_refused_anywhere(form: str) -> None:
+    codes = [*range(0x20), *range(0x7F, 0xA0), 0xD800, 0xDFFF]
+    assert [code for code in codes if outcome(form.format(chr(code))) is not BadRequestError] == []
 
 
 @pytest.mark.parametrize("spelling", SYSTEM_SPELLINGS)
-@pytest.mark.parametrize("form", ["{}", "/{}", "/{}/", "//{}/keys/1"])
-def test_no_spelling_of_the_system_namespace_exists(spelling: str, form: str) -> None:
-    with pytest.raises(NotFoundError):
-        paths.parse(form.format(spelling))
+def test_no_spelling_of_the_system_namespace_exists_and_a_peer_may_only_use_the_exact_one(
+    spelling: str,
+) -> None:
+    for form in ("{}", "/{}", "/{}/", "//{}/keys/1"):
+        assert outcome(form.format(spelling)) is NotFoundError
+    expected = "/.aeordb-system/k" if spelling == ".aeordb-system" else BadRequestError
+    assert outcome(f"/{spelling}/k", allow_system=True) == expected
+    if "%" not in spelling:
+        found = [
+            paths.is_system(form.format(spelling)) for form in ("/{}", "/{}/x/y", "/x/{}", "/x{}")
+        ]
+        assert found == [True, True, False, False]
 
 
-@pytest.mark.parametrize("spelling", SYSTEM_SPELLINGS[1:])
-def test_a_peer_may_only_use_the_exact_spelling_of_the_system_namespace(spelling: str) -> None:
-    assert paths.parse("/.aeordb-system/k", allow_system=True) == "/.aeordb-system/k"
-    with pytest.raises(BadRequestError):
-        paths.parse(f"/{spelling}/k", allow_system=True)
-
-
-@pytest.mark.parametrize(
-    "spelling", [spelling for spelling in SYSTEM_SPELLINGS if "%" not in spelling]
-)
-def test_is_system_knows_every_spelling(spelling: str) -> None:
-    assert paths.is_system(f"/{spelling}")
-    assert paths.is_system(f"/{spelling}/x/y")
-    assert not paths.is_system(f"/x/{spelling}")
-    assert not paths.is_system(f"/x{spelling}")
-
-
-@given(st.text(max_size=40))
-@example("/a/")
-def test_parsing_gives_a_normal_form_or_an_error(text: str) -> None:
-    try:
-        path = paths.parse(text)
-    except (BadRequestError, NotFoundError):
-        return
-    assert paths.parse(path) == path
-    assert path.startswith("/")
-    assert path == "/" or path.strip("/") == text.strip("/")
-    assert all(part not in {"", ".", ".."} for part in paths.to_names(path))
-    assert not any(unicodedata.category(char) in {"Cc", "Cs"} for char in path)
-    assert not paths.is_system(path)
-
-
-ascii_text = st.text(st.sampled_from("/./.aA%2eé b~\x7f"), max_size=12)
-
-
-@given(ascii_text)
-def test_the_short_way_and_the_long_way_agree(text: str) -> None:
+@given(st.text(max_size=40) | st.text(st.sampled_from("/./.aA%2eé b~\x7f"), max_size=12))
+def test_parsing_gives_a_normal_form_or_an_error_the_short_way_as_the_long_way(text: str) -> None:
     # A leading slash too many forbids the short way without changing the meaning.
-    assert _outcome("/" + text) == _outcome("//" + text)
+    path = outcome(text)
+    assert path == outcome("/" + text) == outcome("//" + text)
+    if isinstance(path, str):
+        assert path == paths.parse(path) == "/" + text.strip("/")
+        assert {"", ".", ".."}.isdisjoint(paths.to_names(path))
+        assert not any(unicodedata.category(char) in {"Cc", "Cs"} for char in path)
+        assert not paths.is_system(path)
 
 
-def _outcome(text: str) -> str:
-    try:
-        return paths.parse(text)
-    except (BadRequestError, NotFoundError) as error:
-        return error.code
+def test_a_path_survives_its_key_and_its_url_and_keys_sort_as_lists_of_names_do() -> None:
+    for path in PATHS:
+        key = paths.to_key(path)
+        assert paths.from_key(key) == paths.parse_key(key, allow_system=False) == path
+        assert paths.parse(paths.decode(quote(path).encode())) == path
+    by_names = sorted(PATHS, key=lambda path: [part.encode() for part in paths.to_names(path)])
+    assert sorted(PATHS, key=paths.to_key) == by_names
 
 
-@given(tree_paths)
-def test_a_path_survives_its_key_and_its_url(path: TreePath) -> None:
-    assert paths.from_key(paths.to_key(path)) == path
-    assert paths.parse_key(paths.to_key(path), allow_system=False) == path
-    assert paths.parse(paths.decode(quote(path).encode())) == path
-
-
-@given(st.lists(tree_paths, max_size=8))
-def test_keys_sort_as_lists_of_names_do(some: list[TreePath]) -> None:
-    by_names = sorted(some, key=lambda path: [part.encode() for part in paths.to_names(path)])
-    assert sorted(some, key=paths.to_key) == by_names
+def test_the_parts_of_a_path_make_it_again() -> None:
+    assert (paths.name("/"), paths.parent("/"), paths.ancestors("/")) == ("", "/", [])
+    for path in PATHS[1:]:
+        above = paths.ancestors(path)
+        assert paths.join(paths.parent(path), paths.name(path)) == path
+        assert ([*above, "/"][0], len(above)) == (paths.parent(path), path.count("/") - 1)
+        assert all(paths.is_inside(path, one) and not paths.is_inside(one, path) for one in above)
 
 
 @pytest.mark.parametrize(
@@ -264,26 +177,10 @@ def test_a_url_is_decoded_exactly_once(raw: bytes, text: str) -> None:
     assert paths.decode(raw) == text
 
 
-@pytest.mark.parametrize(
-    "raw",
-    [b"%ff", b"\xff", b"%c0%ae", b"%ed%a0%80", b"/" + b"%41" * 9999],
-)
+@pytest.mark.parametrize("raw", [b"%ff", b"\xff", b"%c0%ae", b"%ed%a0%80", b"/" + b"%41" * 9999])
 def test_a_url_that_is_too_long_or_no_utf8_is_refused(raw: bytes) -> None:
     with pytest.raises(BadRequestError):
         paths.decode(raw)
-
-
-@given(tree_paths)
-def test_the_parts_of_a_path_make_it_again(path: TreePath) -> None:
-    above = paths.ancestors(path)
-    if path == "/":
-        assert (paths.name(path), paths.parent(path), above) == ("", "/", [])
-        return
-    assert paths.join(paths.parent(path), paths.name(path)) == path
-    assert [*above, "/"][0] == paths.parent(path)
-    assert len(above) == len(paths.to_names(path)) - 1
-    assert all(paths.is_inside(path, folder) for folder in above)
-    assert not any(paths.is_inside(folder, path) for folder in above)
 
 
 def test_inside_means_by_whole_names() -> None:

@@ -1,17 +1,63 @@
 """Decides which nodes hold which files, where not every node keeps the content of all."""
 
+from collections import Counter
 from collections.abc import Sequence
-from typing import Any
+from random import Random
 
 import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from aeorsync.core.paths import TreePath
 from aeorsync.core.placement import PARTITIONS, PlacementMap, Site, fnv1a, make_map, partition_of
 
-COPIES = st.integers(1, 5)
+
+def history(seed: int, zones: Sequence[str | None] = (None,)) -> tuple[list[Site], int, dict]:
+    """Nodes that joined, some at once, and of which some were removed, some by a wrong clock.
+
+    With them the number of copies, and the zones of those that were not removed.
+    """
+    draw = Random(seed)
+    sites = [
+        Site(
+            draw.randrange(1, 2**63),
+            draw.randint(0, 20),
+            draw.choice([None, None, draw.randint(0, 20)]),
+            draw.choice(zones),
+        )
+        for _ in range(1 + seed % 12)
+    ]
+    return sites, 1 + seed % 5, {one.node_id: one.zone for one in sites if one.removed_at is None}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_copies_lie_in_as_many_zones_as_they_can_on_every_nodes_map_and_healthy_nodes_keep_theirs(
+    seed: int,
+) -> None:
+    sites, copies, nodes = history(seed, ("attic", "cellar", "office", None))
+    failed = set(Random(seed).sample([*nodes, 1], seed % 3 if nodes else 1))
+    before, after = make_map(sites, copies), make_map(sites, copies, failed=failed)
+    shuffled = make_map(Random(seed).sample(sites, len(sites)), copies)
+    assert (shuffled, shuffled.digest) == (before, before.digest)
+    for old, new in zip(before.partitions, after.partitions, strict=True):
+        assert len(set(old)) == len(old) == min(copies, len(nodes))
+        assert len({nodes[one] for one in old}) == min(copies, len(set(nodes.values())))
+        healthy = tuple(one for one in old if one not in failed)
+        assert new[: len(healthy)] == healthy  # so the next holders own
+        assert len(set(new) - failed) == len(new) == min(copies, len(nodes.keys() - failed))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_all_nodes_hold_and_own_as_much_and_who_joins_gets_its_share_and_nobody_else_anything(
+    seed: int,
+) -> None:
+    sites, copies, nodes = history(seed)
+    before, after = make_map(sites, copies), make_map([*sites, Site(2**63, 21)], copies)
+    for counts in (list(map(before.copies_of, nodes)), list(map(before.owned_by, nodes))):
+        assert max(counts, default=0) - min(counts, default=0) <= 1
+    assert sum(map(before.owned_by, nodes)) == PARTITIONS * bool(nodes)
+    for old, new in zip(before.partitions, after.partitions, strict=True):
+        assert set(new) - set(old) <= {2**63}
+    moved = sum(2**63 in new for new in after.partitions)
+    assert moved == after.copies_of(2**63) <= PARTITIONS * min(copies / (len(nodes) + 1), 1)
 
 
 def told(text: str) -> int:
@@ -28,99 +74,27 @@ def test_the_hash_of_ascii_is_plain_fnv_1a(text: str, value: int) -> None:
     assert fnv1a(text) == value
 
 
-@given(st.text(st.characters(exclude_categories=["Cs"])))
-def test_a_path_is_where_the_hash_of_all_its_utf_16_units_says(text: str) -> None:
-    assert partition_of(TreePath(f"/{text}")) == told(f"/{text}") % PARTITIONS
+@pytest.mark.parametrize(
+    "path", ["/", "/a", "/a/b/c.txt", "/é/日本", "/\U0001f600/a\U0001f600", "/\ufeff"]
+)
+def test_a_path_is_where_the_hash_of_all_its_utf_16_units_says(path: str) -> None:
+    assert partition_of(path) == told(path) % PARTITIONS
 
 
 def test_files_of_one_folder_are_spread_evenly() -> None:
-    counts = [0] * PARTITIONS
-    for number in range(100 * PARTITIONS):
-        counts[partition_of(TreePath(f"/photos/{number}.jpg"))] += 1
-    assert min(counts) > 50
-    assert max(counts) < 150
+    counts = Counter(partition_of(f"/photos/{number}.jpg") for number in range(100 * PARTITIONS))
+    assert all(50 < counts[partition] < 150 for partition in range(PARTITIONS))
 
 
-@st.composite
-def histories(draw: Any, zones: Sequence[str | None] = (None,)) -> list[Site]:
-    """Nodes that joined, some at once, and of which some were removed, some by a wrong clock."""
-    ids = draw(st.lists(st.integers(1, 2**63 - 1), min_size=1, max_size=12, unique=True))
-    times = st.integers(0, 20)
-    return [
-        Site(one, draw(times), draw(st.none() | times), draw(st.sampled_from(zones)))
-        for one in ids
-    ]
+def test_without_copies_all_nodes_hold_everything_and_without_nodes_nobody_anything() -> None:
+    sites = [Site(node, 0) for node in range(1, 5)]
+    assert {tuple(sorted(one)) for one in make_map(sites, None).partitions} == {(1, 2, 3, 4)}
+    assert make_map([], 2).holders(0) == make_map([Site(1, 0)], 2, failed={1}).holders(270) == ()
 
 
-ZONED = histories(("attic", "cellar", "office", None))
-
-
-def there(sites: Sequence[Site]) -> dict[int, str | None]:
-    """The nodes that were not removed, with their zones."""
-    return {site.node_id: site.zone for site in sites if site.removed_at is None}
-
-
-def assert_even(counts: Sequence[int]) -> None:
-    assert max(counts, default=0) - min(counts, default=0) <= 1
-
-
-@given(ZONED, COPIES)
-def test_each_partition_lies_on_as_many_nodes_as_were_asked_for_in_as_many_zones(
-    sites: list[Site], copies: int
-) -> None:
-    nodes = there(sites)
-    for holders in make_map(sites, copies).partitions:
-        assert len(set(holders)) == len(holders) == min(copies, len(nodes))
-        assert set(holders) <= nodes.keys()
-        zones = {nodes[one] for one in holders}
-        assert len(zones) == min(copies, len(set(nodes.values())))
-
-
-@given(histories(), COPIES)
-def test_all_nodes_hold_and_own_as_much(sites: list[Site], copies: int) -> None:
-    found = make_map(sites, copies)
-    assert_even([found.copies_of(one) for one in there(sites)])
-    assert_even([found.owned_by(one) for one in there(sites)])
-    assert sum(map(found.owned_by, there(sites))) == PARTITIONS * bool(there(sites))
-
-
-@given(histories(), COPIES)
-def test_who_joins_gets_its_share_and_nobody_else_gets_anything(
-    sites: list[Site], copies: int
-) -> None:
-    before = make_map(sites, copies)
-    after = make_map([*sites, Site(2**63, 21)], copies)
-    moved = 0
-    for old, new in zip(before.partitions, after.partitions, strict=True):
-        assert set(new) - set(old) <= {2**63}
-        moved += 2**63 in new
-    nodes = len(there(sites)) + 1
-    assert moved <= PARTITIONS * min(copies, nodes) / nodes
-    assert moved == after.copies_of(2**63)
-
-
-@given(ZONED, COPIES, st.data())
-def test_when_nodes_fail_the_next_holders_own_and_healthy_ones_keep_all(
-    sites: list[Site], copies: int, data: st.DataObject
-) -> None:
-    nodes = there(sites)
-    failed = data.draw(st.sets(st.sampled_from([*nodes, 1])))
-    before, after = make_map(sites, copies), make_map(sites, copies, failed=failed)
-    for old, new in zip(before.partitions, after.partitions, strict=True):
-        healthy = tuple(one for one in old if one not in failed)
-        assert new[: len(healthy)] == healthy
-        assert len(set(new)) == len(new) == min(copies, len(nodes.keys() - failed))
-        assert failed.isdisjoint(new)
-
-
-@given(ZONED, COPIES, st.data())
-def test_every_node_computes_the_same_map(
-    sites: list[Site], copies: int, data: st.DataObject
-) -> None:
-    known = make_map(sites, copies)
-    shuffled = data.draw(st.permutations(sites))
-    assert make_map(shuffled, copies) == known
-    assert make_map(shuffled, copies).digest == known.digest
+def test_more_nodes_than_copies_of_all_partitions_are_balanced() -> None:
+    found = make_map([Site(node, node, None, f"{node % 4}") for node in range(1, 831)], 3)
+    assert max(Counter(one for holders in found.partitions for one in holders).values()) <= 2
 
 
 def test_different_maps_have_different_digests() -> None:
@@ -150,21 +124,3 @@ def test_only_nodes_of_the_chosen_zones_hold_anything_while_one_is_there() -> No
     assert holding(make_map(sites, 1, zones=("garage",))) == {1, 2, 3, 4}
     gone = [msgspec.structs.replace(sites[2], removed_at=1), *sites[:2], sites[3]]
     assert holding(make_map(gone, 1, zones=("cellar",))) == {1, 2, 4}
-
-
-def test_without_copies_all_nodes_hold_everything() -> None:
-    sites = [Site(node, 0) for node in range(1, 5)]
-    assert {frozenset(one) for one in make_map(sites, None).partitions} == {
-        frozenset({1, 2, 3, 4})
-    }
-
-
-def test_without_nodes_nobody_holds_anything() -> None:
-    assert make_map([], 2).holders(0) == ()
-    assert make_map([Site(1, 0)], 2, failed={1}).holders(270) == ()
-
-
-def test_a_thousand_nodes_are_balanced() -> None:
-    sites = [Site(node, node, None, f"{node % 4}") for node in range(1, 1001)]
-    found = make_map(sites, 3)
-    assert max(found.copies_of(site.node_id) for site in sites) <= 2

@@ -39,7 +39,7 @@ def test_of_each_thing_the_nearest_folder_that_says_anything_decides() -> None:
 def test_a_folder_says_nothing_of_its_neighbours() -> None:
     known = table(a={"conflicts": "newest"})
     for path in ("/", "/ab", "/b/a", "/a.txt"):
-        assert known.at(TreePath(path)) == OPEN
+        assert known.at(path) == OPEN
     assert PolicyTable().at(TreePath("/a")) == OPEN
 
 
@@ -51,13 +51,9 @@ def test_the_root_speaks_for_everything() -> None:
 
 def test_a_folder_may_be_kept_on_some_nodes_and_one_inside_on_all_again() -> None:
     known = table(a={"copies": 2, "zones": ("attic",)}, a_b={"copies": "all"}, a_b_c={"zones": ()})
-    assert (known.at(TreePath("/a/x")).copies, known.at(TreePath("/a/x")).zones) == (2, ("attic",))
-    assert (known.at(TreePath("/a/b")).copies, known.at(TreePath("/a/b")).zones) == (
-        None,
-        ("attic",),
-    )
-    places = {path: known.at(TreePath(path)).is_placed for path in ("/", "/a", "/a/b", "/a/b/c")}
-    assert places == {"/": False, "/a": True, "/a/b": True, "/a/b/c": False}
+    found = [known.at(path) for path in ("/", "/a/x", "/a/b", "/a/b/c")]
+    assert [(one.copies, one.zones) for one in found[1:3]] == [(2, ("attic",)), (None, ("attic",))]
+    assert [one.is_placed for one in found] == [False, True, True, False]
 
 
 def test_a_table_tells_whether_any_folder_is_kept_on_some_nodes_only() -> None:

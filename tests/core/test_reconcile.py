@@ -1,10 +1,9 @@
 """The decision about one path, for every combination of three states."""
 
 import itertools
+from functools import cache
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.reconcile import (
     FOLDER,
@@ -39,119 +38,81 @@ POLICIES = [
     for delete_remote in (True, False)
 ]
 EVERYTHING = Policy()
-states = st.sampled_from(STATES)
-policies = st.sampled_from(POLICIES)
-MIRROR = {
-    Verb.DOWNLOAD: Verb.UPLOAD,
-    Verb.UPLOAD: Verb.DOWNLOAD,
-    Verb.DELETE_LOCAL: Verb.DELETE_REMOTE,
-    Verb.DELETE_REMOTE: Verb.DELETE_LOCAL,
-}
 
 
-def contents(*some: State | None) -> set[tuple[Kind, bytes]]:
-    return {(state.kind, state.content) for state in some if state is not None}
+@cache
+def decisions() -> list[tuple[State | None, State | None, State | None, Policy, Decision]]:
+    """Every combination of three states, with everything allowed and under another policy."""
+    others = itertools.cycle(one for one in POLICIES if one != EVERYTHING)
+    cases = itertools.product(STATES, repeat=3)
+    return [
+        (*case, policy, reconcile(*case, policy))
+        for case in cases
+        for policy in (EVERYTHING, next(others))
+    ]
 
 
-def after(  # one case per verb  # one case per verb
+def after(
     decision: Decision, agreed: State | None, local: State | None, remote: State | None
-) -> tuple[State | None, State | None, State | None, set[tuple[Kind, bytes]]]:
-    """What is agreed, here, there, and kept beside it as a conflict, once it was done."""
-    kept = set()
-    match decision.verb:
-        case Verb.DOWNLOAD:
-            agreed = local = remote
-        case Verb.UPLOAD:
-            if decision.is_conflict:
-                kept = contents(remote)
-            agreed = remote = local
-        case Verb.DELETE_LOCAL:
-            agreed = local = None
-        case Verb.DELETE_REMOTE:
-            agreed = remote = None
-        case Verb.RECORD:
-            agreed = local
-        case Verb.FORGET:
-            agreed = None
-        case Verb.NOTHING | Verb.KEEP:
-            pass
-    return agreed, local, remote, kept
+) -> tuple[State | None, State | None, State | None]:
+    """What is agreed, here and there, once it was done."""
+    return {
+        Verb.DOWNLOAD: (remote, remote, remote),
+        Verb.UPLOAD: (local, local, local),
+        Verb.DELETE_LOCAL: (None, None, remote),
+        Verb.DELETE_REMOTE: (None, local, None),
+        Verb.RECORD: (local, local, remote),
+        Verb.FORGET: (None, local, remote),
+    }.get(decision.verb, (agreed, local, remote))
 
 
-@given(states, states, states, policies)
-def test_doing_it_loses_no_content_that_only_one_side_has(
-    agreed: State | None, local: State | None, remote: State | None, policy: Policy
-) -> None:
-    decision = reconcile(agreed, local, remote, policy)
-    _, here, there, kept = after(decision, agreed, local, remote)
-    lost = contents(local, remote) - contents(here, there) - kept
-    # What both sides agreed on is what one of them edited or deleted on purpose.
-    assert lost <= contents(agreed)
+def test_doing_it_loses_no_content_that_only_one_side_has() -> None:
+    for agreed, local, remote, _, decision in decisions():
+        _, here, there = after(decision, agreed, local, remote)
+        beside = remote if decision.verb is Verb.UPLOAD and decision.is_conflict else None
+        # What both sides agreed on is what one of them edited or deleted on purpose.
+        assert contents(local, remote) <= contents(here, there, beside, agreed), decision
 
 
-@given(states, states, states, policies)
-def test_once_done_there_is_nothing_left_to_do(
-    agreed: State | None, local: State | None, remote: State | None, policy: Policy
-) -> None:
-    decision = reconcile(agreed, local, remote, policy)
-    now_agreed, here, there, _ = after(decision, agreed, local, remote)
-    again = reconcile(now_agreed, here, there, policy)
-    if decision.verb is Verb.KEEP:
-        assert again == decision
-    else:
-        assert again.verb is Verb.NOTHING
+def test_once_done_there_is_nothing_left_to_do() -> None:
+    for *states, policy, decision in decisions():
+        again = reconcile(*after(decision, *states), policy)
+        assert again == decision if decision.verb is Verb.KEEP else again.verb is Verb.NOTHING, (
+            states
+        )
 
 
-@given(states, states, states)
-def test_the_sides_are_treated_alike(
-    agreed: State | None, local: State | None, remote: State | None
-) -> None:
-    one = reconcile(agreed, local, remote, EVERYTHING)
-    other = reconcile(agreed, remote, local, EVERYTHING)
-    if one.is_conflict or other.is_conflict:
-        assert one == other
-    elif local is not None and remote is not None and is_same(local, remote):
-        pass  # where nobody can tell whose times are right, the server's are
-    else:
-        assert other.verb is MIRROR.get(one.verb, one.verb)
+def test_the_sides_are_treated_alike() -> None:
+    for agreed, local, remote, _, one in decisions()[::2]:
+        other = reconcile(agreed, remote, local, EVERYTHING)
+        if one.is_conflict or other.is_conflict:
+            assert one == other, (agreed, local, remote)
+        # Where nobody can tell whose times are right, the server's are.
+        elif local is None or remote is None or not is_same(local, remote):
+            assert other.verb is MIRROR.get(one.verb, one.verb), (agreed, local, remote)
 
 
-@given(states, states, states, policies)
-def test_equal_contents_are_never_in_conflict(
-    agreed: State | None, local: State | None, remote: State | None, policy: Policy
-) -> None:
-    decision = reconcile(agreed, local, remote, policy)
-    if is_same(local, remote):
-        assert not decision.is_conflict
-        assert decision.reason is not Reason.CLASH
+def test_equal_contents_are_never_in_conflict() -> None:
+    for agreed, local, remote, _, decision in decisions():
+        is_clash = decision.is_conflict or decision.reason is Reason.CLASH
+        assert not (is_same(local, remote) and is_clash), (agreed, local, remote)
 
 
-@given(states, states, states, policies)
-def test_only_what_is_as_agreed_is_deleted(
-    agreed: State | None, local: State | None, remote: State | None, policy: Policy
-) -> None:
-    verb = reconcile(agreed, local, remote, policy).verb
-    if verb is Verb.DELETE_LOCAL:
-        assert remote is None
-        assert is_same(local, agreed)
-    if verb is Verb.DELETE_REMOTE:
-        assert local is None
-        assert is_same(remote, agreed)
+def test_only_what_is_as_agreed_is_deleted() -> None:
+    for agreed, local, remote, _, decision in decisions():
+        if decision.verb is Verb.DELETE_LOCAL:
+            assert (remote, is_same(local, agreed)) == (None, True), (agreed, local)
+        if decision.verb is Verb.DELETE_REMOTE:
+            assert (local, is_same(remote, agreed)) == (None, True), (agreed, remote)
 
 
-@given(states, states, states, policies)
-def test_a_direction_is_never_left(
-    agreed: State | None, local: State | None, remote: State | None, policy: Policy
-) -> None:
-    verb = reconcile(agreed, local, remote, policy).verb
-    if policy.direction is Direction.PULL:
-        assert verb not in {Verb.UPLOAD, Verb.DELETE_REMOTE}
-    if policy.direction is Direction.PUSH:
-        assert verb not in {Verb.DOWNLOAD, Verb.DELETE_LOCAL}
-    if not policy.delete_local:
-        assert verb is not Verb.DELETE_LOCAL
-    if not policy.delete_remote:
-        assert verb is not Verb.DELETE_REMOTE
+@pytest.mark.parametrize("policy", POLICIES, ids=str)
+def test_a_direction_is_never_left(policy: Policy) -> None:
+    verbs = {decision.verb for *_, its, decision in decisions() if its == policy}
+    pulls, pushes = policy.direction is not Direction.PUSH, policy.direction is not Direction.PULL
+    assert (Verb.DOWNLOAD in verbs, Verb.UPLOAD in verbs) == (pulls, pushes)
+    assert (Verb.DELETE_LOCAL in verbs) == (pulls and policy.delete_local)
+    assert (Verb.DELETE_REMOTE in verbs) == (pushes and policy.delete_remote)
 
 
 def test_a_change_on_one_side_never_waits_where_everything_is_allowed() -> None:
@@ -164,6 +125,18 @@ def test_a_change_on_one_side_never_waits_where_everything_is_allowed() -> None:
             Verb.DOWNLOAD,
             Verb.DELETE_LOCAL,
         }
+
+
+MIRROR = {
+    Verb.DOWNLOAD: Verb.UPLOAD,
+    Verb.UPLOAD: Verb.DOWNLOAD,
+    Verb.DELETE_LOCAL: Verb.DELETE_REMOTE,
+    Verb.DELETE_REMOTE: Verb.DELETE_LOCAL,
+}
+
+
+def contents(*some: State | None) -> set[tuple[Kind, bytes]]:
+    return {(state.kind, state.content) for state in some if state is not None}
 
 
 OLD = State(Kind.FILE, b"old", mtime_ns=1)

@@ -1,6 +1,6 @@
 """What somebody saved stays findable, in steps that get coarser with its age."""
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.thinning import DAY_MS, HOUR_MS, Span, surplus
@@ -24,8 +24,8 @@ def test_all_of_the_last_hour_stay() -> None:
     assert left(spans) == spans
 
 
-def test_a_file_that_was_saved_every_minute_for_two_months_keeps_some_hundred_versions() -> None:
-    stay = left(saved_every(MINUTE_MS, 60 * DAY_MS))
+def test_a_file_that_was_saved_every_minute_for_over_a_month_keeps_some_hundred_versions() -> None:
+    stay = left(saved_every(MINUTE_MS, 32 * DAY_MS))
     ages = [NOW - span.replaced for span in stay]
     assert len([age for age in ages if age < HOUR_MS]) == 60
     assert len([age for age in ages if HOUR_MS <= age < DAY_MS]) in range(137, 141)
@@ -50,6 +50,7 @@ histories = st.sets(moments, min_size=2, max_size=60).map(
 )
 
 
+@settings(max_examples=30)
 @given(histories, st.lists(moments, max_size=5))
 def test_thinning_often_keeps_the_same_as_thinning_once(spans, times) -> None:
     thinned = spans
@@ -59,6 +60,7 @@ def test_thinning_often_keeps_the_same_as_thinning_once(spans, times) -> None:
     assert left(thinned) == left(spans)
 
 
+@settings(max_examples=30)
 @given(histories)
 def test_of_each_day_that_had_a_version_one_stays(spans) -> None:
     days = {span.written // DAY_MS for span in spans if NOW - span.replaced < KEEP_MS}

@@ -1,43 +1,54 @@
 """Where a node may write, as the filters that links know."""
 
+from itertools import product
+from random import Random
+
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.globs import Filter
-from aeorsync.core.paths import ROOT, TreePath, join
+from aeorsync.core.paths import TreePath, join
 from aeorsync.core.policies import Policy, PolicyTable
 from aeorsync.core.write_rights import EVERYTHING, NOTHING, both, check, writable
 from aeorsync.errors import BadRequestError
 
-NAMES = ("a", "b,c", "ab")
-folders = st.lists(st.sampled_from(NAMES), max_size=4).map(
-    lambda names: TreePath("/" + "/".join(names))
-)
-writers = st.sampled_from([None, (), (7,), (8,), (7, 8)])
-tables = st.dictionaries(folders, writers, max_size=8).map(
-    lambda said: PolicyTable(Policy(folder=one, writers=who) for one, who in said.items())
-)
+FOLDERS = [
+    "/" + "/".join(names) for n in range(4) for names in product(("a", "b,c", "ab"), repeat=n)
+]
+
+
+def test_a_filter_passes_just_the_paths_that_the_node_may_write() -> None:
+    draw, writers = Random(1), [None, (), (7,), (8,), (7, 8)]
+    for _ in range(60):
+        said = draw.sample(FOLDERS[: draw.choice([13, 40])], draw.randint(0, 8))
+        known, node = (
+            PolicyTable(Policy(folder=one, writers=draw.choice(writers)) for one in said),
+            draw.randint(7, 9),
+        )
+        try:
+            check(known)
+        except BadRequestError:
+            continue
+        passing = Filter.parse(*writable(known, node))
+        for path in (*FOLDERS[1:], *(join(one, "x") for one in said)):
+            allowed = known.at(path).writers
+            assert passing.passes(path) == (not allowed or node in allowed), (known.all, path)
+
+
+def test_two_filters_pass_what_both_pass() -> None:
+    def passed(lists: tuple) -> set[str]:
+        return set(filter(Filter.parse(*lists).passes, FOLDERS[1:14]))
+
+    globs = [None, ("/a{,/**}",), ("/b,c/**", "/a"), ("!{/ab{,/**}}", "/ab/a/**")]
+    filters = {lists: passed(lists) for lists in product(globs, repeat=2)}
+    for one, other in product(filters, repeat=2):
+        if both(one, other) != NOTHING:
+            assert passed(both(one, other)) == filters[one] & filters[other], (one, other)
 
 
 def table(**said: tuple[int, ...]) -> PolicyTable:
     """``a_b=(7,)``: only node 7 writes in /a/b."""
     names = {name: TreePath("/" + name.replace("_", "/").strip("/")) for name in said}
     return PolicyTable(Policy(folder=names[name], writers=who) for name, who in said.items())
-
-
-@given(tables, folders, st.sampled_from(NAMES), st.integers(7, 9))
-def test_a_filter_passes_just_the_paths_that_the_node_may_write(
-    known: PolicyTable, folder: TreePath, name: str, node: int
-) -> None:
-    try:
-        check(known)
-    except BadRequestError:
-        return
-    passing = Filter.parse(*writable(known, node))
-    for path in {join(folder, name), folder} - {ROOT}:
-        allowed = known.at(path).writers
-        assert passing.passes(path) == (not allowed or node in allowed)
 
 
 def test_without_writers_there_is_no_filter() -> None:
@@ -57,19 +68,3 @@ def test_what_is_too_deep_or_too_much_is_refused_and_stays_closed() -> None:
     with pytest.raises(BadRequestError):
         check(many)
     assert writable(many, 7) == NOTHING
-
-
-lists = st.sampled_from([None, ("/a{,/**}",), ("/b,c/**", "/a"), ("!{/ab{,/**}}", "/ab/a/**")])
-
-
-@given(st.tuples(lists, lists), st.tuples(lists, lists), folders)
-def test_two_filters_pass_what_both_pass(
-    one: tuple[tuple[str, ...] | None, tuple[str, ...] | None],
-    other: tuple[tuple[str, ...] | None, tuple[str, ...] | None],
-    path: TreePath,
-) -> None:
-    together = both(one, other)
-    if together == NOTHING or path == ROOT:
-        return
-    passes = Filter.parse(*one).passes(path) and Filter.parse(*other).passes(path)
-    assert Filter.parse(*together).passes(path) == passes

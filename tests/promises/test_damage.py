@@ -22,9 +22,8 @@ from aeorsync.storage.data_folder import open_repository as open_folder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import choose, kept_or_new
-from tests.storage.maintenance.test_collector import take_snapshot
 from tests.support.cycles import noise, remove
-from tests.support.repositories import files, get, open_repository, put
+from tests.support.repositories import files, get, open_repository, put, take_snapshot
 
 CASES = 240
 _HARMLESS = {"touched"}

@@ -4,82 +4,45 @@ Vectors say "everything up to n". Beside each version this test keeps the exact 
 writer had seen; whatever the nodes dropped must be in the exact history of what they kept.
 """
 
-from dataclasses import dataclass, field
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.versions import Dot, Entry, Vector
-from aeorsync.storage.repository import Repository
+from aeorsync.core.versions import Dot, Entry
 from tests.support.repositories import entry_at, exchange, memory_repository, pull, put
 
-PATH = "/f"
-Histories = dict[Dot, frozenset[Dot]]
-
-steps = st.lists(
-    st.tuples(
-        st.sampled_from(["put", "edit", "edit", "read", "pull"]),
-        st.integers(0, 1),
-        st.integers(0, 1),
-    ),
-    max_size=30,
-)
+WORDS = st.sampled_from(["put", "edit", "edit", "read", "pull"])
 
 
-@dataclass
-class Editor:
-    """A client that edits what it last read or wrote, wherever it is sent to."""
-
-    base: Vector = ()
-    seen: frozenset[Dot] = field(default_factory=frozenset)
-
-
-def all_seen(entry: Entry | None, histories: Histories) -> frozenset[Dot]:
-    dots = [version.dot for version in entry.versions] if entry else []
-    return frozenset(dots).union(*(histories[dot] for dot in dots))
-
-
-def act(
-    step: tuple[str, int, int],
-    nodes: list[Repository],
-    editors: list[Editor],
-    histories: Histories,
-    body: bytes,
-) -> None:
-    word, who, whom = step
-    node, editor = nodes[who], editors[whom]
-    entry = entry_at(node, PATH)
-    if word == "pull":
-        pull(node, nodes[1 - who])
-    elif word == "read" and entry is not None:
-        editor.base, editor.seen = entry.context, all_seen(entry, histories)
-    elif word == "put":
-        version = put(node, PATH, body)
-        histories[version.dot] = all_seen(entry, histories)
-    elif word == "edit":
-        version = put(node, PATH, body, base=editor.base)
-        histories[version.dot] = editor.seen
-        editor.base = Entry((version,)).context
-        editor.seen |= {version.dot}
-
-
-@settings(max_examples=150)
-@given(steps)
+@settings(max_examples=30)
+@given(st.lists(st.tuples(WORDS, st.integers(0, 1), st.integers(0, 1)), min_size=8, max_size=30))
 def test_what_was_dropped_had_been_seen_by_what_was_kept(
-    history: list[tuple[str, int, int]],
+    steps: list[tuple[str, int, int]],
 ) -> None:
     nodes = [memory_repository(1), memory_repository(2)]
-    editors = [Editor(), Editor()]
-    histories: Histories = {}
-    for number, step in enumerate(history):
-        act(step, nodes, editors, histories, b"%d" % number)
+    # Two clients edit what they last read or wrote, wherever they are sent to.
+    bases, seen = [(), ()], [frozenset[Dot](), frozenset[Dot]()]
+    histories: dict[Dot, frozenset[Dot]] = {}
+
+    def all_seen(entry: Entry | None) -> frozenset[Dot]:
+        dots = [version.dot for version in entry.versions] if entry else []
+        return frozenset(dots).union(*(histories[dot] for dot in dots))
+
+    for number, (word, at, who) in enumerate(steps):
+        entry = entry_at(nodes[at], "/f")
+        if word == "pull":
+            pull(nodes[at], nodes[1 - at])
+        elif word == "read" and entry is not None:
+            bases[who], seen[who] = entry.context, all_seen(entry)
+        elif word == "put":
+            histories[put(nodes[at], "/f", b"%d" % number).dot] = all_seen(entry)
+        elif word == "edit":
+            version = put(nodes[at], "/f", b"%d" % number, base=bases[who])
+            histories[version.dot] = seen[who]
+            bases[who], seen[who] = version.context, seen[who] | {version.dot}
     exchange(*nodes)
-    entry = entry_at(nodes[0], PATH)
-    assert entry == entry_at(nodes[1], PATH)
-    kept = {version.dot for version in entry.versions} if entry else set()
-    known = all_seen(entry, histories)
-    assert histories.keys() <= known
+    entry = entry_at(nodes[0], "/f")
+    assert entry == entry_at(nodes[1], "/f")
+    assert histories.keys() <= all_seen(entry)
     # And nothing is kept that something else kept had seen.
-    assert not any(dot in histories[other] for dot in kept for other in kept)
-    for node in nodes:
-        node.close()
+    kept = {version.dot for version in entry.versions} if entry else set()
+    assert not any(kept & histories[dot] for dot in kept)

@@ -2,7 +2,9 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import cast
+from typing import TypeVar, cast
+
+import msgspec
 
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry, parse_entry
@@ -14,10 +16,13 @@ from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.repository import Applied, Repository
 from aeorsync.storage.snapshots.revisions import Revision
+from aeorsync.storage.snapshots.snapshots import Snapshot
 from aeorsync.storage.store.base import Head, Store
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
+
+T = TypeVar("T")
 
 make_store: Callable[[Path, Head, WallClock], Store] = EmbeddedStore
 """Opens the stores of `open_repository`; ``tests/api`` can put shared ones in their place."""
@@ -120,3 +125,19 @@ def entry_at(repository: Repository, path: str) -> Entry | None:
     """The whole entry at a path, live or deleted."""
     with repository.view() as view:
         return view.entry(to_key(parse(path)))
+
+
+def do(tree: Revision, operation: Callable[..., T], *values: object, **named: object) -> T:
+    """Commit ``operation(draft, ...)`` and wait until it is durable."""
+    return tree.commit(lambda draft: operation(draft, *values, **named)).result(timeout=30)
+
+
+def take_snapshot(repository: Repository, name: str) -> bytes:
+    """As the endpoint does: keep the nodes of the current tree, and note its root."""
+    head = repository.head
+    repository.store.keep_until(head.seq)
+    root, graves = head.root.hex(), head.graves.hex()
+    record = Snapshot(id=name, name=name, root=root, graves=graves, created_at=1, node=head.node)
+    content = repository.store_small(msgspec.json.encode(record))
+    do(repository, put_file, record.path, FileState(content, "application/json"))
+    return head.root

@@ -16,9 +16,8 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
 from aeorsync.storage.store.lock import FolderLock
-from tests.storage.maintenance.test_collector import take_snapshot
 from tests.support.cycles import remove
-from tests.support.repositories import files, open_repository, put
+from tests.support.repositories import files, open_repository, put, take_snapshot
 
 
 def aeorsync(*arguments: object, columns: int = 200) -> subprocess.CompletedProcess[str]:

@@ -1,8 +1,9 @@
 """Rules of keys: the first match decides, no match denies, the way to what is allowed is open."""
 
+from random import Random
+from unittest.mock import patch
+
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.globs import Glob
@@ -17,14 +18,12 @@ def access(*rules: tuple[str, str]) -> Access:
 
 def test_the_first_rule_that_matches_decides() -> None:
     mine = access(("/a/secret", "--------"), ("/a/**", "crud----"), ("/a/x", "--------"))
-
-    assert not mine.may("/a/secret", Op.READ)
-    assert mine.may("/a/x", Op.READ)
+    assert [mine.may(path, Op.READ) for path in ("/a/secret", "/a/x", "/b")] == [
+        False,
+        True,
+        False,
+    ]
     assert mine.flags("/a/x") == "crud----"
-
-
-def test_what_no_rule_matches_is_denied() -> None:
-    assert not access(("/a/**", "crudl---")).may("/b", Op.READ)
 
 
 def test_an_empty_list_does_not_bind_and_nobody_may_do_nothing() -> None:
@@ -68,20 +67,18 @@ def test_rules_have_a_name_that_changes_with_them() -> None:
     assert access(*ASSETS).digest == access(*ASSETS).digest
 
 
-NAMES = st.sampled_from(
-    ["a", "b", "ab", "a.txt", "*", "**", "?", "[ab]", "{a,b}", "a*", "\\*", "*.txt", "{a,b}.txt"]
-)
+NAMES = ["a", "ab", "a.txt", "*", "**", "?", "[ab]", "{a,b}", "a*", "\\*", "*.txt", "{a,b}.txt"]
 
 
-@given(
-    st.lists(NAMES, max_size=3).map("/".join),
-    st.sampled_from(["/", "", "!", "!/", "!!/"]),
-    st.lists(st.sampled_from(["a", "b", "ab", "a.txt", "*", "c"]), max_size=4),
-)
-def test_the_short_way_to_a_match_is_a_match(glob: str, start: str, names: list[str]) -> None:
-    path = "/" + "/".join(names)
-    mine = access((start + glob, "-r--l---"))
-    assert mine.may(path, Op.READ) is Glob.parse(start + glob).matches(path)
+@pytest.mark.parametrize("start", ["/", "", "!", "!/", "!!/"])
+def test_the_short_way_to_a_match_is_a_match(start: str) -> None:
+    draw = Random(start)
+    for _ in range(60):
+        glob = start + "/".join(draw.choices(NAMES, k=draw.randint(0, 3)))
+        mine, slow = access((glob, "-r--l---")), Glob.parse(glob)
+        for depth in (0, 1, 1, 1, 2, 2, 2, 3, 4):
+            path = "/" + "/".join(draw.choices(["a", "b", "ab", "a.txt", "*", "c"], k=depth))
+            assert mine.may(path, Op.READ) is slow.matches(path), (glob, path)
 
 
 @pytest.mark.parametrize("flags", ["", "r", "rrrrrrrr", "-r--l--", "-r--l----", "CRUDLIFY"])
@@ -99,17 +96,9 @@ def test_an_access_can_be_told_and_made_again() -> None:
     assert EVERYTHING.stated == []
 
 
-def test_a_path_is_held_against_each_rule_once_whatever_is_asked(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    asked: list[str] = []
-    matches = Glob.matches
-    monkeypatch.setattr(
-        Glob, "matches", lambda glob, path: asked.append(path) or matches(glob, path)
-    )
-    mine = access(("/a/*x*", "--------"), ("/a/*y*", "-r--l---"))
-    assert mine.may("/a/y", Op.LIST)
-    assert mine.may("/a/y", Op.READ)
-    assert mine.flags("/a/y") == "-r--l---"
-    assert not mine.may("/a/x", Op.READ)
-    assert asked == ["/a/y", "/a/y", "/a/x"]
+def test_a_path_is_held_against_each_rule_once_whatever_is_asked() -> None:
+    with patch.object(Glob, "matches", autospec=True, side_effect=Glob.matches) as matches:
+        mine = access(("/a/*x*", "--------"), ("/a/*y*", "-r--l---"))
+        assert (mine.may("/a/y", Op.LIST), mine.may("/a/y", Op.READ)) == (True, True)
+        assert (mine.flags("/a/y"), mine.may("/a/x", Op.READ)) == ("-r--l---", False)
+    assert [call.args[1] for call in matches.call_args_list] == ["/a/y", "/a/y", "/a/x"]

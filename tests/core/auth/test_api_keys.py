@@ -6,10 +6,8 @@ Rules as they are stated: kept in order, or refused by number.
 import json
 from uuid import UUID
 
-import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from aeorsync.core.auth import api_keys
 from aeorsync.core.auth.access import Access, Op
@@ -28,16 +26,25 @@ RECORD = KeyRecord(
 )
 
 
-def test_a_key_has_the_form_of_the_wire() -> None:
-    assert api_keys.make(ID, SECRET) == TEXT
-    assert len(TEXT) == 88
+def test_a_key_has_the_form_of_the_wire_and_never_prints_its_secret() -> None:
+    key = ApiKey.parse(api_keys.make(ID, SECRET))
+    assert (key.text, len(TEXT), key.half) == (TEXT, 88, ID.hex[:16])
+    assert SECRET.hex()[:6] not in repr(key) + str(key) + RECORD.to_json().decode()
 
 
-@given(st.uuids(), st.binary(min_size=32, max_size=32))
-def test_what_is_made_is_parsed(key_id: UUID, secret: bytes) -> None:
-    key = ApiKey.parse(api_keys.make(key_id, secret))
-    assert key.half == key_id.hex[:16]
-    assert key.text == api_keys.make(key_id, secret)
+def test_only_its_own_key_opens_a_record_by_the_digest_of_the_format() -> None:
+    # Stored in every cluster: another digest would lock everybody out.
+    assert RECORD.key_hash == "6705b0e371126b717c1c777e735b4228361b00a59ef7a62b9371ccb7045aa2ca"
+    assert RECORD.is_opened_by(ApiKey.parse(TEXT))
+    assert not RECORD.is_opened_by(ApiKey.parse(api_keys.make(ID, b"\xff" * 32)))
+
+
+@pytest.mark.parametrize("label", [None, "", 'Zoë\'s "NAS"\n\0\U0001f600'])
+def test_a_record_survives_its_json(label: str | None) -> None:
+    full = replace(RECORD, label=label, user_id=ID, is_revoked=True, rules=(READ, READ))
+    for record in (RECORD, full, replace(RECORD, created_at=0, expires_at=2**53)):
+        assert KeyRecord.from_json(record.to_json()) == record
+        assert json.loads(record.to_json())["key_id"] == str(ID)
 
 
 @pytest.mark.parametrize(
@@ -63,43 +70,6 @@ def test_any_other_text_is_refused_like_a_wrong_key(text: str) -> None:
         ApiKey.parse(text)
 
 
-def test_only_its_own_key_opens_a_record() -> None:
-    assert RECORD.is_opened_by(ApiKey.parse(TEXT))
-    assert not RECORD.is_opened_by(ApiKey.parse(api_keys.make(ID, bytes(32))))
-
-
-def test_the_digest_is_that_of_the_format() -> None:
-    # Stored in every cluster: another digest would lock everybody out.
-    assert (
-        api_keys.digest(TEXT).hex()
-        == "6705b0e371126b717c1c777e735b4228361b00a59ef7a62b9371ccb7045aa2ca"
-    )
-
-
-def test_a_key_never_prints_its_secret() -> None:
-    key = ApiKey.parse(TEXT)
-    assert SECRET.hex()[:6] not in repr(key) + str(key)
-    assert SECRET.hex() not in RECORD.to_json().decode()
-
-
-@given(
-    st.builds(
-        KeyRecord,
-        key_id=st.uuids(),
-        key_hash=st.binary(min_size=32, max_size=32).map(bytes.hex),
-        user_id=st.uuids(),
-        created_at=st.integers(0, 2**53),
-        expires_at=st.integers(0, 2**53),
-        is_revoked=st.booleans(),
-        label=st.none() | st.text(st.characters(codec="utf-8")),
-        rules=st.lists(st.builds(KeyRule, st.just("/a/**"), st.just("crud----"))).map(tuple),
-    )
-)
-def test_a_record_survives_its_json(record: KeyRecord) -> None:
-    assert KeyRecord.from_json(record.to_json()) == record
-    assert json.loads(record.to_json())["key_id"] == str(record.key_id)
-
-
 @pytest.mark.parametrize(
     "change",
     [
@@ -120,14 +90,12 @@ def test_a_record_with_a_wrong_field_is_refused(change: dict[str, object]) -> No
         KeyRecord.from_json(body)
 
 
-@given(st.binary(max_size=50))
-def test_any_bytes_are_refused_as_a_record(body: bytes) -> None:
-    with pytest.raises(BadRequestError):
-        KeyRecord.from_json(body)
-
-
-@pytest.mark.parametrize("body", [b"[" * 100_000, b" " * (1 << 20) + RECORD.to_json()])
-def test_a_record_that_is_too_deep_or_too_long_is_refused(body: bytes) -> None:
+@pytest.mark.parametrize(
+    "body",
+    [b"", b"\xff", b"null", b"{}", b"[" * 100_000, b" " * (1 << 20) + RECORD.to_json()],
+    ids=len,
+)
+def test_other_bytes_are_refused_as_a_record_as_is_one_too_deep_or_too_long(body: bytes) -> None:
     with pytest.raises(BadRequestError):
         KeyRecord.from_json(body)
 
@@ -135,7 +103,7 @@ def test_a_record_that_is_too_deep_or_too_long_is_refused(body: bytes) -> None:
 def test_a_key_is_usable_until_it_expires_or_is_revoked() -> None:
     assert RECORD.usable(1_999)
     assert not RECORD.usable(2_000)
-    assert not msgspec.structs.replace(RECORD, is_revoked=True).usable(1_000)
+    assert not replace(RECORD, is_revoked=True).usable(1_000)
 
 
 READ = KeyRule("/a/**", "-r--l---")
@@ -148,16 +116,16 @@ READ = KeyRule("/a/**", "-r--l---")
 def test_what_a_key_opens_is_bounded_by_every_list_that_says_anything(
     user: tuple[KeyRule, ...], rules: tuple[KeyRule, ...], bounds: tuple[tuple[KeyRule, ...], ...]
 ) -> None:
-    record = msgspec.structs.replace(RECORD, rules=rules, bounds=bounds)
+    record = replace(RECORD, rules=rules, bounds=bounds)
     access = api_keys.access_of(record, (user,))
     assert access.flags("/a/x") == "-r--l---"
     assert access.flags("/b") == "--------"
 
 
 def test_what_merely_binds_a_user_grants_nothing() -> None:
-    other = msgspec.structs.replace(RECORD, user_id=ID)
-    ruled = msgspec.structs.replace(other, rules=(KeyRule("**", "crudl---"),))
-    leaning = msgspec.structs.replace(ruled, leans_on_user=True)
+    other = replace(RECORD, user_id=ID)
+    ruled = replace(other, rules=(KeyRule("**", "crudl---"),))
+    leaning = replace(ruled, leans_on_user=True)
     assert api_keys.access_of(other, ((), (READ,))).is_nobody
     assert api_keys.access_of(leaning, ((), (READ,))).is_nobody
     assert api_keys.access_of(ruled, ((), (READ,))).flags("/a/x") == "-r--l---"
@@ -165,27 +133,14 @@ def test_what_merely_binds_a_user_grants_nothing() -> None:
 
 
 def test_without_any_rule_root_may_do_everything_and_others_nothing() -> None:
-    other = msgspec.structs.replace(RECORD, user_id=ID)
+    other = replace(RECORD, user_id=ID)
     assert api_keys.access_of(RECORD).is_everything
     assert api_keys.access_of(other).is_nobody
 
 
-def test_rules_are_kept_in_order() -> None:
-    stated = [{"/b/**": "-r--l---"}, {"/a/**": "crudl---"}, {"**": "--------"}]
-    assert read_rules(stated) == (
-        KeyRule("/b/**", "-r--l---"),
-        KeyRule("/a/**", "crudl---"),
-        KeyRule("**", "--------"),
-    )
-
-
-def test_rules_may_be_given_as_they_are_listed() -> None:
-    listed = [{"glob": "/a/**", "permitted": "-r--l---"}]
-    assert read_rules(listed) == (KeyRule("/a/**", "-r--l---"),)
-
-
-def test_the_root_itself_is_a_path() -> None:
-    assert read_rules([{"/": "-------y"}]) == (KeyRule("/", "-------y"),)
+def test_rules_are_kept_in_order_also_if_given_as_they_are_listed() -> None:
+    stated = [{"/b/**": "crudl---"}, {"glob": "/a/**", "permitted": "-r--l---"}, {"/": "-------y"}]
+    assert read_rules(stated) == (KeyRule("/b/**", "crudl---"), READ, KeyRule("/", "-------y"))
 
 
 @pytest.mark.parametrize(

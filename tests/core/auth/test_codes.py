@@ -17,6 +17,7 @@ def test_a_code_is_read_as_people_type_it(typed: str) -> None:
     assert Code.parse(typed) == Code(7, "river-lamp")
     assert str(Code.parse(typed)) == "7-river-lamp"
     assert looks_like_code(typed)
+    assert "river" not in repr(Code.parse(typed))
 
 
 def test_a_misspelt_word_is_named_with_the_one_that_was_meant() -> None:
@@ -31,10 +32,6 @@ def test_what_is_no_code_is_refused(typed: str) -> None:
     assert not looks_like_code(typed)
     with pytest.raises(BadRequestError, match="a number and two words"):
         Code.parse(typed)
-
-
-def test_the_words_are_not_in_the_repr() -> None:
-    assert "river" not in repr(Code.parse("7-river-lamp"))
 
 
 def test_any_two_words_are_drawn() -> None:

@@ -1,12 +1,10 @@
 """Whatever chain of keys is made, none is wider than the one it was made with, or lives longer."""
 
-import itertools
+from random import Random
 from uuid import UUID
 
 import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.auth import delegation
 from aeorsync.core.auth.access import Op
@@ -21,17 +19,13 @@ PATHS = ["/", "/a", "/a/b", "/a/b/c.txt", "/b", "/b/c", "/x.txt"]
 GLOBS = ["**", "/a", "/a/**", "/a/b/**", "/b/**", "**/*.txt", "!/a/**", "/{a,b}/*"]
 FLAGS = ["--------", "-r--l---", "crudl---", "c-------", "---d----", "crudlify"]
 
-rules = st.lists(
-    st.builds(KeyRule, st.sampled_from(GLOBS), st.sampled_from(FLAGS)), max_size=3
-).map(tuple)
-steps = st.lists(st.tuples(rules, st.integers(1, 5000)), min_size=1, max_size=5)
+SEEDS = pytest.mark.parametrize("seed", range(3))
 
 
-def key(number: int, **changes: object) -> KeyRecord:
-    record = KeyRecord(
-        key_id=UUID(int=number), key_hash="0" * 64, user_id=ROOT, created_at=0, expires_at=10_000
+def rules(draw: Random, least: int = 0) -> tuple[KeyRule, ...]:
+    return tuple(
+        KeyRule(draw.choice(GLOBS), draw.choice(FLAGS)) for _ in range(draw.randint(least, 3))
     )
-    return msgspec.structs.replace(record, **changes)
 
 
 def opened(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> set[object]:
@@ -41,45 +35,57 @@ def opened(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> 
     return {(path, op) for path in PATHS for op in Op if access.may(path, op)} | entered
 
 
-def chain(first: KeyRecord, made: list[tuple[tuple[KeyRule, ...], int]]) -> list[KeyRecord]:
-    keys = [first]
-    for number, (own, expires_at) in enumerate(made, 2):
-        wanted = key(number, user_id=first.user_id, rules=own, expires_at=expires_at)
-        keys.append(delegation.inherit(wanted, keys[-1]))
-    return keys
+@SEEDS
+@pytest.mark.parametrize("user", [ROOT, ADA], ids=["root", "a user"])
+def test_keys_only_become_narrower_whatever_becomes_of_their_user(user: UUID, seed: int) -> None:
+    draw = Random(seed)
+    for _ in range(12):
+        maker = key(1, user_id=user, rules=rules(draw))
+        for number in range(2, 5):
+            wanted = key(
+                number, user_id=user, rules=rules(draw), expires_at=draw.randint(1, 20_000)
+            )
+            child = delegation.inherit(wanted, maker)
+            for granted in [()] if user == ROOT else [(rules(draw, 1),), ((),)]:
+                assert opened(child, granted) <= opened(maker, granted)
+            assert not maker.is_limited or child.expires_at <= maker.expires_at
+            assert child.made_by == maker.key_id
+            maker = child
 
 
-@given(rules, steps)
-def test_keys_of_root_only_become_narrower(
-    own: tuple[KeyRule, ...], made: list[tuple[tuple[KeyRule, ...], int]]
-) -> None:
-    keys = chain(key(1, rules=own), made)
-    for maker, child in itertools.pairwise(keys):
-        assert opened(child) <= opened(maker)
-        assert not maker.is_limited or child.expires_at <= maker.expires_at
-        assert child.made_by == maker.key_id
+@SEEDS
+def test_root_with_rules_passes_on_no_more_to_a_user(seed: int) -> None:
+    draw = Random(seed)
+    for _ in range(20):
+        maker = key(1, rules=rules(draw, 1))
+        child = delegation.inherit(key(2, user_id=ADA, rules=rules(draw)), maker)
+        assert opened(child, (rules(draw),)) <= opened(maker)
 
 
-@given(rules, rules, rules, steps)
-def test_keys_of_a_user_only_become_narrower_whatever_becomes_of_the_user(
-    own: tuple[KeyRule, ...],
-    then: tuple[KeyRule, ...],
-    later: tuple[KeyRule, ...],
-    made: list[tuple[tuple[KeyRule, ...], int]],
-) -> None:
-    keys = chain(key(1, user_id=ADA, rules=own), made)
-    for granted in (then, later, ()):
-        for maker, child in itertools.pairwise(keys):
-            assert opened(child, (granted,)) <= opened(maker, (granted,))
+@SEEDS
+def test_what_two_nodes_made_of_a_key_is_no_wider_than_either(seed: int) -> None:
+    draw = Random(seed)
+    for count in (1, 2, 2, 3, 4) * 3:
+        records = [
+            key(
+                1,
+                rules=rules(draw),
+                expires_at=draw.randint(1, 99),
+                is_revoked=draw.random() < 0.3,
+            )
+            for _ in range(count)
+        ]
+        joined = join_records(records)
+        assert joined.is_revoked == any(record.is_revoked for record in records)
+        assert all(joined.expires_at <= record.expires_at for record in records)
+        assert opened(joined) <= set.intersection(*map(opened, records))
 
 
-@given(rules.filter(bool), rules, rules)
-def test_root_with_rules_passes_on_no_more_to_a_user(
-    own: tuple[KeyRule, ...], asked: tuple[KeyRule, ...], granted: tuple[KeyRule, ...]
-) -> None:
-    maker = key(1, rules=own)
-    child = delegation.inherit(key(2, user_id=ADA, rules=asked), maker)
-    assert opened(child, (granted,)) <= opened(maker)
+def key(number: int, **changes: object) -> KeyRecord:
+    record = KeyRecord(
+        key_id=UUID(int=number), key_hash="0" * 64, user_id=ROOT, created_at=0, expires_at=10_000
+    )
+    return msgspec.structs.replace(record, **changes)
 
 
 def test_a_user_without_anything_cannot_grant_it_to_themselves() -> None:
@@ -109,19 +115,14 @@ def test_the_same_rules_again_are_no_further_bound() -> None:
     assert maker.bounds == (own,)
 
 
-def test_descendants_are_found_through_all_hands() -> None:
-    made = {1: None, 2: 1, 3: 2, 4: 1, 5: None, 6: 5}
-    records = [
-        key(number, made_by=None if maker is None else UUID(int=maker))
-        for number, maker in made.items()
-    ]
-    found = delegation.descendants(records, UUID(int=1))
-    assert {one.int for one in found} == {2, 3, 4}
-
-
-def test_records_that_claim_to_have_made_each_other_end_the_search() -> None:
-    records = [key(1, made_by=UUID(int=2)), key(2, made_by=UUID(int=1))]
-    assert delegation.descendants(records, UUID(int=1)) == {UUID(int=2)}
+@pytest.mark.parametrize(
+    ("makers", "found"), [({1: 0, 2: 1, 3: 2, 4: 1, 5: 0, 6: 5}, {2, 3, 4}), ({1: 2, 2: 1}, {2})]
+)
+def test_descendants_are_found_through_all_hands_also_if_they_claim_to_have_made_each_other(
+    makers: dict[int, int], found: set[int]
+) -> None:
+    records = [key(number, made_by=UUID(int=by) if by else None) for number, by in makers.items()]
+    assert {one.int for one in delegation.descendants(records, UUID(int=1))} == found
 
 
 @pytest.mark.parametrize(
@@ -139,16 +140,3 @@ def test_labels_are_one_line() -> None:
     for bad in ("a\nb", "x" * 129, "\x1b[31m"):
         with pytest.raises(BadRequestError):
             delegation.check_label(bad)
-
-
-@given(st.lists(st.tuples(rules, st.integers(1, 99), st.booleans()), min_size=1, max_size=4))
-def test_what_two_nodes_made_of_a_key_is_no_wider_than_either(
-    versions: list[tuple[tuple[KeyRule, ...], int, bool]],
-) -> None:
-    records = [
-        key(1, rules=own, expires_at=end, is_revoked=revoked) for own, end, revoked in versions
-    ]
-    joined = join_records(records)
-    assert joined.is_revoked == any(record.is_revoked for record in records)
-    assert all(joined.expires_at <= record.expires_at for record in records)
-    assert all(opened(joined) <= opened(record) for record in records)

@@ -3,18 +3,18 @@
 import itertools
 from uuid import UUID
 
-import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from aeorsync.core.auth import refresh_tokens
-from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
+from aeorsync.core.auth.refresh_tokens import LIFE_MS, LoginSession, RefreshToken, TokenStatus
 from aeorsync.errors import BadRequestError, UnauthorizedError
 
 KEY = UUID("660e8400-e29b-41d4-a716-446655440000")
 NOW = 1_000_000_000_000
 YEAR = 365 * 86_400_000
+GOOD, REUSED, OVER = TokenStatus.GOOD, TokenStatus.REUSED, TokenStatus.OVER
+token_status, join_records = refresh_tokens.token_status, refresh_tokens.join_records
 
 
 def token(n: int) -> RefreshToken:
@@ -38,40 +38,42 @@ def test_a_token_has_the_form_of_the_wire() -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["", "aeor_r_", "aeor_k_" + "0" * 64, "aeor_r_" + "0" * 63, "aeor_r_" + "G" * 64]
+    "text",
+    ["", "aeor_r_", "aeor_k_" + "0" * 64, "aeor_r_" + "0" * 63, "aeor_r_" + "G" * 64, "\ud800"],
 )
 def test_what_is_no_token_is_refused_as_any_bad_one(text: str) -> None:
     with pytest.raises(UnauthorizedError, match=refresh_tokens.refusal().message):
         RefreshToken.parse(text)
 
 
-@given(st.text())
-def test_any_text_is_a_token_or_refused(text: str) -> None:
-    try:
-        RefreshToken.parse(text)
-    except UnauthorizedError:
-        return
-    raise AssertionError(text)
+def test_a_record_comes_back_as_it_was_written_and_holds_no_token() -> None:
+    body = chain_of(1, 2).to_json()
+    assert LoginSession.from_json(body) == chain_of(1, 2)
+    assert not any(token(n).text[-32:] in body.decode() for n in (1, 2))
+    for other in (b"", b"\xff", b"{}", body[:-1]):
+        with pytest.raises(BadRequestError):
+            LoginSession.from_json(other)
 
 
-def test_the_record_does_not_hold_the_token() -> None:
-    body = chain_of(1, 2).to_json().decode()
-    assert token(2).text[-32:] not in body
-    assert token(1).text[-32:] not in body
+REVOKED = replace(chain_of(1, 2), is_revoked=True)
+STATUSES = {
+    "the one given last": (chain_of(1, 2), 2, YEAR // 100, GOOD),
+    "the one before, for a minute": (chain_of(1, 2), 1, 60_000, GOOD),
+    "the one before, later": (chain_of(1, 2), 1, 60_001, REUSED),
+    "the one before, once the next was used": (chain_of(1, 2, 3), 1, 0, REUSED),
+    "any other of the chain": (chain_of(1), 9, 0, REUSED),
+    "unused for nearly 30 days": (chain_of(1), 1, LIFE_MS - 1, GOOD),
+    "unused for 30 days": (chain_of(1), 1, LIFE_MS, OVER),
+    "its key has ended": (refresh_tokens.begin(token(1), KEY, NOW, NOW + 5), 1, 5, OVER),
+    **{f"token {n} of a revoked chain": (REVOKED, n, 0, OVER) for n in (1, 2, 3)},
+}
 
 
-def test_the_one_given_last_is_good() -> None:
-    assert (
-        refresh_tokens.token_status(chain_of(1, 2), token(2), NOW + YEAR // 100)
-        is TokenStatus.GOOD
-    )
-
-
-def test_the_one_before_is_good_for_a_minute_while_the_next_is_unused() -> None:
-    chain = chain_of(1, 2)
-    assert refresh_tokens.token_status(chain, token(1), NOW + 60_000) is TokenStatus.GOOD
-    assert refresh_tokens.token_status(chain, token(1), NOW + 60_001) is TokenStatus.REUSED
-    assert refresh_tokens.token_status(chain_of(1, 2, 3), token(1), NOW) is TokenStatus.REUSED
+@pytest.mark.parametrize(("chain", "n", "after", "status"), STATUSES.values(), ids=STATUSES)
+def test_a_token_is_good_once(
+    chain: LoginSession, n: int, after: int, status: TokenStatus
+) -> None:
+    assert token_status(chain, token(n), NOW + after) is status
 
 
 def test_a_token_gives_the_same_next_one_again_and_that_stays_good() -> None:
@@ -93,39 +95,11 @@ def test_what_follows_a_token_is_known_to_who_has_the_secret_only() -> None:
 def test_after_another_secret_the_one_that_was_given_first_is_a_used_one() -> None:
     later = NOW + 59_000
     chain = refresh_tokens.rotate(chain_of(1, 2), token(1), token(3), later, NOW + YEAR)
-    assert refresh_tokens.token_status(chain, token(2), NOW) is TokenStatus.REUSED
+    assert token_status(chain, token(2), NOW) is REUSED
     # To use the one before again gives it no more time.
-    assert refresh_tokens.token_status(chain, token(1), NOW + 60_000) is TokenStatus.GOOD
-    assert refresh_tokens.token_status(chain, token(1), NOW + 60_001) is TokenStatus.REUSED
-    assert (
-        refresh_tokens.token_status(chain, token(3), NOW + refresh_tokens.LIFE_MS)
-        is TokenStatus.GOOD
-    )
-
-
-def test_any_other_token_of_the_chain_is_a_used_one() -> None:
-    assert refresh_tokens.token_status(chain_of(1), token(9), NOW) is TokenStatus.REUSED
-
-
-def test_a_chain_ends_in_30_days_without_use_and_never_outlives_its_key() -> None:
-    chain = chain_of(1)
-    assert (
-        refresh_tokens.token_status(chain, token(1), NOW + refresh_tokens.LIFE_MS - 1)
-        is TokenStatus.GOOD
-    )
-    assert (
-        refresh_tokens.token_status(chain, token(1), NOW + refresh_tokens.LIFE_MS)
-        is TokenStatus.OVER
-    )
-    short = refresh_tokens.begin(token(1), KEY, NOW, NOW + 5)
-    assert refresh_tokens.token_status(short, token(1), NOW + 5) is TokenStatus.OVER
-
-
-def test_a_revoked_chain_has_no_good_token() -> None:
-    chain = msgspec.structs.replace(chain_of(1, 2), is_revoked=True)
-    assert {refresh_tokens.token_status(chain, token(n), NOW) for n in (1, 2, 3)} == {
-        TokenStatus.OVER
-    }
+    assert token_status(chain, token(1), NOW + 60_000) is GOOD
+    assert token_status(chain, token(1), NOW + 60_001) is REUSED
+    assert token_status(chain, token(3), NOW + LIFE_MS) is GOOD
 
 
 def test_a_token_renewed_on_two_nodes_at_once_goes_on_with_the_one_both_gave() -> None:
@@ -134,29 +108,18 @@ def test_a_token_renewed_on_two_nodes_at_once_goes_on_with_the_one_both_gave() -
         for late in (0, 9)
     )
     assert here != there
-    joined = refresh_tokens.join_records([here, there])
-    assert joined == refresh_tokens.join_records([there, here])
-    assert refresh_tokens.token_status(joined, token(2), NOW) is TokenStatus.GOOD
-    assert refresh_tokens.token_status(joined, token(1), NOW + 60_000) is TokenStatus.GOOD
-    assert refresh_tokens.token_status(joined, token(1), NOW + 60_001) is TokenStatus.REUSED
+    joined = join_records([here, there])
+    assert joined == join_records([there, here])
+    assert token_status(joined, token(2), NOW) is GOOD
+    assert token_status(joined, token(1), NOW + 60_000) is GOOD
+    assert token_status(joined, token(1), NOW + 60_001) is REUSED
 
 
 def test_one_token_used_on_a_node_after_another_took_the_next_one_ends_the_chain() -> None:
     here, there = chain_of(1, 2, 3), chain_of(1, 2)
-    assert refresh_tokens.join_records([here, there]).is_revoked
-    assert refresh_tokens.join_records([there, here]).is_revoked
-    revoked = msgspec.structs.replace(there, is_revoked=True)
-    assert refresh_tokens.join_records([there, revoked]).is_revoked
-    assert not refresh_tokens.join_records([here]).is_revoked
-    assert not refresh_tokens.join_records([here, here]).is_revoked
-
-
-def test_a_record_comes_back_as_it_was_written() -> None:
-    chain = chain_of(1, 2)
-    assert LoginSession.from_json(chain.to_json()) == chain
-
-
-@given(st.binary())
-def test_any_bytes_are_refused_as_a_record(body: bytes) -> None:
-    with pytest.raises(BadRequestError):
-        LoginSession.from_json(body)
+    assert join_records([here, there]).is_revoked
+    assert join_records([there, here]).is_revoked
+    revoked = replace(there, is_revoked=True)
+    assert join_records([there, revoked]).is_revoked
+    assert not join_records([here]).is_revoked
+    assert not join_records([here, here]).is_revoked

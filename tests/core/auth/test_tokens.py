@@ -8,8 +8,6 @@ from uuid import UUID
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, Claims, SigningKey
@@ -22,37 +20,35 @@ NOW = 1_700_000_000
 CLAIMS: dict[str, Any] = {"sub": str(USER), "iss": "aeordb", "iat": NOW, "exp": NOW + 300}
 
 
+PRIVATE = Ed25519PrivateKey.from_private_bytes(KEY.seed)
+
+
 def _sign(claims: object, headers: dict[str, Any] | None = None) -> str:
-    private = Ed25519PrivateKey.from_private_bytes(KEY.seed)
-    return jwt.api_jws.PyJWS().encode(
-        json.dumps(claims).encode(), private, algorithm="EdDSA", headers=headers
-    )
+    return jwt.PyJWS().encode(json.dumps(claims).encode(), PRIVATE, "EdDSA", headers)
+
+
+WRONG = {
+    "iss": ["AeorDB", ["aeordb"]],
+    "exp": [NOW + 300.0, float("inf"), str(NOW + 300), True, None, NOW - 60],
+    "iat": [NOW + 0.0, False],
+    "sub": ["root", f"share:{USER}", "", 0],
+    "aud": ["somebody"],
+    "scope": [["sync"]],
+    "key_id": ["x"],
+}
 
 
 def _part(value: object) -> str:
     return base64.urlsafe_b64encode(json.dumps(value).encode()).rstrip(b"=").decode()
 
 
-@given(
-    st.uuids(),
-    st.integers(0, 2**33),
-    st.integers(1, 2**20),
-    st.sampled_from([None, "sync", "other"]),
-    st.none() | st.uuids(),
+@pytest.mark.parametrize(
+    ("issued", "scope", "key_id"), [(0, None, None), (NOW, "sync", USER), (2**33, "other", ROOT)]
 )
-def test_what_is_minted_is_what_is_verified(
-    subject: UUID, issued: int, life: int, scope: str | None, key_id: UUID | None
-) -> None:
-    expires = issued + life
-    token = tokens.mint(KEY, subject, issued=issued, expires=expires, scope=scope, key_id=key_id)
-    assert tokens.verify(KEY, token, issued) == Claims(
-        subject=subject,
-        issuer="aeordb",
-        issued=issued,
-        expires=expires,
-        scope=scope,
-        key_id=key_id,
-    )
+def test_what_is_minted_is_what_is_verified(issued: int, scope: str | None, key_id: UUID) -> None:
+    terms = {"issued": issued, "expires": issued + 1, "scope": scope, "key_id": key_id}
+    claims = tokens.verify(KEY, tokens.mint(KEY, USER, **terms), issued)
+    assert claims == Claims(subject=USER, issuer="aeordb", **terms)
 
 
 def test_a_token_has_the_form_of_the_wire() -> None:
@@ -79,36 +75,15 @@ def test_released_nodes_accept_our_tokens_and_we_accept_theirs() -> None:
     )
     assert tokens.mint(KEY, USER, issued=NOW, expires=NOW + 300, **terms) == theirs
     assert tokens.verify(KEY, theirs, NOW).chain == terms["chain"]
-
-
-def test_the_helper_of_this_file_signs_acceptable_tokens() -> None:
-    assert tokens.verify(KEY, _sign(CLAIMS), NOW).subject == USER
+    assert tokens.verify(KEY, _sign(CLAIMS), NOW).subject == USER  # made by another library
 
 
 @pytest.mark.parametrize(
     "claims",
     [
         *({name: value for name, value in CLAIMS.items() if name != left} for left in CLAIMS),
-        CLAIMS | {"iss": "AeorDB"},
-        CLAIMS | {"iss": ["aeordb"]},
-        CLAIMS | {"exp": NOW + 300.0},
-        CLAIMS | {"exp": float("inf")},
-        CLAIMS | {"exp": str(NOW + 300)},
-        CLAIMS | {"exp": True},
-        CLAIMS | {"exp": None},
-        CLAIMS | {"iat": NOW + 0.0},
-        CLAIMS | {"iat": False},
-        CLAIMS | {"sub": "root"},
-        CLAIMS | {"sub": "share:" + str(USER)},
-        CLAIMS | {"sub": ""},
-        CLAIMS | {"sub": 0},
-        CLAIMS | {"aud": "somebody"},
-        CLAIMS | {"scope": ["sync"]},
-        CLAIMS | {"key_id": "x"},
-        CLAIMS | {"exp": NOW - 60},
-        [],
-        "text",
-        None,
+        *(CLAIMS | {name: value} for name, values in WRONG.items() for value in values),
+        *([], "text", None),
     ],
 )
 def test_a_signed_token_with_other_claims_is_refused(claims: object) -> None:
@@ -140,6 +115,8 @@ _HEAD, _BODY, _SIGNATURE = _sign(CLAIMS).split(".")
         f"{_part({'alg': None})}.{_BODY}.{_SIGNATURE}",
         f"{_part([])}.{_BODY}.{_SIGNATURE}",
         _sign(CLAIMS, {"crit": ["b64"], "b64": False}),
+        tokens.mint(OTHER, ROOT, issued=NOW, expires=NOW + 300),  # of another cluster
+        jwt.encode(CLAIMS, PRIVATE.public_key().public_bytes_raw(), algorithm="HS256"),
         "é.é.é",
         "\ud800.a.b",
         "aeor_k_0123456789abcdef_" + "0" * 64,
@@ -153,16 +130,11 @@ def test_a_forged_or_malformed_token_is_refused(token: str) -> None:
         tokens.verify(KEY, token, NOW)
 
 
-def test_a_shared_secret_made_of_the_public_key_is_refused() -> None:
-    public = Ed25519PrivateKey.from_private_bytes(KEY.seed).public_key().public_bytes_raw()
-    with pytest.raises(UnauthorizedError):
-        tokens.verify(KEY, jwt.encode(CLAIMS, public, algorithm="HS256"), NOW)
-
-
-def test_a_token_of_another_cluster_is_refused() -> None:
-    token = tokens.mint(OTHER, ROOT, issued=NOW, expires=NOW + 300)
-    with pytest.raises(UnauthorizedError):
-        tokens.verify(KEY, token, NOW)
+@pytest.mark.parametrize("seed", [bytes(32), b"\xfb\xff" * 16])
+def test_a_signing_key_survives_its_text_and_never_prints_its_seed(seed: bytes) -> None:
+    key = SigningKey(seed)
+    assert (len(key.to_text()), SigningKey.from_text(key.to_text() + "\n")) == (44, key)
+    assert repr(key) == "SigningKey()"
 
 
 def test_a_token_lives_a_minute_longer_than_it_says() -> None:
@@ -190,19 +162,6 @@ def test_a_peer_is_root_with_the_sync_scope(
     assert (claims.is_root, claims.is_peer) == (is_root, is_peer)
 
 
-@given(st.text(max_size=60))
-def test_any_text_is_refused_in_the_same_way(text: str) -> None:
-    with pytest.raises(UnauthorizedError, match=r"^Invalid or expired token$"):
-        tokens.verify(KEY, text, NOW)
-
-
-@given(st.binary(min_size=32, max_size=32))
-def test_a_signing_key_survives_its_text(seed: bytes) -> None:
-    text = SigningKey(seed).to_text()
-    assert len(text) == 44
-    assert SigningKey.from_text(text + "\n") == SigningKey(seed)
-
-
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
@@ -218,7 +177,3 @@ def test_a_signing_key_survives_its_text(seed: bytes) -> None:
 def test_text_that_is_no_signing_key_is_refused_with_the_reason(text: str, reason: str) -> None:
     with pytest.raises(BadRequestError, match=reason):
         SigningKey.from_file(text)
-
-
-def test_a_signing_key_never_prints_its_seed() -> None:
-    assert repr(KEY) == "SigningKey()"

@@ -2,10 +2,8 @@
 
 from uuid import UUID
 
-import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from aeorsync.core.auth import users
 from aeorsync.core.auth.api_keys import KeyRule
@@ -26,20 +24,19 @@ def test_names_are_letters_digits_and_a_few_marks(name: str) -> None:
 @pytest.mark.parametrize(
     "name",
     [
-        "",
-        " ada",
-        "a b",
-        "a/b",
-        "a\n",
-        "-a",
-        "@a",
-        "x" * 65,
-        "root",
-        "ROOT",
-        "r\u043e\u043et\u202e",
-        "\uff52\uff4f\uff4f\uff54",
-        str(UUID(int=1)),
-        UUID(int=1).hex,
+        *(
+            "",
+            " ada",
+            "a b",
+            "a/b",
+            "a\n",
+            "-a",
+            "@a",
+            "x" * 65,
+            str(UUID(int=1)),
+            UUID(int=1).hex,
+        ),
+        *("root", "ROOT", "r\u043e\u043et\u202e", "\uff52\uff4f\uff4f\uff54"),
     ],
 )
 def test_names_that_mislead_are_refused(name: str) -> None:
@@ -47,15 +44,23 @@ def test_names_that_mislead_are_refused(name: str) -> None:
         users.check_username(name)
 
 
-def test_a_name_has_one_spelling() -> None:
-    assert users.check_username("A\u030asa") == "Åsa"
-    assert users.fold("ADA") == users.fold("ada")
-    assert users.fold("\uff41da") == users.fold("ada")
+def test_a_record_comes_back_as_it_was_written_and_other_bytes_are_refused() -> None:
+    for record in (ADA, replace(ADA, rules=(A,), is_active=False)):
+        assert UserRecord.from_json(record.to_json()) == record
+    for other in (b"", b"\xff", b"{}", ADA.to_json()[:-1]):
+        with pytest.raises(BadRequestError):
+            UserRecord.from_json(other)
 
 
 @pytest.mark.parametrize("email", ["ada@example.org", "a+b@x"])
 def test_addresses_are_shaped_like_one(email: str) -> None:
     assert users.check_email(email) == email
+
+
+def test_a_name_has_one_spelling() -> None:
+    assert users.check_username("A\u030asa") == "Åsa"
+    assert users.fold("ADA") == users.fold("ada")
+    assert users.fold("\uff41da") == users.fold("ada")
 
 
 @pytest.mark.parametrize("email", ["", "ada", "@x", "ada@", "a b@x", "a@x\n", "a" * 254 + "@x"])
@@ -72,40 +77,28 @@ def test_tags_are_kept_once_each() -> None:
 
 
 def test_the_older_of_two_with_one_name_has_it() -> None:
-    other = msgspec.structs.replace(ADA, user_id=UUID(int=2), username="ADA", created_at=2)
+    other = replace(ADA, user_id=UUID(int=2), username="ADA", created_at=2)
     assert users.duplicates([other, ADA]) == {other.user_id}
-    same_time = msgspec.structs.replace(other, created_at=1)
+    same_time = replace(other, created_at=1)
     assert users.duplicates([same_time, ADA]) == {other.user_id}
 
 
 def test_inactive_wins() -> None:
-    off = msgspec.structs.replace(ADA, is_active=False)
-    renamed = msgspec.structs.replace(ADA, username="countess")
+    off = replace(ADA, is_active=False)
+    renamed = replace(ADA, username="countess")
     for versions in ([off, renamed], [renamed, off]):
         assert not users.join_records(versions).is_active
 
 
 def test_rules_set_on_two_nodes_at_once_both_bind() -> None:
-    one, two = (msgspec.structs.replace(ADA, rules=(rule,)) for rule in (A, B))
+    one, two = (replace(ADA, rules=(rule,)) for rule in (A, B))
     assert set(users.join_records([one, two]).limits) == {(A,), (B,)}
     assert users.join_records([one, two, one]).limits == ((A,), (B,))
 
 
 def test_who_lost_all_rules_on_one_node_has_none_but_stays_bound_by_the_others() -> None:
-    ruled = msgspec.structs.replace(ADA, rules=(A,), bounds=((B,),))
+    ruled = replace(ADA, rules=(A,), bounds=((B,),))
     for versions in ([ruled, ADA], [ADA, ruled]):
         joined = users.join_records(versions)
         assert joined.rules == ()
         assert joined.bounds == ((A,), (B,))
-
-
-@given(st.permutations([ADA, msgspec.structs.replace(ADA, rules=(A,), is_active=False)]))
-def test_a_record_comes_back_as_it_was_written(records: list[UserRecord]) -> None:
-    for record in records:
-        assert UserRecord.from_json(record.to_json()) == record
-
-
-@given(st.binary())
-def test_any_bytes_are_refused_as_a_record(body: bytes) -> None:
-    with pytest.raises(BadRequestError):
-        UserRecord.from_json(body)

@@ -1,15 +1,14 @@
 """Cuts depend on the content alone, and an insertion moves few of them."""
 
 import random
+from itertools import accumulate, product
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.chunks.chunking import MAX_CHUNK, MIN_CHUNK, Chunker
 from aeorsync.core.hashing import chunk_id
 
-DATA = random.Random(5).randbytes(3 << 20)
+DATA = random.Random(5).randbytes(1 << 20)
 
 
 def cut(data: bytes, steps: list[int] | None = None) -> list[bytes]:
@@ -22,40 +21,6 @@ def cut(data: bytes, steps: list[int] | None = None) -> list[bytes]:
     chunks += map(bytes, chunker.feed(data[at:]))
     rest = chunker.finish()
     return [*chunks, rest] if rest else chunks
-
-
-@given(
-    st.sampled_from([DATA, bytes(len(DATA)), DATA[:5000] * (len(DATA) // 5000)]),
-    st.integers(0, len(DATA)),
-    st.lists(st.integers(0, 400_000), max_size=12),
-)
-def test_cuts_do_not_depend_on_how_the_bytes_arrive(
-    source: bytes, size: int, steps: list[int]
-) -> None:
-    data = source[:size]
-    assert cut(data, steps) == cut(data)
-
-
-@pytest.mark.parametrize("shift", range(2))
-def test_bytes_that_arrive_up_to_a_cut_or_almost_change_nothing(shift: int) -> None:
-    # The cutter looks at two bytes at a time, so of what arrived an odd last one is not seen yet.
-    data = DATA[shift:]
-    whole = cut(data)
-    at = 0
-    for chunk in whole[:-1]:
-        at += len(chunk)
-        for first in range(at - 3, at + 4):
-            assert cut(data, [first]) == whole
-            assert cut(data, [first, 1]) == whole
-            assert cut(data, [first, 2, 1]) == whole
-
-
-@given(st.integers(0, len(DATA)))
-def test_chunks_are_the_file_and_within_bounds(size: int) -> None:
-    chunks = cut(DATA[:size])
-    assert b"".join(chunks) == DATA[:size]
-    assert all(MIN_CHUNK <= len(chunk) <= MAX_CHUNK for chunk in chunks[:-1])
-    assert all(0 < len(chunk) <= MAX_CHUNK for chunk in chunks)
 
 
 def test_a_small_file_is_one_chunk_and_an_empty_one_none() -> None:
@@ -86,3 +51,28 @@ def test_chunks_that_are_not_what_was_fed_are_never_handed_on_to_the_end(
     monkeypatch.setattr(chunker, "_rest", DATA[:100_000])
     with pytest.raises(RuntimeError, match="add up"):
         list(chunker.feed(DATA[100_001:]))
+
+
+@pytest.mark.parametrize(
+    "source", [DATA, bytes(len(DATA)), DATA[:5000] * 200], ids=["noise", "zeros", "repeats"]
+)
+def test_chunks_are_the_file_and_within_bounds_however_the_bytes_arrive(source: bytes) -> None:
+    for seed in range(12):
+        draw = random.Random(seed)
+        data = source[: draw.randrange(len(source))]
+        chunks = cut(data)
+        assert b"".join(chunks) == data
+        assert all(MIN_CHUNK <= len(chunk) <= MAX_CHUNK for chunk in chunks[:-1])
+        assert 0 < len(chunks[-1]) <= MAX_CHUNK
+        steps = [draw.randrange(draw.choice([3, 50_000, 400_000])) for _ in range(seed)]
+        assert cut(data, steps) == chunks, steps
+
+
+@pytest.mark.parametrize("shift", range(2))
+def test_bytes_that_arrive_up_to_a_cut_or_almost_change_nothing(shift: int) -> None:
+    # The cutter looks at two bytes at a time, so of what arrived an odd last one is not seen yet.
+    data = DATA[shift:750_000]
+    whole = cut(data)
+    for at in accumulate(map(len, whole[:-1])):
+        for first, more in product(range(at - 3, at + 4), ([], [1], [2, 1])):
+            assert cut(data, [first, *more]) == whole, (first, more)

@@ -1,5 +1,6 @@
 """Which old chunks a new one replaced."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -17,14 +18,23 @@ def named(old: str, new: str) -> dict[str, str]:
     return {name.decode(): b"".join(bases).decode() for name, bases in found.items()}
 
 
-def test_what_stands_between_the_same_neighbours_was_replaced() -> None:
-    assert named("abcde", "abXde") == {"X": "c"}
-    assert named("abcde", "Xbcde") == {"X": "a"}
-    assert named("abcde", "abcdX") == {"X": "e"}
+REPLACED = {
+    "between the same neighbours": ("abcde", "abXde", {"X": "c"}),
+    "at the beginning": ("abcde", "Xbcde", {"X": "a"}),
+    "at the end": ("abcde", "abcdX", {"X": "e"}),
+    "each of a run": ("abcdef", "aXYZef", {"X": "b", "Y": "c", "Z": "d"}),
+    "at a seam the ends of both neighbours count": ("abcd", "cXb", {"X": "da"}),
+    "put between two neighbours": ("abcd", "abXcd", {}),
+    "a file of one chunk": ("a", "X", {"X": "a"}),
+    "what is in use is not replaced": ("abc", "aXcb", {}),
+}
 
 
-def test_each_of_a_run_replaced_what_lay_where_it_lies() -> None:
-    assert named("abcdef", "aXYZef") == {"X": "b", "Y": "c", "Z": "d"}
+@pytest.mark.parametrize(("old", "new", "found"), REPLACED.values(), ids=REPLACED)
+def test_a_chunk_replaced_what_lay_where_it_lies(
+    old: str, new: str, found: dict[str, str]
+) -> None:
+    assert named(old, new) == found
 
 
 def test_a_chunk_that_was_cut_elsewhere_replaced_both_that_it_overlaps() -> None:
@@ -33,24 +43,8 @@ def test_a_chunk_that_was_cut_elsewhere_replaced_both_that_it_overlaps() -> None
     assert find_replaced(old, new, {b"X"}) == {b"X": (b"b", b"c")}
 
 
-def test_at_a_seam_the_ends_of_both_neighbours_count() -> None:
-    assert named("abcd", "cXb") == {"X": "da"}
-
-
-def test_what_was_put_between_two_neighbours_replaced_nothing() -> None:
-    assert named("abcd", "abXcd") == {}
-
-
-def test_a_file_of_one_chunk_replaced_the_one_before() -> None:
-    assert named("a", "X") == {"X": "a"}
-
-
 def test_only_what_is_wanted_is_told() -> None:
     assert find_replaced(chunks("abc"), chunks("XbY"), {b"Y"}) == {b"Y": (b"c",)}
-
-
-def test_a_chunk_that_is_in_use_is_replaced_by_nothing() -> None:
-    assert named("abc", "aXcb") == {}
 
 
 @given(st.text("abcdefgh", max_size=30), st.text("abcdefghXYZW", max_size=30))

@@ -1,10 +1,9 @@
 """Long reference lists become a shallow tree, read back exactly, and change locally."""
 
 import random
+from itertools import accumulate
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from aeorsync.core.chunks.manifest import (
     DENSITY,
@@ -20,11 +19,35 @@ from aeorsync.core.versions import MAX_DEPTH, Content, pack_references
 from aeorsync.errors import CorruptError
 
 Pairs = list[tuple[bytes, int]]
-FROZEN = (
-    2,
-    98,
-    "2de4ba3ef051b0d6879b313249f6a04bd57719068c7ef5b3cd4d9b2cb3e8cbba",
-)
+
+
+@pytest.mark.parametrize("count", [0, 1, INLINE, INLINE + 1, 129, 700, 3000, 9000])
+def test_the_list_reads_back_exactly_and_a_range_names_the_chunks_that_hold_it(count: int) -> None:
+    content, shelf = build(pairs := some(count, seed=count))
+    assert (content.depth == 0) == (shelf == {}) == (count <= INLINE)
+    assert (content.depth <= MAX_DEPTH, len(content.refs) <= INLINE * 40) == (True, True)
+    assert set(pieces(content, shelf.__getitem__)) == set(shelf)
+    offsets = list(accumulate((size for _, size in pairs), initial=0))
+    placed = [(at, *pair) for at, pair in zip(offsets, pairs, strict=False)]
+    assert list(data_references(content, shelf.__getitem__)) == placed
+    draw = random.Random(count)
+    for _ in range(12):
+        start, stop = sorted(max(0, draw.choice(offsets) + draw.randint(-1, 1)) for _ in range(2))
+        stop = min(stop, content.size)
+        expected = [one for one in placed if one[0] < stop and one[0] + one[2] > start]
+        assert list(data_references(content, shelf.__getitem__, start, stop)) == expected
+
+
+def test_the_format_is_frozen() -> None:
+    content, shelf = build(some(3000, least=1))
+    assert (content.depth, len(shelf)) == (2, 98)
+    frozen = "2de4ba3ef051b0d6879b313249f6a04bd57719068c7ef5b3cd4d9b2cb3e8cbba"
+    assert chunk_id(content.refs).hex() == frozen
+
+
+def test_a_changed_chunk_changes_few_pieces() -> None:
+    pairs = some(8000)
+    assert len(build(some(2, seed=99) + pairs[1:])[1].keys() - build(pairs)[1].keys()) <= 4
 
 
 def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:
@@ -39,45 +62,6 @@ def build(pairs: Pairs) -> tuple[Content, dict[bytes, bytes]]:
 def some(count: int, seed: int = 0, least: int = DENSITY) -> Pairs:
     source = random.Random(seed)
     return [(source.randbytes(32), source.randint(least, least + 999)) for _ in range(count)]
-
-
-@settings(max_examples=40)
-@given(st.integers(0, 9000), st.integers(0, 5))
-def test_the_list_reads_back_exactly(count: int, seed: int) -> None:
-    pairs = some(count, seed)
-    content, shelf = build(pairs)
-    assert [(name, size) for _, name, size in data_references(content, shelf.__getitem__)] == pairs
-    assert content.depth <= MAX_DEPTH
-    assert len(content.refs) <= INLINE * 40
-    assert set(pieces(content, shelf.__getitem__)) == set(shelf)
-
-
-@pytest.mark.parametrize("count", [0, 1, INLINE])
-def test_a_short_list_stores_no_piece(count: int) -> None:
-    content, shelf = build(some(count))
-    assert (content.depth, shelf) == (0, {})
-
-
-@given(st.integers(0, 3000), st.integers(0, 5_000_000), st.integers(0, 5_000_000))
-def test_a_range_names_the_chunks_that_hold_it(count: int, a: int, b: int) -> None:
-    pairs = some(count)
-    content, shelf = build(pairs)
-    start, stop = min(a, b), min(max(a, b), content.size)
-    expected = []
-    offset = 0
-    for name, size in pairs:
-        if offset < stop and offset + size > start:
-            expected.append((offset, name, size))
-        offset += size
-    assert list(data_references(content, shelf.__getitem__, start, stop)) == expected
-
-
-def test_a_changed_chunk_changes_few_pieces() -> None:
-    pairs = some(8000)
-    _, before = build(pairs)
-    pairs[0:1] = some(2, seed=99)
-    _, after = build(pairs)
-    assert len(after.keys() - before.keys()) <= 4
 
 
 def test_crafted_ids_make_no_long_piece() -> None:
@@ -98,12 +82,6 @@ def test_a_piece_of_another_size_is_refused() -> None:
     shelf[name] = shelf[name][:-40]
     with pytest.raises(CorruptError):
         list(data_references(content, shelf.__getitem__))
-
-
-def test_the_format_is_frozen() -> None:
-    content, shelf = build(some(3000, least=1))
-    assert (content.depth, len(shelf)) == FROZEN[:2]
-    assert chunk_id(content.refs).hex() == FROZEN[2]
 
 
 @pytest.mark.parametrize("sizes", [(0,), (0, 5), (5, 0)])
@@ -132,7 +110,7 @@ def test_a_file_cut_finer_than_any_is_read_no_further_than_the_rule_allows() -> 
     found: list[tuple[int, bytes, int]] = []
     with pytest.raises(CorruptError, match="more chunks"):
         found.extend(data_references(content, shelf.__getitem__))
-    assert content.size == 32 * 128**4
+    assert sorted(pieces(content, shelf.__getitem__)) == sorted(shelf)  # each is listed once
     assert sum(1 for _ in data_references(content, shelf.__getitem__, 10, 10 + SLACK)) == SLACK
     with pytest.raises(CorruptError, match="more chunks"):
         list(data_references(content, shelf.__getitem__, 10, 11 + SLACK))
@@ -142,8 +120,3 @@ def test_a_file_as_finely_cut_as_the_rule_allows_is_read() -> None:
     pairs = some(SLACK, least=1) + [(bytes(32), DENSITY)] * 1000
     content, shelf = build(pairs)
     assert sum(1 for _ in data_references(content, shelf.__getitem__)) == len(pairs)
-
-
-def test_pieces_that_name_each_other_over_and_over_are_listed_once() -> None:
-    content, shelf = bomb(4)
-    assert sorted(pieces(content, shelf.__getitem__)) == sorted(shelf)

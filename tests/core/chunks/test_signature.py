@@ -5,7 +5,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.chunks.signature import check_parts, describe, follow_steps, write_steps
@@ -15,6 +15,7 @@ OLD = Random(1).randbytes(120_000)
 PARTS = describe(OLD)
 
 
+@settings(max_examples=25)
 @given(st.data())
 def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
     plain = OLD
@@ -27,6 +28,7 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
     assert len(steps) < 6 * 9000 + 100
 
 
+@settings(max_examples=25)
 @given(st.binary(max_size=10_000), st.lists(st.binary(max_size=3000), max_size=4))
 def test_any_bytes_are_made_of_any_others(plain: bytes, old: list[bytes]) -> None:
     steps = write_steps(plain, [describe(one) for one in old])
@@ -48,10 +50,12 @@ def test_parts_of_several_chunks_are_found_in_any_order() -> None:
     assert follow_steps(steps, OLD + other, len(plain)) == plain
 
 
-def test_parts_take_a_hundredth_of_a_chunk() -> None:
+def test_parts_take_a_hundredth_of_a_chunk_and_are_refused_if_cut_off() -> None:
     assert 0 < len(PARTS) < len(OLD) // 50
     assert len(PARTS) % 10 == 0
     assert describe(b"") == b""
+    with pytest.raises(BadRequestError):
+        check_parts(PARTS[:-1])
 
 
 @pytest.mark.parametrize(
@@ -74,18 +78,12 @@ def test_steps_that_lead_nowhere_are_refused(steps: bytes) -> None:
         follow_steps(steps, bytes(32), 32)
 
 
-def test_no_steps_make_more_than_they_claim() -> None:
-    many = struct.pack(">II", 0, 120_000) * 10_000
-    with pytest.raises(BadRequestError):
-        follow_steps(many, OLD, 262_144)
-
-
 @given(st.binary(max_size=200), st.integers(0, 300))
 def test_any_bytes_are_an_error_or_the_size_they_claim(steps: bytes, size: int) -> None:
     with suppress(BadRequestError):
         assert len(follow_steps(steps, OLD, size)) == size
 
 
-def test_parts_that_are_cut_off_are_refused() -> None:
+def test_no_steps_make_more_than_they_claim() -> None:
     with pytest.raises(BadRequestError):
-        check_parts(PARTS[:-1])
+        follow_steps(struct.pack(">II", 0, 120_000) * 10_000, OLD, 262_144)

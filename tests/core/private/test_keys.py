@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 import zstandard
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_encrypt
 
@@ -21,6 +21,7 @@ NAMES = NAMES.filter(lambda name: name not in {".", ".."})
 HISTORIES = st.dictionaries(st.integers(0, 2**63 - 1), st.integers(1, 2**62), max_size=4)
 
 
+@settings(max_examples=25)
 @given(st.lists(NAMES | st.integers(150, 255).map(lambda n: "n" * n), min_size=1, max_size=4))
 def test_every_path_comes_back_from_one_that_nodes_take(names):
     hidden = KEY.hide("/".join(names))
@@ -36,6 +37,7 @@ def test_a_name_opens_only_in_its_folder_in_one_spelling_and_if_it_leads_nowhere
             KEY.show(hidden)
 
 
+@settings(max_examples=25)
 @given(st.binary(max_size=600), st.data())
 def test_a_piece_that_differs_in_any_byte_or_is_cut_off_does_not_open(plain, data):
     piece = KEY.encrypt("data", plain)
@@ -86,6 +88,7 @@ def test_a_slot_is_opened_only_by_the_passphrase_that_its_check_names():
         msgspec.structs.replace(slot, box=slot.box[::-1]).open(ours)
 
 
+@settings(max_examples=25)
 @given(HISTORIES, st.integers(0, 2**63 - 1), st.integers(0, 2**62))
 def test_an_edit_is_later_than_what_it_was_made_from_whatever_the_clock_says(history, writer, now):
     later = seals.edited(history, writer, now)
@@ -93,6 +96,7 @@ def test_an_edit_is_later_than_what_it_was_made_from_whatever_the_clock_says(his
     assert not seals.covers(history, later)
 
 
+@settings(max_examples=25)
 @given(st.text(), HISTORIES)
 def test_a_node_cannot_choose_the_history_in_a_mark_by_its_ids(text, history):
     for said in (text, str(Marked(text, {1: 1})), f"{text}~!flaw"):

@@ -1,27 +1,26 @@
 """How many nodes are enough."""
 
+from itertools import combinations, product
+
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from aeorsync.core.replication.consistency import Level, is_enough, parse_level, strictest
 from aeorsync.errors import BadRequestError
 
-NODES = st.frozensets(st.integers(1, 7), min_size=1)
-
 
 @pytest.mark.parametrize(
     ("text", "level"),
-    [
-        ("eventual", "eventual"),
-        ("QUORUM", "quorum"),
-        (" strong ", "strong"),
-        ("2", 2),
-        ("0", "eventual"),
-    ],
+    [("eventual",) * 2, ("QUORUM", "quorum"), (" strong ", "strong"), ("2", 2), ("0", "eventual")],
 )
 def test_a_level_is_a_word_or_a_number(text: str, level: Level) -> None:
     assert parse_level(text) == level
+
+
+@pytest.mark.parametrize("voters", [{1}, {2}, {1, 2}, {1, 2, 3}, {2, 3, 4, 5}, {1, 2, 3, 4, 5}])
+def test_two_majorities_have_a_node_in_common(voters: set[int]) -> None:
+    groups = [set(some) for size in range(1, 7) for some in combinations(range(1, 7), size)]
+    majorities = [one for one in groups if is_enough("quorum", one, voters, 1)]
+    assert all(one & other & voters for one, other in product(majorities, repeat=2))
 
 
 @pytest.mark.parametrize("text", ["most", "-1", "1001", "1.5", "٣", "9" * 5000])
@@ -30,17 +29,8 @@ def test_anything_else_is_refused_and_the_levels_are_named(text: str) -> None:
         parse_level(text)
 
 
-@given(voters=NODES, one=NODES, other=NODES)
-def test_two_majorities_have_a_node_in_common(
-    voters: frozenset[int], one: frozenset[int], other: frozenset[int]
-) -> None:
-    if is_enough("quorum", one, voters, 1) and is_enough("quorum", other, voters, 1):
-        assert one & other & voters
-
-
 @pytest.mark.parametrize(
-    ("level", "fewest"),
-    [("eventual", 1), (1, 2), (2, 3), ("quorum", 3), ("strong", 4)],
+    ("level", "fewest"), [("eventual", 1), (1, 2), (2, 3), ("quorum", 3), ("strong", 4)]
 )
 def test_so_many_of_four_voters_must_hold_a_write(level: Level, fewest: int) -> None:
     voters = {1, 2, 3, 4}

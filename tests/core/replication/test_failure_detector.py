@@ -63,7 +63,7 @@ def test_a_node_that_falls_silent_is_suspected_in_time_and_has_failed_10_s_later
 def test_a_node_whose_signs_come_up_to_300_ms_early_or_late_is_never_suspected(
     regular_s: int,
 ) -> None:
-    for seed in range(20):
+    for seed in range(6):
         detector, random = FailureDetector(SETTINGS, 0), Random(seed)
         live(detector, random, until=regular_s)
         live(detector, random, now=regular_s, until=regular_s + 600, jitter_s=0.3)

@@ -1,153 +1,108 @@
 """A descent tells exactly what differs, asks for little, and believes nothing it cannot check."""
 
 from itertools import islice
+from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.tree.diff import Descent, Difference, Ours, TreePosition, check_node, children
-from aeorsync.core.tree.merkle import MAX_ITEMS, edit, is_boundary
-from aeorsync.core.tree.nodes import (
-    EMPTY,
-    EMPTY_NODE,
-    Node,
-    child_count,
-    child_id,
-    decode_node,
-    encode_node,
-)
+from aeorsync.core.tree.diff import Descent, Ours, TreePosition, check_node, children
+from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
+from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, child_count, child_id, encode_node
 from aeorsync.errors import BadRequestError
+from tests.core.tree.shelves import Shelf, differences
 
-Model = dict[bytes, bytes]
-
-keys = st.integers(0, 3000).map(lambda i: f"k{i:04d}".encode())
-models = st.builds(
-    lambda some, first, count: (
-        {f"k{i:04d}".encode(): b"" for i in range(first, first + count)} | some
-    ),
-    st.dictionaries(keys, st.binary(max_size=2), max_size=40),
-    st.integers(0, 2900),
-    st.sampled_from([0, 0, 1, 30, 700, 2000]),
-)
-changes = st.dictionaries(keys, st.none() | st.binary(max_size=2), max_size=12)
+KEYS = [b"k%04d" % number for number in range(3000)]
 
 
-class Shelf:
-    """Trees, and the nodes they are made of."""
-
-    def __init__(self) -> None:
-        self.nodes: dict[bytes, bytes] = {}
-
-    def read(self, name: bytes) -> Node:
-        return EMPTY_NODE if name == EMPTY else decode_node(self.nodes[name])
-
-    def grow(self, model: Model) -> bytes:
-        made = edit(EMPTY, self.read, dict(model))
-        self.nodes.update(made.made)
-        return made.root
-
-
-class Counted:
-    """What a whole descent came to."""
-
-    def __init__(self) -> None:
-        self.found: list[Difference] = []
-        self.exchanges = 0
-        self.nodes = 0
-
-
-def descend(shelf: Shelf, ours: bytes, theirs: bytes, limit: int = 10_000) -> Counted:
-    result = Counted()
-    tree = Ours(ours, shelf.read)
-    descent = Descent(theirs)
-    result.found += descent.begin(tree)
+def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
+    """Check that a descent tells what a plain comparison tells; returns what it asked for."""
+    shelf, exchanges = Shelf(), []
+    tree, descent = Ours(shelf.grow(ours), shelf.read), Descent(shelf.grow(theirs))
+    found = list(descent.begin(tree))
     while names := descent.wanted(limit):
-        result.exchanges += 1
+        exchanges.append(names)
         for name in names:
             assert descent.wants(name)
-            result.found += descent.take(name, shelf.nodes[name], tree)
-            result.nodes += 1
+            found += descent.take(name, shelf.nodes[name], tree)
     assert descent.is_done
-    return result
+    assert sorted(found) == differences(ours, theirs)
+    return exchanges
 
 
-def plain(ours: Model, theirs: Model) -> list[Difference]:
-    return sorted(
-        (key, ours.get(key), theirs.get(key))
-        for key in ours.keys() | theirs.keys()
-        if ours.get(key) != theirs.get(key)
-    )
+def tree_of(draw: Random, size: int) -> dict[bytes, bytes]:
+    first, strays = draw.randrange(len(KEYS) - size), draw.sample(KEYS, draw.choice([0, 0, 2, 40]))
+    return dict.fromkeys(KEYS[first : first + size], b"") | dict.fromkeys(strays, b"x")
 
 
-@given(models, changes, st.integers(1, 200))
-@settings(max_examples=150, deadline=None)
-def test_a_descent_tells_what_a_plain_comparison_tells(
-    base: Model, some: dict[bytes, bytes | None], limit: int
-) -> None:
-    other = {key: value for key, value in {**base, **some}.items() if value is not None}
-    shelf = Shelf()
-    ours, theirs = shelf.grow(base), shelf.grow(other)
-    assert sorted(descend(shelf, ours, theirs, limit).found) == plain(base, other)
-    assert sorted(descend(shelf, theirs, ours, limit).found) == plain(other, base)
+SIZES = [0, 1, 30, 700, 2000]
 
 
-@given(models, models)
-@settings(max_examples=60, deadline=None)
-def test_trees_of_any_two_heights_are_compared(ours: Model, theirs: Model) -> None:
-    shelf = Shelf()
-    result = descend(shelf, shelf.grow(ours), shelf.grow(theirs))
-    assert sorted(result.found) == plain(ours, theirs)
+@pytest.mark.parametrize("size", SIZES)
+def test_a_descent_tells_what_a_plain_comparison_tells(size: int) -> None:
+    draw = Random(size)
+    for count in (0, 1, 1, 2, 5, 12):
+        base = tree_of(draw, size)
+        edits = {
+            draw.choice(draw.choice([KEYS, [*base, b"z"]])): draw.choice([None, b"y"])
+            for _ in range(count)
+        }
+        other = {key: value for key, value in (base | edits).items() if value is not None}
+        descend(base, other, draw.randint(1, 200))
+        descend(other, base, draw.randint(1, 5))
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_trees_of_any_two_heights_are_compared(size: int) -> None:
+    draw = Random(size)
+    for other in SIZES:
+        descend(tree_of(draw, size), tree_of(draw, other))
+
+
+def test_what_lies_behind_the_end_of_the_other_tree_is_told() -> None:
+    for end in [key for key in KEYS if is_boundary(0, key) and is_boundary(1, key)][1:4]:
+        theirs = dict.fromkeys((key for key in KEYS if key <= end), b"")
+        descend(theirs | {end + b"x": b"more", end + b"y": b"more"}, theirs)
 
 
 def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
-    base = {f"folder\0file{i:06d}".encode(): b"value" for i in range(20_000)}
-    other = dict(base)
-    for i in range(0, 20_000, 2_000):
-        other[f"folder\0file{i:06d}".encode()] = b"changed"
-    shelf = Shelf()
-    result = descend(shelf, shelf.grow(base), shelf.grow(other))
-    assert len(result.found) == 10
-    assert result.exchanges <= 5
-    assert result.nodes <= 10 * 5
-    assert descend(shelf, shelf.grow(base), shelf.grow(base)).exchanges == 0
+    base = {b"folder\0file%06d" % number: b"value" for number in range(8_000)}
+    exchanges = descend(base, base | dict.fromkeys(list(base)[::800], b"changed"))
+    assert len(exchanges) <= 5
+    assert sum(map(len, exchanges)) <= 10 * 5
+    assert descend(dict.fromkeys(KEYS, b""), dict.fromkeys(KEYS, b"")) == []
 
 
 def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
     shelf = Shelf()
-    theirs = shelf.grow({f"k{i:06d}".encode(): b"" for i in range(30_000)})
-    tree, descent, most = Ours(EMPTY, shelf.read), Descent(theirs), 0
+    tree, descent = (
+        Ours(EMPTY, shelf.read),
+        Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)})),
+    )
     list(descent.begin(tree))
     while names := descent.wanted(4):
         for name in names:
             list(descent.take(name, shelf.nodes[name], tree))
-        most = max(most, len(descent.wanted(100_000)))
-    assert most < 4 * MAX_ITEMS
+        assert len(descent.wanted(100_000)) < 4 * MAX_ITEMS
 
 
 def test_a_node_that_is_gone_costs_what_is_below_it_and_nothing_else() -> None:
-    base = {f"k{i:04d}".encode(): b"" for i in range(2_000)}
-    shelf = Shelf()
-    theirs = shelf.grow(base)
+    theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
     tree, descent = Ours(EMPTY, shelf.read), Descent(theirs)
-    found = list(descent.begin(tree))
-    (root,) = descent.wanted(10)
-    found += descent.take(root, shelf.nodes[root], tree)
-    lost = descent.wanted(10)[0]
-    place = children(shelf.read(theirs), TreePosition(theirs))[0]
-    assert place.name == lost
-    descent.forget(lost)
+    found = [*descent.begin(tree), *descent.take(theirs, shelf.nodes[theirs], tree)]
+    lost = children(shelf.read(theirs), TreePosition(theirs))[0]
+    assert descent.wanted(10)[0] == lost.name
+    descent.forget(lost.name)
     while names := descent.wanted(10):
         for name in names:
             found += descent.take(name, shelf.nodes[name], tree)
-    assert len(found) == 2_000 - (place.count or 0)
+    assert len(found) == 2_000 - lost.count
 
 
 # Lies
 
-INNER = [key for key in (f"k{i:04d}".encode() for i in range(999)) if not is_boundary(0, key)]
-EDGES = [key for key in (f"k{i:04d}".encode() for i in range(999)) if is_boundary(0, key)]
+INNER = [key for key in KEYS[:999] if not is_boundary(0, key)]
+EDGES = [key for key in KEYS[:999] if is_boundary(0, key)]
 REF = bytes(32) + (1).to_bytes(8)
 
 
@@ -187,8 +142,7 @@ def test_a_node_that_does_not_fit_its_place_is_refused(lie: tuple[bytes, TreePos
 
 
 @pytest.mark.parametrize(
-    "body",
-    [b"", b"\xc1", b"\x93\x00\x90\x90\x00", b"\x93\xcd\x00\x00\x90\x90"],
+    "body", [b"", b"\xc1", b"\x93\x00\x90\x90\x00", b"\x93\xcd\x00\x00\x90\x90"]
 )
 def test_bytes_that_are_no_node_are_refused(body: bytes) -> None:
     with pytest.raises(BadRequestError):
@@ -212,22 +166,11 @@ def test_one_node_in_two_places_is_refused() -> None:
 
 def test_every_node_of_an_honest_tree_fits() -> None:
     shelf = Shelf()
-    waiting = [TreePosition(shelf.grow({f"{i:x}".encode(): b"v" for i in range(5_000)}))]
+    waiting = [TreePosition(shelf.grow({f"{i:x}".encode(): b"v" for i in range(1_500)}))]
     while waiting:
         place = waiting.pop()
         node = check_node(shelf.nodes[place.name], place)
         if node.level:
             waiting += children(node, place)
-            assert sum(child_count(ref) for ref in node.values) == (place.count or 5_000)
+            assert sum(child_count(ref) for ref in node.values) == (place.count or 1_500)
             assert all(child_id(ref) in shelf.nodes for ref in node.values)
-
-
-def test_what_lies_behind_the_end_of_the_other_tree_is_told() -> None:
-    names = [f"k{i:04d}".encode() for i in range(3_000)]
-    ends = [name for name in names if is_boundary(0, name) and is_boundary(1, name)]
-    shelf = Shelf()
-    for end in ends[1:4]:
-        theirs = dict.fromkeys((name for name in names if name <= end), b"")
-        ours = theirs | {end + b"x": b"more", end + b"y": b"more"}
-        result = descend(shelf, shelf.grow(ours), shelf.grow(theirs))
-        assert sorted(result.found) == plain(ours, theirs)

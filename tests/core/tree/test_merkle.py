@@ -1,269 +1,205 @@
 """The tree is a map, its shape depends on its contents alone, and edits are local."""
 
 import json
+from contextlib import suppress
+from functools import cache
+from itertools import pairwise
 from pathlib import Path
+from random import Random
 
-from hypothesis import given, settings
+import pytest
+from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.tree.merkle import edit
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY, Finder, child_id, decode_node
 from aeorsync.errors import CorruptError
+from tests.core.tree.shelves import Shelf, differences
 
 VECTORS = Path(__file__).parents[3] / "docs" / "vectors" / "tree.json"
-Edits = dict[bytes, bytes | None]
-
-keys = st.integers(0, 400).map(lambda i: f"k{i:03d}".encode())
-edit_lists = st.lists(
-    st.dictionaries(keys, st.none() | st.binary(max_size=3), max_size=60), max_size=6
-)
+KEYS = [b"k%03d" % number for number in range(400)]
+PLAIN = [key for number in range(2200) if not merkle.is_boundary(0, key := b"%08d" % number)]
+"""Keys of which none ends a leaf."""
 
 
-class Shelf:
-    """Nodes by id, and how many were read."""
-
-    def __init__(self) -> None:
-        self.nodes: dict[bytes, bytes] = {}
-        self.reads = 0
-
-    def read(self, name: bytes) -> Node:
-        self.reads += 1
-        return EMPTY_NODE if name == EMPTY else decode_node(self.nodes[name])
-
-    def edit(self, root: bytes, edits: Edits, *, drop: bool = False) -> bytes:
-        made = edit(root, self.read, edits)
-        self.nodes.update(made.made)
-        if drop:
-            for name in made.dropped:
-                del self.nodes[name]
-        return made.root
-
-    def reachable(self, root: bytes) -> set[bytes]:
-        if root == EMPTY:
-            return set()
-        node = self.read(root)
-        below = [self.reachable(child_id(ref)) for ref in node.values if node.level]
-        return {root}.union(*below)
+def edits_of(draw: Random, keys: list[bytes] = KEYS) -> dict[bytes, bytes | None]:
+    """Few edits or many, which mostly write, mostly delete, or delete all that they name."""
+    some, deletes = (
+        draw.sample(keys, draw.choice([1, 3, 60, 300, 400])),
+        draw.choice([0, 0.2, 0.9, 1]),
+    )
+    return {key: None if draw.random() < deletes else draw.choice([b"", b"x"]) for key in some}
 
 
-def model_after(all_edits: list[Edits]) -> dict[bytes, bytes]:
-    model: dict[bytes, bytes] = {}
-    for edits in all_edits:
-        for key, value in edits.items():
-            model.pop(key, None)
-            if value is not None:
-                model[key] = value
-    return dict(sorted(model.items()))
+@cache
+def history(seed: int) -> tuple[Shelf, list[tuple[bytes, dict[bytes, bytes]]]]:
+    """The roots of a tree that was edited again and again, each with what it should hold."""
+    shelf, draw, states = Shelf(), Random(seed), [(EMPTY, {})]
+    for _ in range(40):
+        (root, model), edits = states[-1], edits_of(draw, PLAIN[:1000] if seed == 0 else KEYS)
+        made = edit(root, shelf.read, edits)
+        shelf.nodes.update(made.made)
+        assert set(made.dropped) == shelf.reachable(root) - shelf.reachable(made.root)
+        assert set(made.made) <= shelf.reachable(made.root)
+        states.append(
+            (made.root, {k: v for k, v in sorted((model | edits).items()) if v is not None})
+        )
+    return shelf, states
 
 
-@given(edit_lists)
-def test_the_root_depends_on_the_contents_only(all_edits: list[Edits]) -> None:
-    shelf = Shelf()
-    root = EMPTY
-    for edits in all_edits:
-        root = shelf.edit(root, edits)
-    model = model_after(all_edits)
-    assert root == Shelf().edit(EMPTY, dict(model))
-    one_by_one = EMPTY
+SEEDS = pytest.mark.parametrize("seed", range(4), ids=["crafted keys", "1", "2", "3"])
+
+
+@SEEDS
+def test_the_root_depends_on_the_contents_only_and_what_nobody_needs_is_dropped(seed: int) -> None:
+    shelf, states = history(seed)
+    for root, model in states:
+        assert root == Shelf().grow(model)
+    (root, model), one_by_one = states[-1], EMPTY
     for key in reversed(model):
-        one_by_one = shelf.edit(one_by_one, {key: model[key]})
+        one_by_one = shelf.grow({key: model[key]}, one_by_one)
     assert root == one_by_one
 
 
-@given(edit_lists, keys, keys)
-def test_it_reads_like_a_sorted_map(all_edits: list[Edits], low: bytes, high: bytes) -> None:
-    shelf = Shelf()
-    root = EMPTY
-    for edits in all_edits:
-        root = shelf.edit(root, edits)
-    model = model_after(all_edits)
-    assert list(merkle.scan(root, shelf.read)) == list(model.items())
-    expected = [(key, value) for key, value in model.items() if low <= key < high]
-    assert list(merkle.scan(root, shelf.read, low, high)) == expected
-    assert merkle.has(root, shelf.read, low, high) == bool(expected)
-    assert merkle.count(root, shelf.read) == len(model)
-    assert merkle.rank(root, shelf.read, low) == sum(key < low for key in model)
-    assert merkle.get(root, shelf.read, low) == model.get(low)
+@SEEDS
+def test_it_reads_like_a_sorted_map(seed: int) -> None:
+    (shelf, states), draw = history(seed), Random(seed)
+    for root, model in states:
+        assert list(merkle.scan(root, shelf.read)) == list(model.items())
+        assert merkle.count(root, shelf.read) == len(model)
+        finder, keys = Finder(root, shelf.read), [*model, *KEYS[::9], b"", b"z"]
+        for low in (asked := draw.sample(keys, 8)) + sorted(asked):
+            high = draw.choice([low, low + b"\0", draw.choice(keys)])
+            expected = [(key, value) for key, value in model.items() if low <= key < high]
+            assert list(merkle.scan(root, shelf.read, low, high)) == expected
+            assert merkle.has(root, shelf.read, low, high) == bool(expected)
+            assert merkle.rank(root, shelf.read, low) == sum(key < low for key in model)
+            assert merkle.get(root, shelf.read, low) == finder.get(low) == model.get(low)
+            assert finder.first(low) == next((key for key in model if key >= low), None)
 
 
-@given(edit_lists, edit_lists, keys, keys)
-def test_what_covers_a_range_differs_if_anything_in_it_does(
-    first: list[Edits], second: list[Edits], low: bytes, high: bytes
+@SEEDS
+def test_diff_tells_what_differs_and_what_covers_a_range_differs_if_anything_in_it_does(
+    seed: int,
 ) -> None:
-    shelf = Shelf()
-    seen = []
-    for all_edits in (first, first + second):
-        root = EMPTY
-        for edits in all_edits:
-            root = shelf.edit(root, edits)
+    (shelf, states), draw = history(seed), Random(seed)
+    for (old, before), (new, after) in [*pairwise(states), *pairwise(states[::3])]:
+        expected = differences(before, after)
+        low, high = sorted(draw.choices([*before, *after, b"a"], k=2))
+        assert list(diff(old, new, shelf.read, shelf.read)) == expected
+        assert list(diff(old, new, shelf.read, shelf.read, low)) == [
+            row for row in expected if row[0] > low
+        ]
         for stop in (high, None):
-            cover = list(merkle.cover(root, shelf.read, low, stop))
-            seen.append((cover, list(merkle.scan(root, shelf.read, low, stop))))
-    for cover, items in seen:
-        assert all(items == others for other, others in seen if cover == other)
+            one, other = (list(merkle.cover(root, shelf.read, low, stop)) for root in (old, new))
+            assert one != other or not any(low <= key < (stop or b"z") for key, *_ in expected)
 
 
-def test_what_covers_a_range_is_short_and_knows_nothing_of_the_rest() -> None:
-    shelf = Shelf()
-    root = shelf.edit(EMPTY, big(20_000))
-    some = sorted(big(20_000))
-    low, high = some[3_000], some[17_000]
-    cover = list(merkle.cover(root, shelf.read, low, high))
-    assert len(cover) < 1_000
-    for key, is_same in ((some[10], True), (some[17_500], True), (some[9_000], False)):
-        changed = shelf.edit(root, {key: b"changed"})
-        assert (list(merkle.cover(changed, shelf.read, low, high)) == cover) is is_same
+@SEEDS
+def test_leaves_that_were_cut_ahead_change_nothing_about_the_result(seed: int) -> None:
+    (shelf, states), draw = history(seed), Random(seed)
+    for root, _ in states[::3]:
+        start = draw.randrange(400)
+        items = {b"k%03d" % at: b"new" for at in range(start, start + 200)}
+        items |= {b"k%03d/%d" % (start, at): b"new" for at in range(200)}
+        others = {
+            key: draw.choice([None, b"x"]) for key in draw.sample(KEYS, draw.choice([0, 4, 40]))
+        }
+        ahead = merkle.cut_ahead(items)
+        assert ahead
+        assert edit(root, shelf.read, items | others, ahead) == edit(
+            root, shelf.read, items | others
+        )
 
 
-@given(edit_lists)
-def test_dropped_nodes_are_exactly_those_nobody_needs(all_edits: list[Edits]) -> None:
-    shelf = Shelf()
-    root = EMPTY
-    for edits in all_edits:
-        root = shelf.edit(root, edits, drop=True)
-        assert shelf.reachable(root) == set(shelf.nodes)
-
-
-@given(edit_lists, edit_lists, keys)
-def test_diff_tells_what_differs(first: list[Edits], second: list[Edits], start: bytes) -> None:
-    shelf = Shelf()
-    old = EMPTY
-    for edits in first:
-        old = shelf.edit(old, edits)
-    new = old
-    for edits in second:
-        new = shelf.edit(new, edits)
-    before, after = model_after(first), model_after(first + second)
-    expected = [
-        (key, before.get(key), after.get(key))
-        for key in sorted(before.keys() | after.keys())
-        if before.get(key) != after.get(key)
-    ]
-    assert list(diff(old, new, shelf.read, shelf.read)) == expected
-    late = [row for row in expected if row[0] > start]
-    assert list(diff(old, new, shelf.read, shelf.read, start)) == late
-
-
-def big(count: int) -> dict[bytes, bytes | None]:
+def big(count: int) -> dict[bytes, bytes]:
     return {f"folder{i // 100:04d}\0file{i:06d}".encode(): b"v" for i in range(count)}
 
 
-def test_an_edit_touches_the_path_to_it_and_no_more() -> None:
-    shelf = Shelf()
-    root = shelf.edit(EMPTY, big(20_000))
-    made = edit(root, shelf.read, {b"folder0100\0file010050": b"changed"})
-    height = shelf.read(root).level + 1
-    assert len(made.made) == height
-    assert len(made.dropped) == height
+@pytest.fixture(scope="module")
+def large() -> tuple[Shelf, bytes, list[bytes]]:
+    """A tree of 20,000 keys."""
+    shelf, items = Shelf(), big(20_000)
+    return shelf, shelf.grow(items), list(items)
 
 
-def test_diff_reads_little_when_little_differs() -> None:
-    shelf = Shelf()
-    old = shelf.edit(EMPTY, big(20_000))
-    new = shelf.edit(old, {b"folder0100\0file010050": b"changed"})
-    shelf.reads = 0
-    assert len(list(diff(old, new, shelf.read, shelf.read))) == 1
-    assert shelf.reads <= 2 * (shelf.read(old).level + 1)
+def test_what_covers_a_range_is_short_and_knows_nothing_of_the_rest(large: tuple) -> None:
+    shelf, root, keys = large
+    cover = list(merkle.cover(root, shelf.read, keys[3_000], keys[17_000]))
+    assert len(cover) < 1_000
+    for at, is_same in ((10, True), (17_500, True), (9_000, False)):
+        changed = shelf.grow({keys[at]: b"changed"}, root)
+        assert (
+            list(merkle.cover(changed, shelf.read, keys[3_000], keys[17_000])) == cover
+        ) is is_same
 
 
-def test_diff_reads_nothing_of_what_comes_before_its_start() -> None:
-    shelf = Shelf()
-    new = shelf.edit(EMPTY, big(20_000))
-    shelf.reads = 0
-    assert len(list(diff(EMPTY, new, shelf.read, shelf.read, b"folder0199\0file019990"))) == 9
-    assert shelf.reads <= 2 * (shelf.read(new).level + 1)
+def test_an_edit_touches_the_path_to_it_and_diff_reads_no_more_nor_before_its_start(
+    large: tuple,
+) -> None:
+    shelf, root, keys = large
+    made, height = edit(root, shelf.read, {keys[10_050]: b"changed"}), shelf.read(root).level + 1
+    assert len(made.made) == len(made.dropped) == height
+    shelf.nodes.update(made.made)
+    for old, new, start, count in ((root, made.root, b"", 1), (EMPTY, root, keys[-10], 9)):
+        shelf.reads = 0
+        assert len(list(diff(old, new, shelf.read, shelf.read, start))) == count
+        assert shelf.reads <= 2 * height
+
+
+def test_neighbours_are_found_by_one_way_down_whether_they_are_there_or_not(large: tuple) -> None:
+    shelf, root, keys = large
+    most = (shelf.read(root).level + 1) * len(shelf.reachable(root))
+    finder, shelf.reads = Finder(root, shelf.read), 0
+    assert all(finder.get(key) and not finder.get(key + b"!") for key in keys)
+    before = shelf.reads
+    assert not any(finder.get(b"z%d" % number) for number in range(1000))
+    assert shelf.reads == before <= most
 
 
 def test_a_changed_value_moves_no_boundary() -> None:
-    shelf = Shelf()
-    root = shelf.edit(EMPTY, big(3000))
-    other = shelf.edit(root, dict.fromkeys(big(3000), b"another value"))
-
     def shape(name: bytes) -> list[object]:
         node = shelf.read(name)
         return [node.keys, *(shape(child_id(ref)) for ref in node.values if node.level)]
 
-    assert shape(root) == shape(other)
+    root = (shelf := Shelf()).grow(big(3000))
+    assert shape(root) == shape(shelf.grow(dict.fromkeys(big(3000), b"another value"), root))
 
 
-def not_boundaries(count: int) -> list[bytes]:
-    found: list[bytes] = []
-    number = 0
-    while len(found) < count:
-        key = b"%08d" % number
-        if not merkle.is_boundary(0, key):
-            found.append(key)
-        number += 1
-    return found
+LONG = [long for key in PLAIN[10:70] if not merkle.is_boundary(0, long := key + b"x" * 4000)]
 
 
-def test_crafted_keys_cannot_make_a_huge_node() -> None:
-    shelf = Shelf()
-    root = shelf.edit(EMPTY, dict.fromkeys(not_boundaries(2000), b""))
-    assert max(len(shelf.read(name).keys) for name in shelf.reachable(root)) <= merkle.MAX_ITEMS
-
-
-@settings(max_examples=30)
-@given(st.sets(st.integers(0, 999), max_size=400), st.sets(st.integers(0, 999), max_size=50))
-def test_the_cap_keeps_history_independence(added: set[int], removed: set[int]) -> None:
-    crafted = not_boundaries(1000)
-    shelf = Shelf()
-    root = shelf.edit(EMPTY, {crafted[i]: b"" for i in added})
-    root = shelf.edit(root, {crafted[i]: None for i in removed})
-    assert root == shelf.edit(EMPTY, {crafted[i]: b"" for i in added - removed})
-
-
-def test_long_keys_are_capped_by_their_bytes() -> None:
-    shelf = Shelf()
-    long_keys = [key + b"x" * 4000 for key in not_boundaries(60)]
-    root = shelf.edit(EMPTY, {key: b"" for key in long_keys if not merkle.is_boundary(0, key)})
-    leaves = [shelf.read(name) for name in shelf.reachable(root)]
-    assert all(sum(map(len, leaf.keys)) < merkle.MAX_KEY_BYTES + 5000 for leaf in leaves)
+@pytest.mark.parametrize("keys", [PLAIN, LONG], ids=["many", "long"])
+def test_crafted_keys_cannot_make_a_huge_node(keys: list[bytes]) -> None:
+    root = (shelf := Shelf()).grow(dict.fromkeys(keys, b""))
+    for node in map(shelf.read, shelf.reachable(root)):
+        assert len(node.keys) <= merkle.MAX_ITEMS
+        assert sum(map(len, node.keys)) < merkle.MAX_KEY_BYTES + 5000
 
 
 def test_a_long_key_in_the_place_of_a_short_one_moves_the_cap() -> None:
-    shelf = Shelf()
-    plain = not_boundaries(60)
-    short, rest = plain[5], [key + b"x" * 4000 for key in plain[10:]]
-    rest = [key for key in rest if not merkle.is_boundary(0, key)]
+    shelf, short = Shelf(), PLAIN[5]
     long = next(key for n in range(99) if not merkle.is_boundary(0, key := b"%08d" % n * 400))
     for count in range(10, 20):
-        others = dict.fromkeys(rest[:count], b"")
-        one, other = (shelf.edit(EMPTY, {**others, key: b""}) for key in (short, long))
-        assert shelf.edit(one, {short: None, long: b""}) == other
-        assert shelf.edit(other, {long: None, short: b""}) == one
+        one, other = (
+            shelf.grow(dict.fromkeys([*LONG[:count], key], b"")) for key in (short, long)
+        )
+        assert shelf.grow({short: None, long: b""}, one) == other
+        assert shelf.grow({long: None, short: b""}, other) == one
 
 
 @given(st.binary(max_size=200))
 def test_garbage_is_no_node(data: bytes) -> None:
-    try:
+    with suppress(CorruptError):
         decode_node(data)
-    except CorruptError:
-        return
 
 
 def test_the_format_is_frozen() -> None:
     """Roots of known contents; when this fails, the format changed and needs a new version."""
     recorded = json.loads(VECTORS.read_text())
-    for count, expected in recorded["roots"].items():
-        assert Shelf().edit(EMPTY, big(int(count))).hex() == expected
-    parameters = [merkle.FANOUT, merkle.MAX_ITEMS, merkle.MAX_KEY_BYTES]
-    assert parameters == recorded["parameters"]
-
-
-@given(
-    edit_lists, st.integers(0, 400), st.dictionaries(keys, st.none() | st.just(b"x"), max_size=4)
-)
-def test_leaves_that_were_cut_ahead_change_nothing_about_the_result(
-    before: list[Edits], start: int, others: Edits
-) -> None:
-    shelf = Shelf()
-    root = shelf.edit(EMPTY, dict(model_after(before[:1])))
-    items = {b"k%03d" % at: b"new" for at in range(start, start + 200)}
-    items |= {b"k%03d/%d" % (start, at): b"new" for at in range(200)}
-    edits = {**items, **others, **dict.fromkeys(model_after(before[1:2]), None)}
-    ahead = merkle.cut_ahead(items)
-    assert ahead
-    assert edit(root, shelf.read, edits, ahead) == edit(root, shelf.read, edits)
+    assert {count: Shelf().grow(big(int(count))).hex() for count in recorded["roots"]} == recorded[
+        "roots"
+    ]
+    assert recorded["parameters"] == [merkle.FANOUT, merkle.MAX_ITEMS, merkle.MAX_KEY_BYTES]

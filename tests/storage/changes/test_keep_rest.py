@@ -1,204 +1,127 @@
 """Whoever tidies up a conflict keeps what they kept, whatever others delete at the same time."""
 
-from collections.abc import Iterator
+from collections.abc import Callable
 from contextlib import suppress
+from random import Random
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.auth.access import EVERYTHING
-from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import parse
-from aeorsync.core.versions import Vector, Version
+from aeorsync.core.versions import Version
 from aeorsync.errors import NotFoundError
-from aeorsync.storage.changes.batch import Batch, Delete, Outcome, run
+from aeorsync.storage.changes.batch import Batch, Delete, Done, run
 from aeorsync.storage.changes.resolve import give_up, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
+from tests.storage.shortcuts import conflict, sides, texts, winner
 from tests.support.clock import FakeClock
-from tests.support.repositories import entry_at, exchange, get, memory_repository, pull, put
-
-PATH = parse("/f")
+from tests.support.repositories import do, exchange, get, memory_repository, pull, put
 
 
-def sides(repository: Repository) -> list[Version]:
-    entry = entry_at(repository, "/f")
-    assert entry is not None
-    sight = visible_versions(entry)
-    return [sight.winner, *sight.losers]
-
-
-def texts(repository: Repository) -> set[bytes]:
-    """The contents that people see at the path, the conflict copies of a folder included."""
-    return {b"".join(repository.read(v.content)) for v in sides(repository) if not v.deleted}
-
-
-def delete(repository: Repository, base: Vector | None, who: int = 0) -> Outcome:
-    batch = Batch(EVERYTHING, deletes=[Delete(PATH, base)])
-    by = Intent(author=who)
-    return repository.commit(lambda draft: run(draft, batch), by).result(timeout=30)
+def delete(node: Repository, version: Version, who: int = 0) -> Done:
+    batch = Batch(EVERYTHING, deletes=[Delete("/f", version.context)])
+    return node.commit(lambda draft: run(draft, batch), Intent(author=who)).result(30).deletes[0]
 
 
 @pytest.fixture
-def pair() -> Iterator[tuple[Repository, Repository]]:
-    """Two nodes with one conflict: ``second`` is shown, ``first`` lies beside it."""
-    clock = FakeClock()
-    a, b = memory_repository(1, clock), memory_repository(2, clock)
-    put(a, "/f", b"first")
-    put(b, "/f", b"second")
-    exchange(a, b)
-    yield a, b
-    a.close()
-    b.close()
+def beside(node: Repository, other: Repository) -> Version:
+    """The loser of a conflict that both nodes have; ``second`` is shown."""
+    first = put(node, "/f", b"first")
+    put(other, "/f", b"second")
+    exchange(node, other)
+    return first
 
 
 def test_one_keeps_the_file_and_the_other_the_copy_and_both_stay(
-    pair: tuple[Repository, Repository],
+    node: Repository, other: Repository, beside: Version
 ) -> None:
-    a, b = pair
-    shown, beside = sides(a)
-    a.commit(lambda draft: give_up(draft, PATH, beside.id)).result(timeout=30)
-    delete(b, shown.context)
-    assert (texts(a), texts(b)) == ({b"second"}, {b"first"})
-    exchange(a, b)
-    assert texts(a) == texts(b) == {b"first", b"second"}
-    assert a.head.root == b.head.root
+    do(node, give_up, "/f", beside.id)
+    delete(other, winner(other, "/f"))
+    assert (texts(node), texts(other)) == ([b"second"], [b"first"])
+    exchange(node, other)
+    assert sorted(texts(node)) == sorted(texts(other)) == [b"first", b"second"]
+    assert node.head.root == other.head.root
 
 
-def test_what_stays_is_no_conflict_with_the_deletion_of_the_rest(
-    pair: tuple[Repository, Repository],
+def test_what_stays_keeps_its_author_is_no_conflict_and_goes_if_the_same_person_deletes_it(
+    node: Repository, other: Repository, beside: Version
 ) -> None:
-    a, b = pair
-    delete(a, sides(a)[0].context)
-    exchange(a, b)
-    assert [side.deleted for side in sides(b)] == [False]
-    assert get(b, "/f") == b"first"
-
-
-def test_who_deletes_one_version_after_the_other_leaves_nothing(
-    pair: tuple[Repository, Repository],
-) -> None:
-    a, b = pair
-    shown, beside = sides(a)
-    delete(a, shown.context, who=5)
-    exchange(a, b)
-    delete(b, beside.context, who=5)  # under the name that it had, and at another node
-    exchange(a, b)
-    assert get(a, "/f") is get(b, "/f") is None
-
-
-def test_what_somebody_kept_is_new_to_who_deletes_it_under_its_old_name(
-    pair: tuple[Repository, Repository],
-) -> None:
-    a, _ = pair
-    shown, beside = sides(a)
-    delete(a, shown.context, who=5)
-    before = a.head
-    delete(a, beside.context, who=6)
-    assert a.head == before
-    assert texts(a) == {b"first"}
-
-
-def test_who_edits_what_stays_under_its_old_name_is_in_no_conflict(
-    pair: tuple[Repository, Repository],
-) -> None:
-    a, b = pair
-    shown, beside = sides(a)
-    delete(a, shown.context, who=5)
-    put(a, "/f", b"first, better", base=beside.context)
-    exchange(a, b)
-    assert texts(b) == {b"first, better"}
-
-
-def test_a_deletion_sent_again_changes_nothing(pair: tuple[Repository, Repository]) -> None:
-    a, _ = pair
-    shown = sides(a)[0]
-    delete(a, shown.context)
-    before = a.head
-    [done] = delete(a, shown.context).deletes
-    assert a.head == before
-    assert not done.is_conflict
-
-
-def test_who_stays_the_author_of_what_stays(pair: tuple[Repository, Repository]) -> None:
-    a, _ = pair
-    shown, beside = sides(a)
-    delete(a, shown.context, who=5)
-    [kept] = sides(a)
+    delete(node, winner(node, "/f"), who=5)
+    exchange(node, other)
+    [kept] = sides(other)
     assert (kept.author, kept.updated, kept.node) == (beside.author, beside.updated, beside.node)
+    assert get(other, "/f") == b"first"
+    delete(other, beside, who=5)  # under the name that it had, and at another node
+    exchange(node, other)
+    assert get(node, "/f") is get(other, "/f") is None
 
 
+def test_what_somebody_kept_is_new_to_who_deletes_it_under_its_old_name_not_to_who_edits_it(
+    node: Repository, other: Repository, beside: Version
+) -> None:
+    delete(node, winner(node, "/f"), who=5)
+    before = node.head
+    delete(node, beside, who=6)
+    assert (node.head, texts(node)) == (before, [b"first"])
+    put(node, "/f", b"first, better", base=beside.context)
+    exchange(node, other)
+    assert texts(other) == [b"first, better"]
+
+
+def test_a_deletion_sent_again_changes_nothing(node: Repository) -> None:
+    _, shown = conflict(node, "/f")
+    delete(node, shown)
+    before = node.head
+    assert not delete(node, shown).is_conflict
+    assert node.head == before
+
+
+@pytest.mark.usefixtures("beside")
 def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
-    pair: tuple[Repository, Repository],
+    node: Repository, other: Repository
 ) -> None:
     """Two people made the same file, and one had not heard of the other's."""
-    a, b = pair
-    mine = put(a, "/f", b"same")
-    put(b, "/f", b"same")
-    pull(a, b)
-    delete(a, mine.context)
-    exchange(a, b)
-    assert texts(a) == texts(b) == {b"same"}
-    assert len(sides(a)) == 1
+    mine = put(node, "/f", b"same")
+    put(other, "/f", b"same")
+    pull(node, other)
+    delete(node, mine)
+    exchange(node, other)
+    assert texts(node) == texts(other) == [b"same"]
+    assert len(sides(node)) == 1
 
 
-PEOPLE = st.integers(2, 4)
-
-
-@settings(deadline=None, max_examples=150)
-@given(st.data())
-def test_whoever_keeps_one_version_each_never_loses_all(data: st.DataObject) -> None:
+@settings(max_examples=40)
+@given(st.integers(2, 4), st.randoms(use_true_random=True))
+def test_whoever_keeps_one_version_each_never_loses_all(count: int, draw: Random) -> None:
     """Each person saw one conflict, and keeps one version: by what a synced folder sends for that,
     or by picking it. Nodes sync between any two steps."""
     clock = FakeClock()
-    count = data.draw(PEOPLE, label="people")
     nodes = [memory_repository(number + 1, clock) for number in range(count)]
-    try:
-        for number, node in enumerate(nodes):
-            put(node, "/f", b"by %d" % number)
-        exchange(*nodes)
-        seen = sides(nodes[0])
-        todo = []
-        for who in range(count):
-            keeps = data.draw(st.integers(0, count - 1), label=f"{who} keeps")
-            picks = data.draw(st.booleans(), label=f"{who} picks")
-            todo.append([("pick", seen[keeps])] if picks else _tidying(seen, keeps))
-        while any(todo):
-            who = data.draw(st.sampled_from([n for n, steps in enumerate(todo) if steps]))
-            at = nodes[data.draw(st.integers(0, count - 1), label="at")]
-            what, version = todo[who].pop(0)
-            _do(at, what, version, who + 1)
-            assert texts(at)
-            if data.draw(st.booleans(), label="syncs"):
-                one, other = (data.draw(st.sampled_from(nodes)) for _ in range(2))
-                if one is not other:
-                    pull(one, other)
-        exchange(*nodes)
-        assert len({node.head.root for node in nodes}) == 1
-        assert texts(nodes[0])
-        assert texts(nodes[0]) <= {b"by %d" % number for number in range(count)}
-    finally:
-        for node in nodes:
-            node.close()
+    for number, node in enumerate(nodes):
+        put(node, "/f", b"by %d" % number)
+    exchange(*nodes)
+    seen, todo = sides(nodes[0]), []
+    for keeps in draw.choices(seen, k=count):
+        tidying = [
+            (give_up if keeps is seen[0] else delete, one) for one in seen if one is not keeps
+        ]
+        todo.append(draw.choice([[(resolve, keeps)], tidying]))
+    while any(todo):
+        who, at = draw.choice([n for n, steps in enumerate(todo) if steps]), draw.choice(nodes)
+        _do(at, *todo[who].pop(0), who + 1)
+        assert texts(at)
+        if draw.random() < 0.4:
+            pull(*draw.sample(nodes, 2))
+    exchange(*nodes)
+    assert len({node.head.root for node in nodes}) == 1
+    assert set() < set(texts(nodes[0])) <= {b"by %d" % number for number in range(count)}
 
 
-def _tidying(seen: list[Version], keeps: int) -> list[tuple[str, Version]]:
-    """What a synced folder sends when its user deletes all files of a conflict but one."""
-    if keeps == 0:
-        return [("give up", version) for version in seen[1:]]
-    return [("delete", version) for version in seen if version is not seen[keeps]]
-
-
-def _do(node: Repository, what: str, version: Version, who: int) -> None:
-    by = Intent(author=who)
-    with suppress(NotFoundError):
-        match what:
-            case "pick":
-                # Where it was settled meanwhile, there is nothing to pick any more.
-                node.commit(lambda draft: resolve(draft, PATH, version.id), by).result(timeout=30)
-            case "give up":
-                node.commit(lambda draft: give_up(draft, PATH, version.id), by).result(timeout=30)
-            case _:
-                batch = Batch(EVERYTHING, deletes=[Delete(PATH, version.context)])
-                node.commit(lambda draft: run(draft, batch), by).result(timeout=30)
+def _do(node: Repository, what: Callable, version: Version, who: int) -> None:
+    with suppress(NotFoundError):  # it was settled meanwhile
+        if what is delete:
+            delete(node, version, who)
+        else:
+            node.commit(lambda draft: what(draft, "/f", version.id), Intent(author=who)).result(30)

@@ -1,11 +1,11 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`."""
 
 from collections.abc import Callable
-from functools import partial
+from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.paths import parse, to_key
+from aeorsync.core.paths import to_key
 from aeorsync.storage.changes import resolve
 from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.commit import draft as drafts
@@ -13,129 +13,76 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restore_path
+from tests.storage.shortcuts import conflicts
 from tests.support.cycles import remove
-from tests.support.repositories import exchange, memory_repository, put, put_many
+from tests.support.repositories import do, exchange, put, put_many
 
 
 def test_the_names_of_a_large_rename_are_put_in_order_once_not_one_by_one(
-    monkeypatch: pytest.MonkeyPatch,
+    node: Repository,
 ) -> None:
-    repository = memory_repository()
-    names = [f"/a/{number:03}" for number in range(200)]
-    put_many(repository, names)
-    placed: list[bytes] = []
-    insort = drafts.insort
-    monkeypatch.setattr(
-        drafts, "insort", lambda order, key: placed.append(key) or insort(order, key)
-    )
+    put_many(node, [f"/a/{number:03}" for number in range(200)])
 
     def operation(draft: Draft) -> list[bytes]:
-        rename(draft, parse("/a"), parse("/b"))
-        return draft.inside(parse("/b"))
+        rename(draft, "/a", "/b")
+        return draft.inside("/b")
 
-    found = repository.commit(operation).result(timeout=30)
-    assert found == [to_key(parse(name.replace("/a", "/b"))) for name in names]
-    assert len(placed) <= 2
-    repository.close()
-
-
-def listed(repository: Repository) -> list[bytes]:
-    """What the index of conflicts has."""
-    return repository.store.conflicts(b"", 100)
+    with patch.object(drafts, "insort", wraps=drafts.insort) as insort:
+        assert do(node, operation) == [b"b\0%03d" % number for number in range(200)]
+    assert insort.call_count <= 2
 
 
-@pytest.fixture
-def both() -> tuple[Repository, Repository]:
-    """Two nodes: one made a file of a folder, the other put something into that folder."""
-    one, other = memory_repository(node=1), memory_repository(node=2)
-    put(one, "/d/x/first", b"1")
-    exchange(one, other)
-    remove(one, "/d/x/first")
-    remove(one, "/d/x")
-    put(one, "/d/x", b"a file")
-    put(other, "/d/x/y", b"in a folder")
-    exchange(one, other)
-    for repository in (one, other):
-        (found,) = repository.conflicts()
-        assert (found.path, found.is_file_and_folder) == ("/d/x", True)
-        assert found.sight.losers == ()
-        assert listed(repository) == [b"d\0x"]
-    return one, other
+def drop(node: Repository, *paths: str) -> None:
+    for path in paths:
+        remove(node, path)
 
 
-def drop_the_inside(repository: Repository) -> None:
-    remove(repository, "/d/x/y")
+def give_way(draft: Draft) -> None:
+    delete(draft, "/d/x")
+    make_folder(draft, "/d/x")
 
 
-def drop_the_file(repository: Repository) -> None:
-    remove(repository, "/d/x")
+def settle_the_file(node: Repository) -> None:
+    put(node, "/d/x", b"another", base=())
+    do(node, resolve.resolve, "/d/x", "winner")
 
 
-def drop_both(repository: Repository) -> None:
-    drop_the_inside(repository)
-    drop_the_file(repository)
-
-
-@pytest.mark.parametrize("settle", [drop_the_inside, drop_the_file, drop_both])
-def test_it_is_listed_no_more_once_one_of_them_is_gone(
-    both: tuple[Repository, Repository], settle: Callable[[Repository], None]
-) -> None:
-    one, other = both
-    settle(one)
-    assert list(one.conflicts()) == []
-    assert listed(one) == []
-    exchange(one, other)
-    assert [listed(one), listed(other)] == [[], []]
-    assert [verify(one).findings, verify(other).findings] == [[], []]
-
-
-def test_it_stays_listed_when_versions_of_the_file_are_settled(
-    both: tuple[Repository, Repository],
-) -> None:
-    one, other = both
-    put(one, "/d/x", b"another", base=())
-    one.commit(lambda draft: resolve.resolve(draft, parse("/d/x"), "winner")).result(timeout=30)
-    exchange(one, other)
-    for repository in (one, other):
-        (found,) = repository.conflicts()
-        assert (found.path, found.is_file_and_folder) == ("/d/x", True)
-        assert found.sight.losers == ()
-
-
-def test_it_is_listed_no_more_once_the_file_gave_way_to_a_folder(
-    both: tuple[Repository, Repository],
-) -> None:
-    one, other = both
-
-    def give_way(draft: Draft) -> None:
-        delete(draft, parse("/d/x"))
-        make_folder(draft, parse("/d/x"))
-
-    one.commit(give_way).result(timeout=30)
-    exchange(one, other)
-    assert [listed(one), listed(other)] == [[], []]
-
-
-def test_it_is_listed_where_both_were_moved_to(both: tuple[Repository, Repository]) -> None:
-    one, other = both
-    one.commit(lambda draft: rename(draft, parse("/d/x"), parse("/e"))).result(timeout=30)
-    assert listed(one) == [b"e"]
-    exchange(one, other)
-    assert [listed(one), listed(other)] == [[b"e"], [b"e"]]
-    assert [verify(one).findings, verify(other).findings] == [[], []]
-
-
-@pytest.mark.parametrize("what", ["/", "/d"])
-def test_it_is_listed_when_both_come_back_from_a_snapshot(
-    both: tuple[Repository, Repository], what: str
-) -> None:
-    one, other = both
-    with one.view() as before:
-        drop_both(one)
-        assert listed(one) == []
+def drop_and_restore(node: Repository, what: str) -> None:
+    with node.view() as before:
+        drop(node, "/d/x/y", "/d/x")
+        assert conflicts(node) == []
         trees = (before.head.root, before.head.graves)
-        bring = partial(restore_path, one, path=parse(what), trees=trees)
-        one.commit(lambda draft: bring(draft=draft), alone=True).result(timeout=30)
-    assert listed(one) == [b"d\0x"]
-    exchange(one, other)
-    assert [listed(one), listed(other)] == [[b"d\0x"], [b"d\0x"]]
+        node.commit(lambda draft: restore_path(node, draft, what, trees), alone=True).result(30)
+
+
+THEN = {
+    "nothing": (lambda _: None, ["/d/x"]),
+    "the inside goes": (lambda node: drop(node, "/d/x/y"), []),
+    "the file goes": (lambda node: drop(node, "/d/x"), []),
+    "both go": (lambda node: drop(node, "/d/x/y", "/d/x"), []),
+    "the file gives way to a folder": (lambda node: do(node, give_way), []),
+    "versions of the file are settled": (settle_the_file, ["/d/x"]),
+    "both are moved": (lambda node: do(node, rename, "/d/x", "/e"), ["/e"]),
+    "both come back with the tree": (lambda node: drop_and_restore(node, "/"), ["/d/x"]),
+    "both come back with their folder": (lambda node: drop_and_restore(node, "/d"), ["/d/x"]),
+}
+
+
+@pytest.mark.parametrize(("then", "listed"), THEN.values(), ids=THEN)
+def test_a_file_with_something_inside_is_listed_as_a_conflict_while_both_are_there(
+    node: Repository, other: Repository, then: Callable, listed: list[str]
+) -> None:
+    put(node, "/d/x/first", b"1")
+    exchange(node, other)
+    drop(node, "/d/x/first", "/d/x")
+    put(node, "/d/x", b"a file")
+    put(other, "/d/x/y", b"in a folder")
+    exchange(node, other)
+    then(node)
+    assert node.store.conflicts(b"", 9) == [to_key(path) for path in listed]
+    exchange(node, other)
+    for one in (node, other):
+        assert one.store.conflicts(b"", 9) == [to_key(path) for path in listed]
+        found = [(c.path, c.is_file_and_folder, c.sight.losers) for c in one.conflicts()]
+        assert found == [(path, True, ()) for path in listed]
+        assert verify(one).findings == []

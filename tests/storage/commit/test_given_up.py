@@ -1,4 +1,7 @@
-"""What somebody gave up by settling a conflict is kept on all nodes, as a deleted file is."""
+"""What somebody gave up by settling a conflict is kept on all nodes, as a deleted file is.
+
+So is the version that both sides were made from: who combines them needs it.
+"""
 
 import pytest
 
@@ -6,128 +9,130 @@ from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.members.tombstones import Tombstones
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.paths import parse, to_key
-from aeorsync.core.versions import Entry, Version
+from aeorsync.core.paths import to_key
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.changes.resolve import resolve
+from aeorsync.storage.chunk_access import DAY_MS
 from aeorsync.storage.commit.given_up import (
     find_settlement,
     given_up_at,
     place_of,
     tombstones_of_sides,
 )
-from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, Collector
+from aeorsync.storage.commit.past import MAX_BASE
+from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.repository import Repository
+from tests.storage.shortcuts import conflict, conflicts, text
 from tests.support.clock import FakeClock
-from tests.support.repositories import entry_at, exchange, get, memory_repository, put
+from tests.support.repositories import do, entry_at, exchange, files, get, put
 
 
-def kept(repository: Repository, path: str = "/f") -> set[bytes]:
-    with repository.view() as view:
-        found = [one.version.content for one in given_up_at(view, parse(path))]
-    return {b"".join(repository.read(content)) for content in found}
+def kept(node: Repository, path: str = "/f") -> list[bytes]:
+    with node.view() as view:
+        return sorted(text(node, one.version) for one in given_up_at(view, path))
 
 
-def can_be_undone(repository: Repository, settled: Version) -> bool:
-    with repository.view() as view:
-        known = find_settlement(view, parse("/f"), settled.id)
-    return known is not None and not repository.lacking([one.content for one in known.sides])[0]
-
-
-@pytest.fixture
-def pair():
-    clock = FakeClock()
-    a, b = memory_repository(1, clock), memory_repository(2, clock)
-    put(a, "/f", b"first")
-    put(b, "/f", b"second")
-    exchange(a, b)
-    yield a, b
-    a.close()
-    b.close()
+def collect(node: Repository, clock: FakeClock) -> None:
+    clock.now += GRACE_MS + DAY_MS
+    Collector(node, clock).run()
 
 
 @pytest.mark.parametrize(
     ("settle", "shown", "given"),
     [
-        (lambda a: a.commit(lambda d: resolve(d, parse("/f"), "winner")), b"second", {b"first"}),
-        (lambda a: a.commit(lambda d: resolve(d, parse("/f"), "loser")), b"first", {b"second"}),
-        (lambda a: a.commit(lambda d: delete(d, parse("/f"))), None, {b"first"}),
-        (lambda a: put(a, "/f", b"merged"), b"merged", {b"first", b"second"}),
+        (lambda node: do(node, resolve, "/f", "winner"), b"second", [b"first"]),
+        (lambda node: do(node, resolve, "/f", "loser"), b"first", [b"second"]),
+        (lambda node: do(node, delete, "/f"), None, [b"first"]),
+        (lambda node: put(node, "/f", b"merged"), b"merged", [b"first", b"second"]),
     ],
     ids=["pick the winner", "pick the loser", "delete", "write over both"],
 )
-def test_what_is_given_up_is_kept_on_every_node(pair, settle, shown, given) -> None:
-    a, b = pair
-    settle(a)
-    exchange(a, b)
-    for node in (a, b):
-        assert get(node, "/f") == shown
-        assert kept(node) == given
-    assert a.head.root == b.head.root
+def test_what_is_given_up_is_kept_on_every_node(node, other, settle, shown, given) -> None:
+    put(node, "/f", b"first")
+    put(other, "/f", b"second")
+    exchange(node, other)
+    settle(node)
+    exchange(node, other)
+    assert [(get(one, "/f"), kept(one)) for one in (node, other)] == [(shown, given)] * 2
+    assert node.head.root == other.head.root
 
 
-def test_an_edit_is_kept_when_it_is_deleted_on_a_node_that_still_had_the_text_before_it() -> None:
+def test_an_edit_is_kept_when_it_is_deleted_on_a_node_that_still_had_the_text_before_it(
+    node, other
+) -> None:
     """The deletion can only tell of the text that its node had."""
-    a, b = memory_repository(1), memory_repository(2)
-    put(a, "/f", b"old")
-    exchange(a, b)
-    seen = Conditions(base=Entry((put(a, "/f", b"new"),)).context)
-    b.commit(lambda draft: delete(draft, parse("/f"), conditions=seen)).result(timeout=30)
-    exchange(a, b)
-    assert get(a, "/f") is get(b, "/f") is None
-    assert kept(a) == {b"new"}
-    with b.view() as view:
-        [known] = given_up_at(view, parse("/f"))
+    put(node, "/f", b"old")
+    exchange(node, other)
+    do(other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context))
+    exchange(node, other)
+    assert (files(node), files(other), kept(node)) == ({}, {}, [b"new"])
+    with other.view() as view:
+        [known] = given_up_at(view, "/f")
     assert known.version.content.hash == content_hash(b"new")
-    a.close()
-    b.close()
 
 
-def test_it_is_collected_when_a_deleted_file_is_and_no_sooner() -> None:
-    clock = FakeClock()
-    node = memory_repository(1, clock)
-    for text in (b"given up", b"shown"):
-        put(node, "/f", text, base=())
+def test_it_is_collected_when_a_deleted_file_is_and_no_sooner(node, clock) -> None:
+    conflict(node, "/f")
     put(node, "/deleted", b"deleted")
-    settled = node.commit(lambda draft: resolve(draft, parse("/f"), "winner")).result(timeout=30)
-    node.commit(lambda draft: delete(draft, parse("/deleted"))).result(timeout=30)
+    settled = do(node, resolve, "/f", "winner")
+    do(node, delete, "/deleted")
     graves = Tombstones(node, clock, retention_s=30 * 86_400)
-
-    def left() -> tuple[set[bytes], bool]:
+    for days, left in ((20, [b"loser"]), (10, [])):
+        clock.now += days * DAY_MS
         graves.tend()
-        clock.now += GRACE_MS
-        Collector(node, clock).run()
-        return kept(node), entry_at(node, "/deleted") is not None
-
-    clock.now += 20 * DAY_MS
-    assert left() == ({b"given up"}, True)
-    assert can_be_undone(node, settled)
-    clock.now += 10 * DAY_MS
-    assert left() == (set(), False)
-    assert not can_be_undone(node, settled)
-    assert get(node, "/f") == b"shown"
-    node.close()
+        collect(node, clock)
+        with node.view() as view:
+            known = find_settlement(view, "/f", settled.id)
+        can_be_undone = (
+            known is not None and not node.lacking([one.content for one in known.sides])[0]
+        )
+        assert kept(node) == left
+        assert can_be_undone is bool(entry_at(node, "/deleted")) is bool(left)
+    assert get(node, "/f") == b"winner"
 
 
-def test_at_a_path_too_long_for_it_nothing_is_kept_and_all_else_goes_on() -> None:
-    node = memory_repository(1)
+def test_at_a_path_too_long_for_it_nothing_is_kept_and_all_else_goes_on(node) -> None:
     path = "/" + "/".join([*["d" * 250] * 16, "f" * 70])
-    for text in (b"given up", b"shown"):
-        put(node, path, text, base=())
-    node.commit(lambda draft: resolve(draft, parse(path), "winner")).result(timeout=30)
-    assert (get(node, path), kept(node, path)) == (b"shown", set())
-    node.close()
+    conflict(node, path)
+    do(node, resolve, path, "winner")
+    assert (get(node, path), kept(node, path)) == (b"winner", [])
 
 
 @pytest.mark.parametrize(
-    ("included", "passes"), [("/docs/plan.txt", True), ("/docs/**", True), ("/public/**", False)]
+    ("included", "passes"), [("/d/plan", True), ("/d/**", True), ("/e/**", False)]
 )
-def test_a_link_takes_what_was_given_up_where_it_takes_the_path(included, passes) -> None:
-    key = to_key(parse("/docs/plan.txt"))
-    node = memory_repository()
-    version = put(node, "/docs/plan.txt", b"text")
-    node.close()
+def test_a_link_takes_what_was_given_up_where_it_takes_the_path(node, included, passes) -> None:
+    key, version = to_key("/d/plan"), put(node, "/d/plan", b"text")
     for place in (place_of(key, "1f-1"), *dict(tombstones_of_sides(key, version, [version]))):
-        assert place is not None
         assert is_wanted(Filter.parse([included]), place) is passes
+
+
+def test_the_base_of_a_conflict_is_kept_on_every_node_and_outlives_a_collection(
+    node, other, clock
+) -> None:
+    put(node, "/f", b"base")
+    exchange(node, other)
+    put(node, "/f", b"first")
+    put(other, "/f", b"second")
+    assert kept(node) == kept(other) == []
+    exchange(node, other)
+    collect(node, clock)
+    assert kept(node) == kept(other) == [b"base"]
+    assert node.head.root == other.head.root
+
+
+@pytest.mark.parametrize(
+    ("size", "is_collected", "is_kept"),
+    [(4, False, True), (4, True, False), (MAX_BASE + 1, False, False)],
+    ids=["small", "collected meanwhile", "large"],
+)
+def test_the_base_of_an_edit_that_comes_late_is_kept_if_it_is_small_and_still_here(
+    node, clock, size, is_collected, is_kept
+) -> None:
+    seen = put(node, "/f", bytes(size)).context
+    put(node, "/f", b"first", base=seen)
+    if is_collected:
+        collect(node, clock)
+    put(node, "/f", b"second", base=seen)
+    assert (conflicts(node), kept(node)) == (["/f"], [bytes(size)] * is_kept)

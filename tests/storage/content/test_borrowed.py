@@ -2,51 +2,45 @@
 
 import pytest
 
-from aeorsync.core.chunks.manifest import pieces
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.content import borrowed
 from aeorsync.storage.content.files import LostChunkError
+from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST, StoredChunk
+from tests.storage.shortcuts import held
 from tests.support.keeping import Keeps
 from tests.support.repositories import memory_repository, put
 
 
-def test_a_file_is_read_with_chunks_of_other_nodes_that_are_never_stored() -> None:
-    lender, reader = memory_repository(), memory_repository()
-    reader.placement = Keeps()
+def test_a_file_is_read_with_chunks_of_other_nodes_that_are_never_stored(
+    node: Repository, other: Repository
+) -> None:
+    node.placement = Keeps()
     body = bytes(range(256)) * 8192
-    put(lender, "/away/film", body)
-    with lender.view() as view:
-        content = view.sight("/away/film").winner.content
-    read = b""
-    for _ in range(1000):
+    content, read = put(other, "/away/film", body).content, b""
+    for _ in range(20):
         try:
-            read = b"".join(reader.read(content))
+            read = b"".join(node.read(content))
             break
         except LostChunkError as error:
-            reader.borrowed.borrow(lender.stored_chunks([*error.chunks]))
+            node.borrowed.borrow(other.stored_chunks([*error.chunks]))
     assert read == body
-    assert not reader.store.chunk_rows(b"", 10)
-    assert not LOST.all(reader)
+    assert not held(node)
+    assert not LOST.all(node)
 
 
-def test_whoever_lacks_a_chunk_says_what_it_needs_next() -> None:
-    lender, reader = memory_repository(), memory_repository()
-    reader.placement = Keeps()
-    put(lender, "/away/film", bytes(range(256)) * 32768)
-    with lender.view() as view:
-        content = view.sight("/away/film").winner.content
-    names = [name for _, name, _ in lender.references(content)]
-    if content.depth:
-        wanted = list(pieces(content, lambda name: bytes(lender.plain_chunk(name))))
-        reader.receive(lender.stored_chunks(wanted))
+def test_whoever_lacks_a_chunk_says_what_it_needs_next(
+    node: Repository, other: Repository
+) -> None:
+    node.placement = Keeps()
+    content = put(other, "/away/film", bytes(range(256)) * 32768).content
     with pytest.raises(LostChunkError) as lost:
-        next(reader.read(content))
-    first = len(lost.value.chunks)
-    assert lost.value.chunks <= set(names)
-    assert set(lost.value.ahead) <= {*names}
-    assert first
+        next(node.read(content))
+    assert lost.value.chunks
     assert lost.value.ahead
+    assert {*lost.value.chunks, *lost.value.ahead} <= {
+        name for _, name, _ in other.references(content)
+    }
 
 
 def test_what_was_read_makes_room_for_what_was_not(monkeypatch: pytest.MonkeyPatch) -> None:

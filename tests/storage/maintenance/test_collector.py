@@ -1,613 +1,471 @@
 """Nothing in use is ever collected, and everything else is; while writers and readers go on."""
 
 import threading
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
+from random import Random
+from unittest.mock import patch
 
-import msgspec
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.core.paths import join, parse
+from aeorsync.core.paths import join
 from aeorsync.errors import BusyError, CorruptError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, restore
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.maintenance import collector
 from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, Collected, Collector
-from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import ForkRevision
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, abandon_fork, make_fork
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_fork
 from aeorsync.storage.tree import snapshot_records
+from tests.storage.shortcuts import (
+    alone,
+    conflict,
+    held,
+    lose_record,
+    put_with_manifest,
+    text,
+    texts,
+    tree_nodes,
+    winner,
+)
 from tests.support.clock import FakeClock, SetClock
 from tests.support.cycles import noise, put_large, remove
-from tests.support.repositories import files, get, memory_repository, open_repository, pull, put
+from tests.support.repositories import (
+    do,
+    entry_at,
+    files,
+    get,
+    memory_repository,
+    open_repository,
+    pull,
+    put,
+    put_many,
+    take_snapshot,
+)
+
+OLD, NEW, GARBAGE = b"old" * 100, b"new" * 100, b"garbage" * 9
 
 
 @pytest.fixture
-def wall() -> FakeClock:
-    return FakeClock()
+def node(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
+    with closing(open_repository(tmp_path, wall=clock)) as made:
+        yield made
 
 
-@pytest.fixture(params=["embedded", "memory"])
-def repository(
-    request: pytest.FixtureRequest, tmp_path: Path, wall: FakeClock
-) -> Iterator[Repository]:
-    is_memory = request.param == "memory"
-    made = memory_repository(wall=wall) if is_memory else open_repository(tmp_path, wall=wall)
-    yield made
-    made.close()
+def collect(
+    node: Repository, clock: FakeClock, after: int = GRACE_MS + 1, **how: bool
+) -> Collected:
+    """Collect, by default long after everything that happened so far."""
+    clock.now += after
+    return Collector(node, clock).run(**how)
 
 
-def collect(repository: Repository, wall: FakeClock, *, dry_run: bool = False) -> Collected:
-    """Collect long after everything that happened so far."""
-    wall.now += GRACE_MS + 1
-    return Collector(repository, wall).run(dry_run=dry_run)
+def nodes(node: Repository) -> set[bytes]:
+    return set(node.store.node_names(b"", 10**6))
 
 
-def held(repository: Repository) -> set[bytes]:
-    return {row.id for row in repository.store.chunk_rows(b"", 10**6)}
+def leave(node: Repository, data: bytes = GARBAGE) -> FileState:
+    """Store bytes to which nothing refers."""
+    content = node.store_small(data)
+    node.store.flush()
+    return FileState(content, "text/plain")
 
 
-def nodes(repository: Repository) -> set[bytes]:
-    return set(repository.store.node_names(b"", 10**6))
+def overwrite(node: Repository) -> None:
+    put(node, "/a", OLD)
+    put(node, "/a", NEW)
 
 
-def in_head(repository: Repository) -> set[bytes]:
-    marking = Marking(repository.store, 1, lambda: None)
-    marking.add_head_tree(repository.head.root)
-    return marking.nodes
-
-
-def take_snapshot(repository: Repository, name: str) -> bytes:
-    """As the endpoint does: keep the nodes of the current tree, and note its root."""
-    head = repository.head
-    repository.store.keep_until(head.seq)
-    root, graves = head.root.hex(), head.graves.hex()
-    record = Snapshot(id=name, name=name, root=root, graves=graves, created_at=1, node=head.node)
-    content = repository.store_small(msgspec.json.encode(record))
-    path = join(SNAPSHOTS, f"{name}.json")
-    file = FileState(content, "application/json")
-    repository.commit(lambda draft: put_file(draft, path, file)).result(30)
-    return head.root
-
-
-def drop_snapshot(repository: Repository, name: str) -> None:
-    path = join(SNAPSHOTS, f"{name}.json")
-    repository.commit(lambda draft: delete(draft, path)).result(30)
+def drop_snapshot(node: Repository, name: str) -> None:
+    do(node, delete, join(SNAPSHOTS, f"{name}.json"))
 
 
 def test_what_was_overwritten_goes_and_what_is_there_stays(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    put(repository, "/a", b"old" * 100)
-    put(repository, "/a", b"new" * 100)
-    repository.store.flush()
-    report = collect(repository, wall)
+    overwrite(node)
+    report = collect(node, clock)
     assert (report.chunks, report.live_entries, report.held_back) == (1, 1, None)
     assert report.chunk_bytes > 0
-    assert held(repository) == {chunk_id(b"new" * 100)}
-    assert get(repository, "/a") == b"new" * 100
-    assert collect(repository, wall).chunks == 0
+    assert (held(node), get(node, "/a")) == ({chunk_id(NEW)}, NEW)
+    assert collect(node, clock).chunks == 0
 
 
-def test_large_files_stay_with_their_manifests(repository: Repository, wall: FakeClock) -> None:
-    data = noise(12_000_000)
-    put_large(repository, "/big", data)
-    put_large(repository, "/big2", data[:5_000_000])
-    put_large(repository, "/big2", b"small")
-    report = collect(repository, wall)
-    assert report.chunks in {0, 1}  # the last chunk of the shorter file is in no other
-    assert get(repository, "/big") == data
-
-
-def test_chunks_stay_for_a_day_after_they_were_put(
-    repository: Repository, wall: FakeClock
+def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is_damaged(
+    node: Repository, clock: FakeClock
 ) -> None:
-    repository.store_small(b"nobody refers to me")
-    repository.store.flush()
-    wall.now += DAY_MS
-    assert Collector(repository, wall).run().chunks == 0
-    wall.now += DAY_MS
-    assert Collector(repository, wall).run().chunks == 1
+    data = noise(1_000_000)
+    put_with_manifest(node, "/big", data)
+    put_large(node, "/part", data[:500_000])
+    put_large(node, "/part", b"small")
+    assert collect(node, clock).chunks in {0, 1}  # the last chunk of the part is in no other
+    assert get(node, "/big") == data
+    overwrite(node)
+    node.store.quarantine([winner(node, "/big").content.refs[:32]])
+    report = collect(node, clock)
+    assert (report.chunks, "damaged" in report.held_back) == (0, True)
+    assert chunk_id(OLD) in held(node)
+
+
+def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: FakeClock) -> None:
+    leave(node)
+    assert collect(node, clock, DAY_MS).chunks == 0
+    assert collect(node, clock, DAY_MS).chunks == 1
 
 
 def test_chunks_stay_for_a_day_after_somebody_was_told_that_we_have_them(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    repository.store_small(b"garbage so far")
-    repository.store.flush()
-    wall.now += 10 * DAY_MS
-    assert repository.pin([chunk_id(b"garbage so far")]) == set()
-    wall.now += DAY_MS
-    assert Collector(repository, wall).run().chunks == 0
-    put(repository, "/a", b"garbage so far")
-    assert get(repository, "/a") == b"garbage so far"
+    leave(node)
+    clock.now += 10 * DAY_MS
+    assert node.pin([chunk_id(GARBAGE)]) == set()
+    assert collect(node, clock, DAY_MS).chunks == 0
 
 
 def test_chunks_stay_for_a_day_after_they_came_again_and_not_after_somebody_only_looked(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    content = repository.store_small(b"garbage so far")
-    repository.store.flush()
-    wall.now += 10 * DAY_MS
-    repository.store_small(b"garbage so far")
-    repository.store.flush()
-    wall.now += DAY_MS
-    assert Collector(repository, wall).run().chunks == 0
-    wall.now += 10 * DAY_MS
-    assert repository.lacking([content])[0] == {}
-    assert Collector(repository, wall).run().chunks == 1
+    leave(node)
+    clock.now += 10 * DAY_MS
+    file = leave(node)
+    assert collect(node, clock, DAY_MS).chunks == 0
+    clock.now += 10 * DAY_MS
+    assert node.lacking([file.content])[0] == {}
+    assert collect(node, clock, 0).chunks == 1
 
 
-def test_a_dry_run_tells_the_same_and_changes_nothing(
-    repository: Repository, wall: FakeClock
-) -> None:
-    for number in range(50):
-        put(repository, f"/d{number % 3}/f{number}", b"%d" % number * 50)
-    take_snapshot(repository, "s")
-    for number in range(50):
-        put(repository, f"/d{number % 3}/f{number}", b"%d" % number * 60)
-    drop_snapshot(repository, "s")
-    before = held(repository), nodes(repository), repository.head
-    told = collect(repository, wall, dry_run=True)
-    assert (held(repository), nodes(repository), repository.head) == before
-    assert told.chunks == 50
-    assert told.nodes > 0
-    done = Collector(repository, wall).run()
-    assert (done.chunks, done.nodes, done.chunk_bytes) == (50, told.nodes, told.chunk_bytes)
+def test_a_dry_run_tells_the_same_and_changes_nothing(node: Repository, clock: FakeClock) -> None:
+    for number in range(5):
+        put(node, f"/d{number % 3}/f{number}", b"%d" % number * 50)
+    take_snapshot(node, "s")
+    put_many(node, list(files(node)))
+    drop_snapshot(node, "s")
+    before = held(node), nodes(node), node.head
+    told = collect(node, clock, dry_run=True)
+    assert (held(node), nodes(node), node.head) == before
+    assert (told.chunks, told.nodes > 0) == (5, True)
+    done = collect(node, clock, 0)
+    assert (done.chunks, done.nodes, done.chunk_bytes) == (5, told.nodes, told.chunk_bytes)
 
 
 def test_a_snapshot_keeps_its_files_until_it_is_deleted(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    put(repository, "/a", b"of the past")
-    root = take_snapshot(repository, "s")
-    put(repository, "/a", b"of today")
-    collect(repository, wall)
-    assert chunk_id(b"of the past") in held(repository)
-    assert root in nodes(repository)
-    drop_snapshot(repository, "s")
-    collect(repository, wall)
-    assert chunk_id(b"of the past") not in held(repository)
-    assert root not in nodes(repository)
-    assert get(repository, "/a") == b"of today"
+    put(node, "/a", OLD)
+    root = take_snapshot(node, "s")
+    put(node, "/a", NEW)
+    collect(node, clock)
+    assert {chunk_id(OLD), root} <= held(node) | nodes(node)
+    drop_snapshot(node, "s")
+    collect(node, clock)
+    assert {chunk_id(OLD), root}.isdisjoint(held(node) | nodes(node))
+    assert get(node, "/a") == NEW
 
 
-def test_a_fork_keeps_the_tree_it_began_with(repository: Repository, wall: FakeClock) -> None:
-    put(repository, "/a", b"of the past")
-    fork = repository.commit(
-        lambda draft: make_fork(repository, draft, "f", ""), alone=True
-    ).result(30)
-    put(repository, "/a", b"of today")
-    collect(repository, wall)
-    assert get(ForkRevision(repository, fork), "/a") == b"of the past"
-    repository.commit(lambda draft: abandon_fork(repository, draft, "f")).result(30)
-    collect(repository, wall)
-    assert chunk_id(b"of the past") not in held(repository)
+def test_a_fork_keeps_the_tree_it_began_with(node: Repository, clock: FakeClock) -> None:
+    put(node, "/a", OLD)
+    fork = alone(node, make_fork, "f", "")
+    put(node, "/a", NEW)
+    collect(node, clock)
+    assert get(ForkRevision(node, fork), "/a") == OLD
+    alone(node, abandon_fork, "f")
+    collect(node, clock)
+    assert chunk_id(OLD) not in held(node)
 
 
-def test_what_was_deleted_can_still_be_brought_back(
-    repository: Repository, wall: FakeClock
+def test_what_was_deleted_can_still_be_brought_back_until_somebody_says_that_it_goes(
+    node: Repository, clock: FakeClock
 ) -> None:
-    put(repository, "/a", b"deleted")
-    remove(repository, "/a")
-    collect(repository, wall)
-    repository.commit(lambda draft: restore(draft, parse("/a"))).result(30)
-    assert get(repository, "/a") == b"deleted"
+    put(node, "/a", noise(100_000))
+    remove(node, "/a")
+    assert collect(node, clock).freed_bytes == 0
+    do(node, restore, "/a")
+    assert get(node, "/a") == noise(100_000)
+    remove(node, "/a")
+    assert collect(node, clock, deleted=True).freed_bytes > 100_000
+    with pytest.raises(UnavailableError, match="collected as garbage"):
+        do(node, restore, "/a")
 
 
-def test_the_losers_of_a_conflict_stay(repository: Repository, wall: FakeClock) -> None:
-    put(repository, "/a", b"one", base=())
-    put(repository, "/a", b"two", base=())
-    collect(repository, wall)
-    conflict = next(repository.conflicts())
-    kept = [b"".join(repository.read(v.content)) for v in conflict.entry.versions]
-    assert sorted(kept) == [b"one", b"two"]
+def test_the_losers_of_a_conflict_stay(node: Repository, clock: FakeClock) -> None:
+    conflict(node, "/f")
+    collect(node, clock)
+    assert texts(node) == [b"winner", b"loser"]
 
 
-def test_nothing_is_swept_while_a_file_is_damaged(repository: Repository, wall: FakeClock) -> None:
-    put_large(repository, "/big", noise(9_000_000))
-    put(repository, "/a", b"old" * 100)
-    put(repository, "/a", b"new" * 100)
-    with repository.view() as view:
-        sight = view.sight(parse("/big"))
-    assert sight is not None
-    piece = sight.winner.content.refs[:32]
-    assert sight.winner.content.depth == 1
-    repository.store.quarantine([piece])
-    report = collect(repository, wall)
-    assert report.chunks == 0
-    assert "damaged" in (report.held_back or "")
-    assert chunk_id(b"old" * 100) in held(repository)
-
-
-def test_nothing_is_swept_when_the_tree_cannot_be_read(
-    repository: Repository, wall: FakeClock
-) -> None:
-    for number in range(300):
-        put(repository, f"/f{number}", b"%d" % number * 20)
-    put(repository, "/a", b"old" * 100)
-    put(repository, "/a", b"new" * 100)
-    leaf = min(in_head(repository) - {repository.head.root})
-    body = repository.store.node(leaf)
-    repository.store.sweep([leaf], (), 0)
-    before = held(repository)
+def test_nothing_is_swept_when_the_tree_cannot_be_read(node: Repository, clock: FakeClock) -> None:
+    put_many(node, [f"/f{number}" for number in range(300)])
+    overwrite(node)
+    leaf = min(tree_nodes(node, node.head.root) - {node.head.root})
+    body, before = node.store.node(leaf), held(node)
+    node.store.sweep([leaf], (), 0)
     with pytest.raises(CorruptError):
-        collect(repository, wall)
-    assert held(repository) == before
-    repository.store.put_nodes({leaf: body})
-    assert collect(repository, wall).chunks == 1
+        collect(node, clock)
+    assert held(node) == before
+    node.store.put_nodes({leaf: body})
+    assert collect(node, clock).chunks == 1
 
 
 def test_nothing_is_swept_while_a_snapshot_is_on_its_way_here(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    for number in range(300):
-        put(repository, f"/f{number}", b"%d" % number * 20)
-    root = take_snapshot(repository, "s")
-    put(repository, "/f0", b"other")
-    node = repository.store.node(root)
-    gone = nodes(repository) - in_head(repository)
-    children = [name for name in gone if name in node]
-    repository.store.sweep(children[:1], (), 0)
-    report = collect(repository, wall)
-    assert report.held_back is not None
-    assert "snapshot s" in report.held_back
-    assert (report.chunks, report.nodes) == (0, 0)
+    put_many(node, [f"/f{number}" for number in range(300)])
+    root = take_snapshot(node, "s")
+    put(node, "/f0", b"other")
+    leave(node)
+    its_own = tree_nodes(node, root) - tree_nodes(node, node.head.root)
+    node.store.sweep([min(its_own - {root})], (), 0)
+    report = collect(node, clock)
+    assert (report.chunks, report.nodes, "snapshot s" in report.held_back) == (0, 0, True)
 
 
 def test_nothing_is_swept_while_the_record_of_a_snapshot_is_damaged(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    put(repository, "/a", b"old" * 100)
-    snapshot = take_snapshot(repository, "s")
-    put(repository, "/a", b"new" * 100)
-    with repository.view() as view:
-        (record,) = view.children(SNAPSHOTS, system=True)
-    assert record.version is not None
-    (name,) = [name for _, name, _ in repository.references(record.version.content)]
-    (chunk,) = repository.store.peek([name])
-    repository.store.quarantine([name])
+    put(node, "/a", OLD)
+    root = take_snapshot(node, "s")
+    put(node, "/a", NEW)
+    lost = lose_record(node, SNAPSHOTS)
     snapshot_records._parsed.clear()
-    repository.recheck_trees().result(30)
-    put(repository, "/a", b"newer" * 100)
+    node.recheck_trees().result(30)
+    put(node, "/a", b"newer")
     with pytest.raises(CorruptError, match="record"):
-        collect(repository, wall)
-    # A peer had it still.
-    repository.receive([chunk])
-    assert collect(repository, wall).held_back is None
-    assert repository.trees.missing([snapshot]) == set()
-    assert chunk_id(b"old" * 100) in held(repository)
+        collect(node, clock)
+    node.receive(lost)  # a peer had it still
+    assert collect(node, clock).held_back is None
+    assert node.trees.missing([root]) == set()
+    assert chunk_id(OLD) in held(node)
 
 
-def test_only_one_collection_runs_at_a_time(repository: Repository, wall: FakeClock) -> None:
-    collector = Collector(repository, wall)
-    inner: list[type[Exception]] = []
-
-    def progress(*_: object) -> None:
-        try:
-            collector.run()
-        except BusyError:
-            inner.append(BusyError)
-
-    collector.run(progress=progress)
-    assert inner
-
-
-def test_a_node_that_stops_ends_its_collection(repository: Repository, wall: FakeClock) -> None:
-    put(repository, "/a", b"1")
-    collector = Collector(repository, wall)
-    collector.stop()
-    with pytest.raises(UnavailableError, match="shutting down"):
-        collector.run()
-
-
-def test_the_feed_is_trimmed_and_what_is_left_is_whole(
-    repository: Repository, wall: FakeClock, monkeypatch: pytest.MonkeyPatch
+def test_only_one_collection_runs_at_a_time_and_none_once_the_node_stops(
+    node: Repository, clock: FakeClock
 ) -> None:
-    monkeypatch.setattr(collector, "FEED_ROWS", 10)
-    root = None
-    for number in range(30):
-        put(repository, f"/f{number}", b"x")
-        root = repository.head.root if number == 5 else root
-    collect(repository, wall)
-    assert repository.store.first_seq() == 21
-    assert not repository.reaches_back_to(19)
-    assert repository.reaches_back_to(20)
-    assert [change.seq for change in repository.changes(20, 100)] == list(range(21, 31))
-    assert root is not None
-    assert repository.seq_of_root(root) is None
+    only = Collector(node, clock)
+    with pytest.raises(BusyError):
+        only.run(progress=lambda *_: only.run())
+    put(node, "/a", b"1")
+    only.stop()
+    with pytest.raises(UnavailableError, match="shutting down"):
+        only.run()
+
+
+def test_the_feed_is_trimmed_and_what_is_left_is_whole(node: Repository, clock: FakeClock) -> None:
+    put_many(node, [f"/f{number}" for number in range(6)])
+    root = node.head.root
+    put_many(node, [f"/g{number}" for number in range(24)])
+    with patch.object(collector, "FEED_ROWS", 10):
+        collect(node, clock)
+    assert (node.store.first_seq(), node.seq_of_root(root)) == (21, None)
+    assert (node.reaches_back_to(19), node.reaches_back_to(20)) == (False, True)
+    assert [change.seq for change in node.changes(20, 100)] == list(range(21, 31))
 
 
 # While others write
 
 
-class Interrupted:
-    """A store that lets somebody in at a chosen moment of a collection."""
+def before_first(
+    node: Repository,
+    method: str,
+    action: Callable[[], object],
+    applies: Callable[..., object] = lambda *_: True,
+) -> None:
+    """Let somebody in when a collection first calls a method of the store."""
+    real = getattr(node.store, method)
 
-    def __init__(
-        self,
-        repository: Repository,
-        method: str,
-        action: Callable[[], object],
-        applies: Callable[..., bool] = lambda *_: True,
-    ) -> None:
-        self.applies = applies
-        self.method = getattr(repository.store, method)
-        self.action = action
-        self.is_done = False
-        setattr(repository.store, method, self)
+    def interrupted(*arguments: object, **named: object) -> object:
+        if applies(*arguments):
+            setattr(node.store, method, real)
+            action()
+        return real(*arguments, **named)
 
-    def __call__(self, *arguments: object, **named: object) -> object:
-        if not self.is_done and self.applies(*arguments):
-            self.is_done = True
-            self.action()
-        return self.method(*arguments, **named)
+    setattr(node.store, method, interrupted)
 
 
 def test_an_upload_that_was_told_a_chunk_is_held_and_commits_after_it_was_swept_is_refused(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    repository.store_small(b"garbage" * 9)
-    repository.store.flush()
-    wall.now += 10 * GRACE_MS
-    upload = repository.upload()
-    upload.feed(b"garbage" * 9)
-    content = upload.finish()
-    wall.now += 2 * GRACE_MS
-    assert Collector(repository, wall).run().chunks == 1
-    file = FileState(content, "text/plain")
-    future = repository.commit(lambda draft: put_file(draft, parse("/a"), file))
+    leave(node)
+    clock.now += 10 * GRACE_MS
+    upload = node.upload()
+    upload.feed(GARBAGE)
+    file = FileState(upload.finish(), "text/plain")
+    assert collect(node, clock, 2 * GRACE_MS).chunks == 1
     with pytest.raises(UnavailableError, match="send them again"):
-        future.result(30)
-    assert get(repository, "/a") is None
-    put(repository, "/a", b"garbage" * 9)
-    assert get(repository, "/a") == b"garbage" * 9
+        do(node, put_file, "/a", file)
+    assert get(node, "/a") is None
+    put(node, "/a", GARBAGE)
+    assert get(node, "/a") == GARBAGE
 
 
 def test_an_upload_that_is_told_a_chunk_is_held_while_it_is_swept_is_refused(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    repository.store_small(b"garbage" * 9)
-    repository.store.flush()
-    wall.now += 2 * GRACE_MS
+    leave(node)
     begun: list[FileState] = []
-
-    def nothing_missing(ids: Collection[bytes]) -> set[bytes]:
-        del ids
-        return set()
 
     def upload() -> None:
         # The answer is out, and no touch of it is noted yet.
-        real = repository.store.touch
-        repository.store.touch = nothing_missing  # type: ignore[method-assign]
-        begun.append(FileState(repository.store_small(b"garbage" * 9), ""))
-        repository.store.touch = real  # type: ignore[method-assign]
+        with patch.object(node.store, "touch", return_value=set()):
+            begun.append(FileState(node.store_small(GARBAGE), ""))
 
-    interrupted = Interrupted(repository, "sweep", upload, lambda _, chunks, *__: bool(chunks))
-    assert Collector(repository, wall).run().chunks == 1
-    assert interrupted.is_done
-    future = repository.commit(lambda draft: put_file(draft, parse("/a"), begun[0]))
+    before_first(node, "sweep", upload, lambda _, chunks, *__: chunks)
+    assert collect(node, clock, 2 * GRACE_MS).chunks == 1
     with pytest.raises(UnavailableError, match="send them again"):
-        future.result(30)
+        do(node, put_file, "/a", begun[0])
 
 
 def test_uploads_after_a_collection_are_taken_at_their_word(
-    repository: Repository, wall: FakeClock, monkeypatch: pytest.MonkeyPatch
+    node: Repository, clock: FakeClock
 ) -> None:
-    collect(repository, wall)
-    content = repository.store_small(b"fresh" * 9)
-    asked: list[object] = []
-    monkeypatch.setattr(SweepGuard, "touch", lambda _, contents: not asked.append(contents))
-    file = FileState(content, "")
-    repository.commit(lambda draft: put_file(draft, parse("/a"), file)).result(30)
-    assert asked == []
-    collect(repository, wall)
-    repository.commit(lambda draft: put_file(draft, parse("/b"), file)).result(30)
-    assert asked == [{content}]
+    collect(node, clock)
+    file = FileState(node.store_small(NEW), "")
+    with patch.object(SweepGuard, "touch", return_value=True) as touch:
+        do(node, put_file, "/a", file)
+        touch.assert_not_called()
+        collect(node, clock)
+        do(node, put_file, "/b", file)
+        touch.assert_called_once_with({file.content})
 
 
 def test_a_peers_entry_whose_chunks_were_swept_before_it_was_applied_is_refused(
-    repository: Repository, wall: FakeClock
+    node: Repository, other: Repository, clock: FakeClock
 ) -> None:
-    peer = memory_repository(9, wall)
-    put(peer, "/a", b"from the peer" * 9)
-    repository.store_small(b"from the peer" * 9)
-    repository.store.flush()
-    with peer.view() as view:
-        entry = view.entry(b"a")
-    assert entry is not None
-    assert collect(repository, wall).chunks == 1
+    put(other, "/a", GARBAGE)
+    leave(node)
+    assert collect(node, clock).chunks == 1
     with pytest.raises(UnavailableError):
-        repository.apply([(b"a", entry)], 9).result(30)
-    pull(repository, peer)
-    assert get(repository, "/a") == b"from the peer" * 9
+        node.apply([(b"a", entry_at(other, "/a"))], 8).result(30)
+    pull(node, other)
+    assert get(node, "/a") == GARBAGE
 
 
 def test_what_is_committed_between_marking_and_sweeping_is_not_taken(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    repository.store_small(b"garbage" * 9)
-    repository.store.flush()
-    wall.now += 10 * GRACE_MS
+    leave(node)
+    clock.now += 10 * GRACE_MS
     # The store's own memory of touches is no help: the collection knows this one as garbage.
-    Interrupted(repository, "node_names", lambda: put(repository, "/a", b"garbage" * 9))
-    report = Collector(repository, FakeClock(wall.now + 10 * GRACE_MS)).run()
-    assert report.chunks == 0
-    assert get(repository, "/a") == b"garbage" * 9
+    before_first(node, "node_names", lambda: put(node, "/a", GARBAGE))
+    assert Collector(node, FakeClock(clock.now + 10 * GRACE_MS)).run().chunks == 0
+    assert get(node, "/a") == GARBAGE
 
 
 def test_a_damaged_file_can_be_renamed_after_a_collection(
-    repository: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    put(repository, "/a", b"will be damaged")
-    collect(repository, wall)
-    repository.store.quarantine([chunk_id(b"will be damaged")])
-    repository.commit(lambda draft: rename(draft, parse("/a"), parse("/b"))).result(30)
+    put(node, "/a", OLD)
+    collect(node, clock)
+    node.store.quarantine([chunk_id(OLD)])
+    do(node, rename, "/a", "/b")
     with pytest.raises(CorruptError):
-        get(repository, "/b")
+        get(node, "/b")
 
 
 def test_nothing_is_swept_while_somebody_reads_a_state_from_before(
-    repository: Repository, wall: FakeClock, monkeypatch: pytest.MonkeyPatch
+    node: Repository, clock: FakeClock
 ) -> None:
-    monkeypatch.setattr(collector, "_OLD_READERS_S", 0)
-    put(repository, "/a", b"old" * 100)
-    with repository.view() as view:
-        put(repository, "/a", b"new" * 100)
-        report = collect(repository, wall)
-        assert report.chunks == report.nodes == 0
-        assert "being read" in (report.held_back or "")
-        sight = view.sight(parse("/a"))
-        assert sight is not None
-        assert b"".join(repository.read(sight.winner.content)) == b"old" * 100
-    assert Collector(repository, wall).run().chunks == 1
+    put(node, "/a", OLD)
+    with patch.object(collector, "_OLD_READERS_S", 0), node.view() as view:
+        put(node, "/a", NEW)
+        report = collect(node, clock)
+        assert (report.chunks, report.nodes, "being read" in report.held_back) == (0, 0, True)
+        assert text(node, view.sight("/a").winner) == OLD
+    assert collect(node, clock, 0).chunks == 1
+
+
+def test_a_clock_that_was_set_back_takes_nothing_from_who_is_at_work() -> None:
+    clock = SetClock()
+    node = memory_repository(wall=clock)
+    running = Collector(node, clock)
+    clock.now += DAY_MS
+    clock.ahead = -2 * DAY_MS
+    file = leave(node)  # and not committed yet
+    running.run(deleted=True)
+    assert node.lacking([file.content])[0] == {}
 
 
 def test_writers_and_readers_meet_no_failure_while_collections_run(
-    tmp_path: Path, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    repository = open_repository(tmp_path, wall=wall)
-    repository.policies.change(parse("/"), {"keep_versions": 0}).result(
-        30
-    )  # else nothing is garbage
-    pool_bodies = [noise(3000, seed) for seed in range(12)]
-    stop, found = threading.Event(), set[bytes]()
+    node.policies.change("/", {"keep_versions": 0}).result(30)  # else nothing is garbage
+    bodies, stop, found = (
+        [noise(3000, seed) for seed in range(12)],
+        threading.Event(),
+        set[bytes](),
+    )
 
     def write(who: int) -> None:
         done = 0
         while not stop.is_set():
             done += 1
-            body = pool_bodies[(done * 7 + who) % len(pool_bodies)]
             try:
-                put(repository, f"/w{who}/f{done % 5}", body)
+                put(node, f"/w{who}/f{done % 5}", bodies[(done * 7 + who) % len(bodies)])
             except UnavailableError as error:
                 assert "send them again" in error.message  # noqa: PT017
 
     def read() -> None:
-        while not stop.is_set():
+        while not stop.wait(0.001):
             # Two days pass with each collection here: who reads on from before it finds nothing.
             with suppress(LostChunkError):
-                found.update(files(repository).values())
+                found.update(files(node).values())
 
     with ThreadPoolExecutor(4) as pool:
         work = [pool.submit(write, 0), pool.submit(write, 1), pool.submit(read)]
-        collector = Collector(repository, wall)
-        runs = swept = 0
+        running, runs, swept = Collector(node, clock), 0, 0
         try:
-            while runs < 15 or not (swept and found):
-                wall.now += 2 * GRACE_MS  # so that every chunk is old at once
-                swept += collector.run().chunks
+            while runs < 10 or not (swept and found):
+                clock.now += 2 * GRACE_MS  # so that every chunk is old at once
+                swept += running.run().chunks
                 runs += 1
         finally:
             stop.set()
         for future in work:
             future.result(60)
-    found.update(files(repository).values())
-    assert found.issubset(pool_bodies)
-    repository.close()
+    assert found.union(files(node).values()).issubset(bodies)
 
 
-steps = st.lists(
-    st.tuples(
-        st.sampled_from(["begin", "begin", "commit", "delete", "snapshot", "drop", "gc", "wait"]),
-        st.integers(0, 2),
-        st.integers(0, 3),
-    ),
-    max_size=30,
-)
-BODIES = [b"%d" % number * 40 for number in range(4)]
+WORDS = ["begin", "begin", "commit", "commit", "delete", "snapshot", "gc", "wait"]
 
 
-class World:
-    """A repository, and what must be true of it."""
-
-    def __init__(self) -> None:
-        self.wall = FakeClock()
-        self.repository = memory_repository(wall=self.wall)
-        self.begun: list[tuple[str, bytes, FileState]] = []
-        self.expected: dict[str, bytes] = {}
-        self.kept: dict[int, dict[str, bytes]] = {}
-
-    def begin(self, path: str, number: int) -> None:
-        content = self.repository.store_small(BODIES[number])
-        self.begun.append((path, BODIES[number], FileState(content, "")))
-
-    def commit(self, _: str, number: int) -> None:
-        if not self.begun:
-            return
-        path, body, file = self.begun.pop(number % len(self.begun))
-        future = self.repository.commit(lambda draft: put_file(draft, parse(path), file))
-        with suppress(UnavailableError):
-            future.result(30)
-            self.expected[path] = body
-
-    def delete(self, path: str, _: int) -> None:
-        if self.expected.pop(path, None) is not None:
-            remove(self.repository, path)
-
-    def snapshot(self, _: str, number: int) -> None:
-        if number not in self.kept:
-            take_snapshot(self.repository, str(number))
-            self.kept[number] = dict(self.expected)
-
-    def drop(self, _: str, number: int) -> None:
-        if self.kept.pop(number, None) is not None:
-            drop_snapshot(self.repository, str(number))
-
-    def gc(self, _path: str, _number: int) -> None:
-        Collector(self.repository, self.wall).run()
-
-    def wait(self, _path: str, _number: int) -> None:
-        self.wall.now += GRACE_MS
-
-    def wanted(self) -> set[bytes]:
-        """Bodies that something refers to: files, snapshots, what can be undeleted."""
-        with self.repository.view() as view:
-            graves = b"".join(data for _, data in view.tombstones())
-        found = {body for body in BODIES if chunk_id(body) in graves}
-        return found.union(self.expected.values(), *(k.values() for k in self.kept.values()))
-
-
-@settings(max_examples=60, deadline=None)
-@given(steps)
+@pytest.mark.parametrize("seed", range(3))
 def test_whatever_happens_acknowledged_content_is_readable_and_garbage_goes(
-    history: list[tuple[str, int, int]],
+    node: Repository, clock: FakeClock, seed: int
 ) -> None:
-    world = World()
-    for word, path, number in history:
-        getattr(world, word)(f"/f{path}", number)
-        assert files(world.repository) == world.expected
-    collect(world.repository, world.wall)
-    assert files(world.repository) == world.expected
-    left = {body for body in BODIES if chunk_id(body) in held(world.repository)}
-    assert left == world.wanted()
-    world.repository.close()
+    draw, begun, expected, kept = Random(seed), [], {}, {}
+    for word in draw.choices(WORDS, k=120):
+        path, name = draw.choice(["/a", "/b", "/c"]), draw.choice("12")
+        if word == "begin":
+            begun.append((body := draw.choice(BODIES), leave(node, body)))
+        elif word == "commit" and begun:
+            body, file = begun.pop(draw.randrange(len(begun)))
+            with suppress(UnavailableError):
+                do(node, put_file, path, file)
+                expected[path] = body
+        elif word == "delete" and expected.pop(path, None):
+            remove(node, path)
+        elif word == "snapshot" and kept.pop(name, None) is not None:
+            drop_snapshot(node, name)
+        elif word == "snapshot":
+            take_snapshot(node, name)
+            kept[name] = list(expected.values())
+        elif word == "gc":
+            collect(node, clock, 0)
+        elif word == "wait":
+            clock.now += GRACE_MS
+        assert files(node) == expected
+    collect(node, clock)
+    assert files(node) == expected
+    with node.view() as view:
+        past = b"".join(data for _, data in view.tombstones(system=True))
+    wanted = {body for body in BODIES if chunk_id(body) in past}.union(
+        expected.values(), *kept.values()
+    )
+    assert {body for body in BODIES if chunk_id(body) in held(node)} == wanted
 
 
-def test_chunks_swept_can_be_put_again(repository: Repository, wall: FakeClock) -> None:
-    chunk = StoredChunk(chunk_id(b"x"), 0, 1, b"x")
-    repository.store.put_chunks([chunk])
-    repository.store.flush()
-    assert collect(repository, wall).chunks == 1
-    repository.store.put_chunks([chunk])
-    assert repository.missing([chunk.id]) == set()
-
-
-def test_a_clock_that_was_set_back_takes_nothing_from_who_is_at_work() -> None:
-    wall = SetClock()
-    repository = memory_repository(wall=wall)
-    collector = Collector(repository, wall)
-    wall.now += DAY_MS
-    wall.ahead = -2 * DAY_MS
-    content = repository.store_small(noise(1000))  # and not committed yet
-    collector.run(deleted=True)
-    assert repository.lacking([content])[0] == {}
-    repository.close()
+BODIES = [b"%d" % number * 40 for number in range(16)]

@@ -19,4 +19,3 @@ def test_a_clock_from_before_this_program_was_there_makes_nothing_new(
     put(repository, "/x", b"x")
     clock.now -= days_behind * DAY_MS
     assert is_ahead(repository, clock) == expected
-    repository.close()

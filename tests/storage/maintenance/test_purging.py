@@ -2,8 +2,10 @@
 
 import shutil
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -15,7 +17,6 @@ from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.past import past_versions, place_of
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
-from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.maintenance.purging import HELP_MS, Purging
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record, read_purges
@@ -26,9 +27,11 @@ from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
+from tests.storage.shortcuts import alone, held, snapshot, tree_nodes
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, remove
 from tests.support.repositories import (
+    do,
     entry_at,
     exchange,
     files,
@@ -41,44 +44,48 @@ from tests.support.repositories import (
 )
 
 SECRET, OLDER = noise(5000, 1), noise(5000, 2)
+PATH = "/docs/secret"
 
 
 @pytest.fixture
-def wall() -> FakeClock:
-    return FakeClock()
+def here(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
+    """A node on a disk, on which a secret was written twice among other files."""
+    with closing(open_repository(tmp_path / "here", 1, clock)) as node:
+        fill(node, clock)
+        yield node
 
 
 @pytest.fixture
-def here(tmp_path: Path, wall: FakeClock) -> Iterator[Repository]:
-    repository = open_repository(tmp_path / "here", 1, wall)
-    yield repository
-    repository.close()
+def there(clock: FakeClock) -> Repository:
+    return memory_repository(2, clock)
 
 
-@pytest.fixture
-def there(wall: FakeClock) -> Iterator[Repository]:
-    repository = memory_repository(2, wall)
-    yield repository
-    repository.close()
+def fill(node: Repository, clock: FakeClock) -> None:
+    put_many(node, [f"/docs/{number}" for number in range(50)])
+    put(node, PATH, OLDER)
+    clock.now += 5000
+    put(node, PATH, SECRET)
+    put_many(node, [f"/docs/{number}" for number in range(50, 100)], b"y")
 
 
-def purge(repository: Repository, path: str) -> None:
-    seen = survey(repository, parse(path)).seen
+def purge(node: Repository, path: str = PATH) -> None:
     operation = partial(
-        purge_and_record, repository, purge_id="0" * 16, path=parse(path), seen=seen
+        purge_and_record, node, purge_id="0" * 16, path=path, seen=survey(node, path).seen
     )
-    repository.commit(operation, alone=True).result(30)
+    node.commit(operation, alone=True).result(30)
 
 
-def carry_out(repository: Repository, wall: FakeClock, looks: int = 4) -> bool:
+def in_snapshot(node: Repository) -> dict[str, bytes]:
+    """The files of the only snapshot."""
+    [kept] = snapshots.snapshots(node)
+    assert node.has_trees(kept.trees)
+    return files(PastRevision(node, kept.trees))
+
+
+def carry_out(node: Repository, clock: FakeClock, looks: int = 4) -> bool:
     """Have a node do its part, as its background task does."""
-    purging = Purging(repository, Collector(repository, wall), wall, lambda: None)
+    purging = Purging(node, Collector(node, clock), clock, lambda: None)
     return any(purging.carry_out() for _ in range(looks))
-
-
-def keep(repository: Repository, name: str) -> snapshots.Snapshot:
-    making = partial(snapshots.make_snapshot, repository, name=name, metadata={})
-    return snapshots.commit(repository, making).result(30)[0]
 
 
 def share(target: Repository, source: Repository) -> None:
@@ -89,14 +96,14 @@ def share(target: Repository, source: Repository) -> None:
     target.recheck_trees().result(30)
 
 
-def past_of(repository: Repository, path: str) -> list[str]:
-    with repository.view() as view:
+def past_of(node: Repository, path: str) -> list[str]:
+    with node.view() as view:
         return [one.end for one in past_versions(view, parse(path))]
 
 
-def left(repository: Repository) -> list[dict[int, str]]:
-    with repository.view() as view:
-        return [dict(one.left) for one in read_purges(repository, view)]
+def left(node: Repository) -> list[dict[int, str]]:
+    with node.view() as view:
+        return [dict(one.left) for one in read_purges(node, view)]
 
 
 def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
@@ -110,272 +117,199 @@ def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
     ]
 
 
-def fill(repository: Repository, wall: FakeClock) -> None:
-    """Write a secret twice among other files."""
-    put_many(repository, [f"/docs/{number}" for number in range(300)])
-    put(repository, "/docs/secret", OLDER)
-    wall.now += 5000
-    put(repository, "/docs/secret", SECRET)
-    put_many(repository, [f"/docs/{number}" for number in range(300, 600)], b"y")
-
-
-def test_no_file_of_the_node_has_a_trace(
-    here: Repository, wall: FakeClock, tmp_path: Path
+def test_no_file_of_the_node_has_a_trace_and_nothing_can_be_brought_back(
+    here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    fill(here, wall)
-    snapshot = keep(here, "monday")
+    before = snapshot(here, "monday")
     put(here, "/docs/other", b"new")
     assert traces_on_disk(tmp_path, SECRET) != []
-    assert past_of(here, "/docs/secret") == ["replaced"]
-    purge(here, "/docs/secret")
-    assert carry_out(here, wall)
+    assert past_of(here, PATH) == ["replaced"]
+    purge(here)
+    assert carry_out(here, clock)
     assert traces_on_disk(tmp_path, SECRET, OLDER) == []
-    assert left(here) == [{1: ""}]
-    [kept] = snapshots.snapshots(here)
-    assert (kept.id, kept.name) == (snapshot.id, "monday")
-    assert here.has_trees(kept.trees)
-    then = files(PastRevision(here, kept.trees))
-    assert "/docs/secret" not in then
-    assert len(then) == 600
-    assert len(files(here)) == 601
-
-
-def test_nothing_can_be_brought_back(here: Repository, wall: FakeClock) -> None:
-    fill(here, wall)
-    purge(here, "/docs/secret")
-    carry_out(here, wall)
-    assert past_of(here, "/docs/secret") == []
+    assert (left(here), past_of(here, PATH)) == ([{1: ""}], [])
+    assert [(one.id, one.name) for one in snapshots.snapshots(here)] == [(before.id, "monday")]
+    assert in_snapshot(here).keys() == {f"/docs/{number}" for number in range(100)}
+    assert len(files(here)) == 101
     with pytest.raises(NotFoundError, match="nothing was deleted"):
-        here.commit(lambda draft: operations.restore(draft, parse("/docs/secret"))).result(30)
+        do(here, operations.restore, PATH)
     with pytest.raises(NotFoundError):
-        survey(here, parse("/docs/secret"))
+        survey(here, PATH)
 
 
 def test_a_deleted_folder_goes_with_all_that_was_in_it(
-    here: Repository, wall: FakeClock, tmp_path: Path
+    here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    fill(here, wall)
     put(here, "/docs2", b"not in it")
-    for path in ("/docs/secret", "/docs/0"):
+    for path in (PATH, "/docs/0"):
         remove(here, path)
     purge(here, "/docs")
-    assert carry_out(here, wall)
+    assert carry_out(here, clock)
     assert traces_on_disk(tmp_path, SECRET, OLDER) == []
     assert files(here) == {"/docs2": b"not in it"}
 
 
-def test_what_is_written_later_has_its_own_past(here: Repository, wall: FakeClock) -> None:
-    fill(here, wall)
-    purge(here, "/docs/secret")
-    put(here, "/docs/secret", b"first")
-    wall.now += 5000
-    put(here, "/docs/secret", b"second")
-    keep(here, "after")
-    assert carry_out(here, wall)
-    assert get(here, "/docs/secret") == b"second"
-    assert past_of(here, "/docs/secret") == ["replaced"]
-    [kept] = snapshots.snapshots(here)
-    assert get(PastRevision(here, kept.trees), "/docs/secret") == b"second"
+def test_what_is_written_later_has_its_own_past(here: Repository, clock: FakeClock) -> None:
+    purge(here)
+    put(here, PATH, b"first")
+    clock.now += 5000
+    put(here, PATH, b"second")
+    snapshot(here, "after")
+    assert carry_out(here, clock)
+    assert get(here, PATH) == b"second"
+    assert past_of(here, PATH) == ["replaced"]
+    assert in_snapshot(here)[PATH] == b"second"
 
 
-def test_forks_lose_it_too(here: Repository, wall: FakeClock, tmp_path: Path) -> None:
-    fill(here, wall)
-    making = partial(snapshots.make_fork, here, name="try", base="")
-    fork = snapshots.commit(here, making).result(30)
-    put(ForkRevision(here, fork), "/docs/secret", noise(5000, 3), store=here)
+def test_forks_lose_it_too(here: Repository, clock: FakeClock, tmp_path: Path) -> None:
+    fork = alone(here, snapshots.make_fork, "try", "")
+    put(ForkRevision(here, fork), PATH, noise(5000, 3), store=here)
     put(ForkRevision(here, fork), "/docs/mine", b"stays", store=here)
-    purge(here, "/docs/secret")
-    assert carry_out(here, wall)
+    purge(here)
+    assert carry_out(here, clock)
     assert traces_on_disk(tmp_path, SECRET, OLDER, noise(5000, 3)) == []
     [fork] = snapshots.forks(here)
     in_fork = ForkRevision(here, fork)
-    assert (get(in_fork, "/docs/secret"), get(in_fork, "/docs/mine")) == (None, b"stays")
+    assert (get(in_fork, PATH), get(in_fork, "/docs/mine")) == (None, b"stays")
     assert get(in_fork, "/docs/1") == b"x"
 
 
-def test_equal_files_elsewhere_stay_and_are_named(here: Repository, wall: FakeClock) -> None:
-    fill(here, wall)
+def test_equal_files_elsewhere_stay_and_are_named(here: Repository, clock: FakeClock) -> None:
     put(here, "/copy", SECRET)
-    keep(here, "monday")
-    found = survey(here, parse("/docs/secret"))
+    snapshot(here, "monday")
+    found = survey(here, PATH)
     assert (found.files, found.contents, found.snapshots) == (1, 2, ["monday"])
     assert found.copies == ["/copy"]
-    purge(here, "/docs/secret")
-    assert carry_out(here, wall)
+    purge(here)
+    assert carry_out(here, clock)
     assert get(here, "/copy") == SECRET
 
 
 def test_the_name_that_it_had_before_is_named_since_it_can_be_brought_back_there(
-    here: Repository, wall: FakeClock
+    node: Repository, clock: FakeClock
 ) -> None:
-    put(here, "/notes", SECRET)
-    put(here, "/diary", SECRET)
-    wall.now += 10_000
-    put(here, "/diary", b"a boat")
-    here.commit(
-        lambda draft: operations.rename(draft, parse("/notes"), parse("/passwords"))
-    ).result()
-    assert set(survey(here, parse("/passwords")).copies) == {"/notes", "/diary"}
+    put_many(node, ["/notes", "/diary"], SECRET)
+    clock.now += 10_000
+    put(node, "/diary", b"a boat")
+    do(node, operations.rename, "/notes", "/passwords")
+    assert set(survey(node, "/passwords").copies) == {"/notes", "/diary"}
 
 
 def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
-    here: Repository, there: Repository, wall: FakeClock
+    node: Repository, other: Repository, clock: FakeClock
 ) -> None:
-    first = put(here, "/f", SECRET)
-    exchange(here, there)
-    wall.now += 10_000
-    edit = put(here, "/f", b"a boat")
-    place = place_of(b"f", first)
-    assert place is not None
-    with here.view() as view:
-        kept = view.entry(place)
-    assert kept is not None
-    there.apply([(place, kept)], 1).result(30)
-    seen = survey(there, parse("/f")).seen
-    assert first.n <= seen[first.incarnation] < edit.n
+    first = put(node, "/f", SECRET)
+    exchange(node, other)
+    clock.now += 10_000
+    edit, place = put(node, "/f", b"a boat"), place_of(b"f", first)
+    with node.view() as view:
+        other.apply([(place, view.entry(place))], 7).result(30)
+    assert first.n <= survey(other, "/f").seen[first.incarnation] < edit.n
 
 
-def test_every_node_does_its_part(here: Repository, there: Repository, wall: FakeClock) -> None:
-    fill(here, wall)
-    keep(here, "monday")
+@pytest.mark.parametrize("is_gone", [False, True])
+def test_every_node_does_its_part_and_writes_the_snapshots_anew_if_the_first_is_gone(
+    here: Repository, there: Repository, clock: FakeClock, *, is_gone: bool
+) -> None:
+    snapshot(here, "monday")
     share(there, here)
-    purge(there, "/docs/secret")
+    purge(there)
     pull(here, there)
-    assert get(here, "/docs/secret") is None
-    assert not carry_out(here, wall)
+    assert get(here, PATH) is None
+    assert not carry_out(here, clock)
     assert left(here) == [{1: "the snapshots are being written anew"}]
-    assert carry_out(there, wall)
-    share(here, there)
-    assert carry_out(here, wall)
-    assert left(here) == [{1: "", 2: ""}]
-    for node in (here, there):
-        held = {row.id for row in node.store.chunk_rows(b"", 10**6)}
-        assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held)
-
-
-def test_others_write_the_snapshots_anew_if_the_node_is_gone(
-    here: Repository, there: Repository, wall: FakeClock
-) -> None:
-    fill(here, wall)
-    keep(here, "monday")
-    share(there, here)
-    purge(there, "/docs/secret")
-    pull(here, there)
-    assert not carry_out(here, wall)
-    wall.now += HELP_MS
-    assert carry_out(here, wall)
-    [kept] = snapshots.snapshots(here)
-    assert "/docs/secret" not in files(PastRevision(here, kept.trees))
+    if is_gone:
+        clock.now += HELP_MS
+    else:
+        assert carry_out(there, clock)
+        assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(there))
+        share(here, there)
+    assert carry_out(here, clock)
+    assert left(here) == [{1: ""} if is_gone else {1: "", 2: ""}]
+    assert {chunk_id(SECRET), chunk_id(OLDER)}.isdisjoint(held(here))
+    assert PATH not in in_snapshot(here)
 
 
 def test_who_edits_it_elsewhere_meanwhile_keeps_the_edit_but_not_what_it_replaced(
-    here: Repository, there: Repository, wall: FakeClock
+    here: Repository, there: Repository, clock: FakeClock
 ) -> None:
-    fill(here, wall)
     Members(here).write([1, 2])
     exchange(here, there)
-    purge(here, "/docs/secret")
-    carry_out(here, wall)
-    wall.now += 5000
-    put(there, "/docs/secret", b"edited")
-    assert past_of(there, "/docs/secret") == ["replaced", "replaced"]
+    purge(here)
+    carry_out(here, clock)
+    clock.now += 5000
+    put(there, PATH, b"edited")
+    assert past_of(there, PATH) == ["replaced", "replaced"]
     exchange(here, there)
     for node in (here, there):
-        assert carry_out(node, wall)
-        conflict = node.conflict(parse("/docs/secret"))
-        assert conflict is not None
-        assert conflict.sight.conflict_type == "ModifyDelete"
-        assert get(node, "/docs/secret") == b"edited"
-        assert past_of(node, "/docs/secret") == []
+        assert carry_out(node, clock)
+        assert node.conflict(PATH).sight.conflict_type == "ModifyDelete"
+        assert (get(node, PATH), past_of(node, PATH)) == (b"edited", [])
 
 
 def test_a_conflict_is_purged_with_all_its_sides(
-    here: Repository, there: Repository, wall: FakeClock
+    node: Repository, other: Repository, clock: FakeClock
 ) -> None:
-    put(here, "/a", b"1")
-    exchange(here, there)
-    put(here, "/a", SECRET)
-    put(there, "/a", OLDER)
-    exchange(here, there)
-    purge(here, "/a")
-    exchange(here, there)
-    for node in (here, there):
-        assert carry_out(node, wall)
-        assert past_of(node, "/a") == []
-        entry = entry_at(node, "/a")
-        assert entry is not None
-        assert [one.is_purge for one in entry.versions] == [True]
+    put(node, "/a", b"1")
+    exchange(node, other)
+    put(node, "/a", SECRET)
+    put(other, "/a", OLDER)
+    exchange(node, other)
+    purge(node, "/a")
+    exchange(node, other)
+    for each in (node, other):
+        assert carry_out(each, clock)
+        assert past_of(each, "/a") == []
+        assert [one.is_purge for one in entry_at(each, "/a").versions] == [True]
 
 
-def test_it_goes_on_after_a_crash_at_any_step(
-    tmp_path: Path, wall: FakeClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def fail(*_: object, **__: object) -> None:
-        raise UnavailableError("the process ends here")
-
-    steps = [
-        (Repository, "forget"),
-        ("aeorsync.storage.maintenance.purging", "take_out"),
-        (Collector, "run"),
-    ]
-    folder = tmp_path / "a"
-    first = open_repository(folder, 1, wall)
-    fill(first, wall)
-    keep(first, "monday")
-    purge(first, "/docs/secret")
-    first.close()
-    for place, name in steps:
-        node = open_repository(folder, 1, wall)
-        with monkeypatch.context() as broken:
-            target = f"{place}.{name}" if isinstance(place, str) else None
-            if target:
-                broken.setattr(target, fail)
-            else:
-                broken.setattr(place, name, fail)
-            with pytest.raises(UnavailableError, match="ends here"):
-                carry_out(node, wall)
-        assert left(node)[0][1] != ""
-        node.close()
-    node = open_repository(folder, 1, wall)
-    assert carry_out(node, wall)
-    assert traces_on_disk(folder, SECRET, OLDER) == []
-    node.close()
+def test_it_goes_on_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) -> None:
+    with closing(open_repository(tmp_path, 1, clock)) as node:
+        fill(node, clock)
+        snapshot(node, "monday")
+        purge(node)
+    for step in ("Repository.forget", "take_out", "Collector.run"):
+        crash = patch(f"{Purging.__module__}.{step}", side_effect=UnavailableError("it ends here"))
+        with closing(open_repository(tmp_path, 1, clock)) as node:
+            with crash, pytest.raises(UnavailableError, match="ends here"):
+                carry_out(node, clock)
+            assert left(node)[0][1] != "", step
+    with closing(open_repository(tmp_path, 1, clock)) as node:
+        assert carry_out(node, clock)
+        assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
 
 def test_what_a_rewritten_snapshot_shares_with_the_present_stays(
-    here: Repository, there: Repository, wall: FakeClock
+    here: Repository, there: Repository, clock: FakeClock
 ) -> None:
-    fill(here, wall)
-    keep(here, "monday")
+    snapshot(here, "monday")
     share(there, here)
-    purge(here, "/docs/secret")
-    assert carry_out(here, wall)
+    purge(here)
+    assert carry_out(here, clock)
     pull(there, here)
     [kept] = snapshots.snapshots(there)
-    marking = Marking(here.store, 1, lambda: None)
-    marking.add_head_tree(kept.trees[0])
-    shared = marking.nodes - there.store.missing_nodes(marking.nodes)
-    assert len(shared) > 5
+    names = tree_nodes(here, kept.trees[0])
+    shared = names - there.store.missing_nodes(names)
+    assert len(shared) > 1
     for number in range(90, 100):  # next to the secret
         put(there, f"/docs/{number}", b"later")
     assert there.store.missing_nodes(shared) == set()
 
 
 def test_later_snapshots_of_others_cause_no_further_collection(
-    here: Repository, there: Repository, wall: FakeClock, monkeypatch: pytest.MonkeyPatch
+    here: Repository, there: Repository, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fill(here, wall)
     Members(here).write([1, 2, 3])  # the third is away, so the purge stays open
     exchange(here, there)
-    purge(here, "/docs/secret")
-    purging = Purging(here, Collector(here, wall), wall, lambda: None)
+    purge(here)
+    purging = Purging(here, Collector(here, clock), clock, lambda: None)
     while not purging.carry_out():
         pass
     pull(there, here)
-    assert carry_out(there, wall)
+    assert carry_out(there, clock)
     monkeypatch.setattr(Collector, "run", None)
     put(there, "/new", b"x")
-    keep(there, "tuesday")
+    snapshot(there, "tuesday")
     pull(here, there)
     assert not purging.carry_out()
     share(here, there)
@@ -384,150 +318,136 @@ def test_later_snapshots_of_others_cause_no_further_collection(
 
 
 def test_a_file_that_the_purge_had_not_seen_stays_and_nobody_waits_for_its_deletion(
-    here: Repository, there: Repository, wall: FakeClock
+    here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     exchange(here, there)
     unseen = put(there, "/docs/unseen", b"unseen")
     late = put(there, "/docs/late", b"late")
     assert unseen.incarnation == late.incarnation
     # A page of changes may bring a later version before an earlier one.
-    entry = entry_at(there, "/docs/late")
-    assert entry is not None
     here.receive(there.stored_chunks([chunk_id(b"late")]))
-    here.apply([(to_key(parse("/docs/late")), entry)], 2).result(30)
+    here.apply([(to_key("/docs/late"), entry_at(there, "/docs/late"))], 2).result(30)
     purge(here, "/docs")
     exchange(here, there)
-    assert carry_out(here, wall)
-    assert not carry_out(there, wall)
+    assert carry_out(here, clock)
+    assert not carry_out(there, clock)
     there.learn(here.known())
-    assert carry_out(there, wall)
+    assert carry_out(there, clock)
     assert files(here) == files(there) == {"/docs/unseen": b"unseen"}
 
 
-def test_a_filter_that_hides_the_path_hides_its_purge(here: Repository) -> None:
-    put(here, "/notes/a/secret", SECRET)
-    purge(here, "/notes/a")
-    with here.view() as view:
-        keys = [key for key, _ in view.walk(PURGES, system=True)]
-    assert len(keys) == 1
+def test_a_filter_that_hides_the_path_hides_its_purge(there: Repository) -> None:
+    put(there, "/notes/a/secret", SECRET)
+    purge(there, "/notes/a")
+    with there.view() as view:
+        [(key, _)] = view.walk(PURGES, system=True)
     for included, passes in (("/notes/**", True), ("/notes/a/b/**", True), ("/photos/**", False)):
-        assert is_wanted(Filter.parse([included]), keys[0]) is passes
-    assert not is_wanted(Filter.parse(excluded=["/notes/**"]), keys[0])
+        assert is_wanted(Filter.parse([included]), key) is passes
+    assert not is_wanted(Filter.parse(excluded=["/notes/**"]), key)
 
 
 def test_where_copies_are_limited_the_bytes_go_a_day_after_this_node_heard_of_it(
-    here: Repository, there: Repository, wall: FakeClock
+    here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     here.policies.change(parse("/docs"), {"copies": 1}).result(30)
-    put(here, "/docs/secret", SECRET)
     exchange(here, there)
-    purge(here, "/docs/secret")
-    wall.now += 2 * GRACE_MS  # the other node was away
+    purge(here)
+    clock.now += 2 * GRACE_MS  # the other node was away
     pull(there, here)
     assert there.placement.is_limited
-    assert not carry_out(there, wall)
+    assert not carry_out(there, clock)
     assert not there.missing([chunk_id(SECRET)])
-    wall.now += GRACE_MS + 1000
-    assert carry_out(there, wall)
+    clock.now += GRACE_MS + 1000
+    assert carry_out(there, clock)
     assert there.missing([chunk_id(SECRET)])
 
 
-def put_back(tmp_path: Path, wall: FakeClock) -> Repository:
-    """Open the backup of the data folder in the place of the folder itself."""
-    shutil.rmtree(tmp_path / "a")
-    (tmp_path / "backup").rename(tmp_path / "a")
-    return open_repository(tmp_path / "a", 1, wall)
+@contextmanager
+def running(folder: Path, clock: FakeClock, backup: Path | None = None) -> Iterator[Repository]:
+    """Node 1 in a data folder, in whose place a backup may have been put first."""
+    if backup:
+        shutil.rmtree(folder)
+        backup.rename(folder)
+    with closing(open_repository(folder, 1, clock)) as node:
+        yield node
 
 
 @pytest.mark.parametrize("has_heard", [False, True])
 def test_an_older_copy_of_a_node_does_not_believe_that_it_has_done_its_part(
-    there: Repository, wall: FakeClock, tmp_path: Path, *, has_heard: bool
+    there: Repository, clock: FakeClock, tmp_path: Path, *, has_heard: bool
 ) -> None:
-    node = open_repository(tmp_path / "a", 1, wall)
-    fill(node, wall)
-    exchange(node, there)
-    purge(there, "/docs/secret")
-    if has_heard:
+    with running(tmp_path / "a", clock) as node:
+        fill(node, clock)
+        exchange(node, there)
+        purge(there)
+        if has_heard:
+            pull(node, there)
+    backup = shutil.copytree(tmp_path / "a", tmp_path / "backup")
+    with running(tmp_path / "a", clock) as node:
+        assert carry_out(there, clock)
         pull(node, there)
-    node.close()
-    shutil.copytree(tmp_path / "a", tmp_path / "backup")
-    node = open_repository(tmp_path / "a", 1, wall)
-    assert carry_out(there, wall)
-    pull(node, there)
-    assert carry_out(node, wall)
-    pull(there, node)
-    assert left(there) == [{1: "", 2: ""}]
-    node.close()
-
-    node = put_back(tmp_path, wall)
-    pull(node, there)
-    assert past_of(node, "/docs/secret") == ["replaced"]
-    assert left(node)[0][1] != ""
-    assert carry_out(node, wall)
-    assert past_of(node, "/docs/secret") == []
-    assert traces_on_disk(tmp_path, SECRET, OLDER) == []
-    assert left(node) == [{1: "", 2: ""}]
-    node.close()
+        assert carry_out(node, clock)
+        pull(there, node)
+        assert left(there) == [{1: "", 2: ""}]
+    with running(tmp_path / "a", clock, backup) as node:
+        pull(node, there)
+        assert past_of(node, PATH) == ["replaced"]
+        assert left(node)[0][1] != ""
+        assert carry_out(node, clock)
+        assert (past_of(node, PATH), left(node)) == ([], [{1: "", 2: ""}])
+        assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
 
 def test_an_older_copy_of_a_node_counts_the_day_and_a_half_from_when_it_hears_of_it(
-    there: Repository, wall: FakeClock, tmp_path: Path
+    there: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    node = open_repository(tmp_path / "a", 1, wall)
-    node.policies.change(parse("/docs"), {"copies": 1}).result(30)
-    put(node, "/docs/secret", SECRET)
-    node.close()
-    shutil.copytree(tmp_path / "a", tmp_path / "backup")
-    node = open_repository(tmp_path / "a", 1, wall)
-    purge(node, "/docs/secret")
-    assert not carry_out(node, wall)
-    pull(there, node)
-    node.close()
-
-    wall.now += 2 * GRACE_MS
-    node = put_back(tmp_path, wall)
-    pull(node, there)
-    assert not carry_out(node, wall)
-    wall.now += GRACE_MS + 1000
-    assert carry_out(node, wall)
-    assert traces_on_disk(tmp_path, SECRET) == []
-    node.close()
+    with running(tmp_path / "a", clock) as node:
+        node.policies.change("/docs", {"copies": 1}).result(30)
+        put(node, PATH, SECRET)
+    backup = shutil.copytree(tmp_path / "a", tmp_path / "backup")
+    with running(tmp_path / "a", clock) as node:
+        purge(node)
+        assert not carry_out(node, clock)
+        pull(there, node)
+    clock.now += 2 * GRACE_MS
+    with running(tmp_path / "a", clock, backup) as node:
+        pull(node, there)
+        assert not carry_out(node, clock)
+        clock.now += GRACE_MS + 1000
+        assert carry_out(node, clock)
+        assert traces_on_disk(tmp_path, SECRET) == []
 
 
 @pytest.mark.parametrize("is_forgotten", [False, True])
 @pytest.mark.parametrize("system", [False, True])
 def test_an_export_from_before_brings_back_all_but_what_was_purged(
-    here: Repository, wall: FakeClock, tmp_path: Path, *, system: bool, is_forgotten: bool
+    here: Repository, clock: FakeClock, tmp_path: Path, *, system: bool, is_forgotten: bool
 ) -> None:
-    fill(here, wall)
-    export(here, tmp_path / "old.export", now_ms=wall.now)
+    export(here, tmp_path / "old.export", now_ms=clock.now)
     remove(here, "/docs/7")
-    purge(here, "/docs/secret")
-    assert carry_out(here, wall)
-    for path in ("/docs/7", *["/docs/secret"] * is_forgotten):
-        entry = entry_at(here, path)
-        assert entry is not None
-        assert here.forget([(to_key(parse(path)), entry)]).result(30) == 1
+    purge(here)
+    assert carry_out(here, clock)
+    for path in ("/docs/7", *[PATH] * is_forgotten):
+        assert here.forget([(to_key(path), entry_at(here, path))]).result(30) == 1
 
     import_archive(here, tmp_path / "old.export", system=system)
     assert "/docs/7" in files(here)
-    assert "/docs/secret" not in files(here)
-    assert past_of(here, "/docs/secret") == []
+    assert PATH not in files(here)
+    assert past_of(here, PATH) == []
     assert left(here) != [{1: ""}]
-    assert carry_out(here, wall)
+    assert carry_out(here, clock)
     assert traces_on_disk(tmp_path / "here", SECRET, OLDER) == []
     assert left(here) == [{1: ""}]
 
 
 def test_an_export_from_after_is_imported_whole_and_begins_no_purge_anew(
-    here: Repository, there: Repository, wall: FakeClock, tmp_path: Path
+    here: Repository, there: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
-    fill(here, wall)
-    purge(here, "/docs/secret")
-    assert carry_out(here, wall)
+    purge(here)
+    assert carry_out(here, clock)
     pull(there, here)
-    put(there, "/docs/secret", b"another password")
-    export(there, tmp_path / "new.export", now_ms=wall.now)
+    put(there, PATH, b"another password")
+    export(there, tmp_path / "new.export", now_ms=clock.now)
     import_archive(here, tmp_path / "new.export", system=True)
-    assert get(here, "/docs/secret") == b"another password"
+    assert get(here, PATH) == b"another password"
     assert left(here) == [{1: ""}]

@@ -10,9 +10,9 @@ from aeorsync.core.thinning import HOUR_MS
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import commit, make_snapshot
+from tests.storage.shortcuts import held, snapshot
 from tests.support.clock import FakeClock
-from tests.support.repositories import get, memory_repository, put
+from tests.support.repositories import get, put
 from tests.support.small_disk import SmallRoom
 
 SIZE = 10_000
@@ -28,29 +28,6 @@ class Disk(SmallRoom):
         return self.size
 
 
-@pytest.fixture
-def clock() -> FakeClock:
-    return FakeClock()
-
-
-@pytest.fixture
-def node(clock: FakeClock) -> Repository:
-    """A file that was saved every two hours, the last time long ago."""
-    node = memory_repository(1, clock)
-    for text in TEXTS:
-        put(node, "/f", text)
-        clock.now += 2 * HOUR_MS
-    clock.now += GRACE_MS
-    return node
-
-
-def left(node: Repository) -> list[bytes]:
-    """The texts whose bytes are still here."""
-    names = {chunk_id(text): text for text in TEXTS}
-    gone = node.missing(names)
-    return [text for name, text in names.items() if name not in gone]
-
-
 @pytest.mark.parametrize(
     ("disk", "stays"),
     [
@@ -64,12 +41,16 @@ def left(node: Repository) -> list[bytes]:
 def test_the_oldest_bytes_go_and_the_list_stays(
     node: Repository, clock: FakeClock, disk: Disk, stays: list[bytes], *, has_snapshot: bool
 ) -> None:
+    for body in TEXTS:
+        put(node, "/f", body)
+        clock.now += 2 * HOUR_MS
+    clock.now += GRACE_MS
     if has_snapshot:
-        commit(node, lambda draft: make_snapshot(node, draft, "monday", {})).result()
+        snapshot(node, "monday")
         clock.now += GRACE_MS
     node.store.room = disk  # type: ignore[misc]
     Collector(node, clock).run()
-    assert left(node) == stays
+    assert [body for body in TEXTS if chunk_id(body) in held(node)] == stays
     assert get(node, "/f") == TEXTS[-1]
     with node.view() as view:
         assert len(list(past_versions(view, parse("/f")))) == len(TEXTS) - 1

@@ -1,34 +1,23 @@
 """Who belongs to the cluster is known whatever happens to the bytes of the records."""
 
-from collections.abc import Iterator
-
 import pytest
 
 from aeorsync.core.paths import join
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import memory_repository
+from tests.storage.shortcuts import held, put_record
 
 
-@pytest.fixture
-def repository() -> Iterator[Repository]:
-    made = memory_repository()
-    yield made
-    made.close()
+def standing(node: Repository) -> dict[int, bool]:
+    return {number: member.is_removed for number, member in Members(node).all().items()}
 
 
-def standing(repository: Repository) -> dict[int, bool]:
-    return {node: member.is_removed for node, member in Members(repository).all().items()}
-
-
-def test_members_are_known_though_their_records_are_damaged(repository: Repository) -> None:
-    members = Members(repository)
+def test_members_are_known_though_their_records_are_damaged(node: Repository) -> None:
+    members = Members(node)
     members.write([5, 6])
     members.remove(6)
-    repository.store.quarantine([row.id for row in repository.store.chunk_rows(b"", 100)])
-    assert standing(repository) == {5: False, 6: True}
+    node.store.quarantine(held(node))
+    assert standing(node) == {5: False, 6: True}
 
 
 @pytest.mark.parametrize(
@@ -41,36 +30,25 @@ def test_members_are_known_though_their_records_are_damaged(repository: Reposito
     ],
 )
 def test_a_record_in_other_words_is_read(
-    repository: Repository, data: bytes, *, is_removed: bool
+    node: Repository, data: bytes, *, is_removed: bool
 ) -> None:
-    content = repository.store_small(data)
-    path = join(MEMBERS, "5.json")
-    file = FileState(content, "application/json")
-    repository.commit(lambda draft: put_file(draft, path, file)).result(30)
-    assert standing(repository) == {5: is_removed}
+    put_record(node, join(MEMBERS, "5.json"), data)
+    assert standing(node) == {5: is_removed}
 
 
 @pytest.mark.parametrize("odd", ["x.json", "5", "05.json", "-5.json", "\u0665.json", "9" * 40])
-def test_what_is_not_called_like_a_record_is_none(repository: Repository, odd: str) -> None:
-    content = repository.store_small(b"{}")
-    file = FileState(content, "application/json")
-    repository.commit(lambda draft: put_file(draft, join(MEMBERS, odd), file)).result(30)
-    Members(repository).write([6])
-    assert standing(repository) == {6: False}
+def test_what_is_not_called_like_a_record_is_none(node: Repository, odd: str) -> None:
+    put_record(node, join(MEMBERS, odd), b"{}")
+    Members(node).write([6])
+    assert standing(node) == {6: False}
 
 
-@pytest.mark.parametrize("data", [b"\x91" * 5000, b"\x94\x05\x01\x90" + b"\x91" * 5000])
+@pytest.mark.parametrize("begin", [b"", b"\x94\x05\x01\x90"])
 def test_an_acknowledgement_that_is_nested_too_deeply_is_none(
-    repository: Repository, data: bytes
+    node: Repository, begin: bytes
 ) -> None:
-    content = repository.store_small(data)
-    file = FileState(content, "application/msgpack")
-
-    def operation(draft: Draft) -> None:
-        for path in (join(ACKS, "5"), join(MEMBERS, "5.json")):
-            put_file(draft, path, file)
-
-    repository.commit(operation).result(30)
-    with repository.view() as view:
-        assert Members(repository).acks(view) == {}
-    assert standing(repository) == {5: False}
+    for path in (join(ACKS, "5"), join(MEMBERS, "5.json")):
+        put_record(node, path, begin + b"\x91" * 5000)
+    with node.view() as view:
+        assert Members(node).acks(view) == {}
+    assert standing(node) == {5: False}

@@ -1,133 +1,267 @@
-"""A process works only with the folder of the bucket that its node has."""
+"""A process works only with the folder of the bucket that its node has.
 
-from collections.abc import Iterator
-from contextlib import closing
+A copy of the database that runs beside the real one takes nothing from it.
+"""
 
+from pathlib import Path
+from unittest.mock import patch
+
+import psycopg
 import pytest
 from obstore.store import MemoryStore as Bucket
 
-from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, StartupError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
-from aeorsync.storage.identities import database_id, first_head
-from aeorsync.storage.shared import opening
+from aeorsync.storage.identities import database_id
+from aeorsync.storage.maintenance.collector import Collector
+from aeorsync.storage.shared import claim, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
+from aeorsync.storage.shared.claim import Home
+from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import ARRIVING
-from tests.support.postgres import Server, serving
+from tests.storage.shared.places import LARGE, Place
+from tests.storage.stores import chunk, has_all, keep
 
-LARGE = bytes(range(256)) * 8192
-
-
-@pytest.fixture(scope="module")
-def postgres() -> Iterator[Server]:
-    with serving() as server:
-        yield server
+FRESH = chunk(LARGE.data[::-1])
 
 
 @pytest.fixture
-def conninfo(postgres: Server) -> Iterator[str]:
-    with postgres.schema() as conninfo:
-        yield conninfo
+def real(place: Place) -> SharedStore:
+    """A process of the real database, which has one large file in the bucket."""
+    keep(store := place.start(), LARGE)
+    return store
 
 
-def begin(conninfo: str, bucket: Bucket, *, node: int = 7, is_large: bool = False) -> None:
-    """Begin as one more process, maybe store something large, and end."""
-    with closing(SharedStore(conninfo, bucket, first_head(node), SystemClock())) as store:
-        store.begin_run()
-        if is_large:
-            store.put_chunks([StoredChunk(chunk_id(LARGE), 0, len(LARGE), LARGE)])
-            store.flush()
-
-
-def names(bucket: Bucket) -> list[str]:
-    return [found["path"] for page in bucket.list() for found in page]
-
-
-@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize("chunks", [[], [LARGE]], ids=["all in the database", "with a pack"])
 def test_a_process_with_another_folder_of_the_bucket_does_not_begin(
-    conninfo: str,
-    *,
-    is_large: bool,
+    place: Place, chunks: list[StoredChunk]
 ) -> None:
-    bucket, other = Bucket(), Bucket()
-    begin(conninfo, bucket, is_large=is_large)
+    keep(place.start(), *chunks)
     with pytest.raises(CorruptError, match="not the one that the node has"):
-        begin(conninfo, other)
-    assert names(other) == []
-    begin(conninfo, bucket)
+        place.start(bucket=(other := Bucket()))
+    assert other.list().collect() == []
+    place.start()
 
 
-def test_nothing_is_removed_from_a_bucket_that_refuses_and_its_reason_is_told(
-    conninfo: str, monkeypatch: pytest.MonkeyPatch
+def test_a_process_begins_without_the_bucket_but_removes_nothing_and_tells_why(
+    place: Place,
 ) -> None:
-    def refuse(*_: object) -> None:
-        raise UnavailableError("the clock of this machine is wrong")
-
-    with closing(SharedStore(conninfo, Bucket(), first_head(7), SystemClock())) as store:
-        store.begin_run()
-        monkeypatch.setattr(Calls, "list", refuse)
-        assert store.objection() == "the clock of this machine is wrong"
+    store = place.start()
+    with patch.object(Calls, "list", side_effect=UnavailableError("the clock is wrong")):
+        assert store.objection() == "the clock is wrong"
+        place.start()
 
 
-def test_two_nodes_never_share_a_folder(postgres: Server, conninfo: str) -> None:
-    bucket = Bucket()
-    begin(conninfo, bucket)
-    with postgres.schema() as other, pytest.raises(CorruptError, match="of another node"):
-        begin(other, bucket, node=8)
+def test_two_nodes_never_share_a_folder_and_a_database_that_waits_for_its_dump_stays_empty(
+    place: Place,
+) -> None:
+    place.start(place.schema())  # all that it has is in the database
+    with pytest.raises(CorruptError, match=r"of another node.*restore it here"):
+        place.open(node=8)
+    assert place.count("pg_tables WHERE schemaname = current_schema") == 0
 
 
-def test_a_folder_that_an_older_version_filled_is_known_by_its_packs(conninfo: str) -> None:
-    bucket = Bucket()
-    begin(conninfo, bucket, is_large=True)
-    bucket.delete("node/7")  # as a rule of the bucket may do, too
-    begin(conninfo, bucket)
-    assert "node/7" in names(bucket)
+def test_a_folder_without_a_name_in_it_is_known_by_its_packs(place: Place) -> None:
+    keep(place.open(), LARGE)  # as an older version filled it, or a rule of the bucket left it
+    assert "node/7" not in place.objects("node")
+    with pytest.raises(CorruptError, match="of another node"):
+        place.open(place.schema())
+    place.start()
+    place.bucket.delete("node/7")
+    place.start()
+    assert "node/7" in place.objects("node")
 
 
-def test_who_lost_all_objects_can_say_so(conninfo: str) -> None:
-    begin(conninfo, Bucket(), is_large=True)
-    emptied = Bucket()
+@pytest.mark.usefixtures("real")
+def test_who_lost_all_objects_can_say_so(place: Place) -> None:
     with pytest.raises(CorruptError, match="empty object node/7 there"):
-        begin(conninfo, emptied)
+        place.start(bucket=(emptied := Bucket()))
     emptied.put("node/7", b"")
-    begin(conninfo, emptied)
+    place.start(bucket=emptied)
 
 
-def test_a_node_that_has_not_all_arrived_claims_nothing(conninfo: str) -> None:
-    bucket = Bucket()
-    with closing(SharedStore(conninfo, bucket, first_head(7), SystemClock())) as store:
-        ARRIVING.write(store, "there")
+def test_a_node_that_has_not_all_arrived_claims_nothing(place: Place) -> None:
+    ARRIVING.write(place.open(), "there")
     with pytest.raises(CorruptError, match="not all data"):
-        begin(conninfo, bucket)
-    assert names(bucket) == []
+        place.start()
+    assert place.bucket.list().collect() == []
 
 
-def test_a_process_begins_without_the_bucket(
-    conninfo: str, monkeypatch: pytest.MonkeyPatch
+def test_no_data_is_moved_out_of_another_folder(place: Place) -> None:
+    database_id(store := place.open())
+    store.begin_run()
+    where = SharedPlace(place.conninfo, "http://127.0.0.1:1", "bucket")
+    with patch.object(opening, "connect", side_effect=[Bucket(), place.bucket]):
+        with pytest.raises(StartupError, match="not the one that the node has"):
+            opening.open_store(where, None)
+        opening.open_store(where, None).close()
+
+
+# Copies of the database
+
+
+def copy(place: Place) -> str:
+    """Copy the database as it is now."""
+    return place.enter_context(place.server.copied(place.conninfo))
+
+
+def twin(place: Place) -> str:
+    """Copy it so that nothing tells where it was, as the clone of a machine with its name."""
+    with psycopg.connect(made := copy(place), autocommit=True) as db:
+        db.execute("DELETE FROM notes WHERE name = 'home'")
+    return made
+
+
+def marks(place: Place) -> set[str]:
+    return {name for name in place.objects("node") if "-" in name}
+
+
+def remove_marks(place: Place, said: str) -> None:
+    """Remove the marks that a message names."""
+    place.bucket.delete(said.rpartition("bucket: ")[2].split(", "))
+
+
+def mark_again(*stores: SharedStore) -> None:
+    """Let an hour pass for processes that run."""
+    for store in stores:
+        store._claim.mark()
+
+
+def throw_away(store: SharedStore) -> None:
+    """Remove the large file as garbage, and let the days pass after which its pack goes."""
+    store.sweep((), [LARGE.id], 1 << 62)
+    for aging in ("made = now() - interval '2 hours'", "dead = now() - interval '8 days'"):
+        store._postgres.rows(f"UPDATE packs SET {aging} RETURNING 1")  # noqa: S608
+        store.compact(0.2, lambda: True)
+
+
+def test_many_processes_and_starts_of_one_node_are_no_copies_and_remove_their_garbage(
+    place: Place, real: SharedStore
 ) -> None:
-    bucket = Bucket()
-    begin(conninfo, bucket)
+    for _ in range(2):
+        stores = [real, place.start(), place.start()]
+        mark_again(*stores)
+        assert [store.objection() for store in stores] == [None] * 3
+        stores[1].close()
+    throw_away(real)
+    assert place.objects() == set()
 
-    def fail(*_: object) -> None:
-        raise UnavailableError("away")
 
-    monkeypatch.setattr(Calls, "list", fail)
-    begin(conninfo, bucket)
-
-
-def test_no_data_is_moved_out_of_another_folder(
-    conninfo: str, monkeypatch: pytest.MonkeyPatch
+def test_a_copy_that_was_left_behind_removes_nothing_says_why_and_disturbs_nobody(
+    place: Place, real: SharedStore
 ) -> None:
-    bucket = Bucket()
-    with closing(SharedStore(conninfo, bucket, first_head(7), SystemClock())) as store:
-        database_id(store)
-        store.begin_run()
-    place = SharedPlace(conninfo, "http://127.0.0.1:1", "bucket")
-    monkeypatch.setattr(opening, "connect", lambda _: Bucket())
-    with pytest.raises(StartupError, match="not the one that the node has"):
-        opening.open_store(place, None)
-    monkeypatch.setattr(opening, "connect", lambda _: bucket)
-    opening.open_store(place, None).close()
+    left = copy(place)
+    mark_again(real)
+    before, other = marks(place), place.process(left)
+    found = Collector(other, SystemClock()).run(deleted=True)
+    assert "another copy of this node's database" in found.held_back
+    assert other.store.missing([LARGE.id]) == set()
+    throw_away(other.store)
+    assert (marks(place), real.objection(), has_all(real, LARGE)) == (before, None, True)
+
+
+def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
+    place: Place, real: SharedStore
+) -> None:
+    real.close()
+    before, other = marks(place), place.start(copy(place))
+    assert "may be a copy" in other.objection()
+    throw_away(other)
+    mark_again(other)
+    assert marks(place) == before
+    back = place.start()
+    assert (back.objection(), has_all(back, LARGE)) == (None, True)
+
+
+@pytest.mark.usefixtures("real")
+def test_a_copy_goes_on_once_somebody_has_removed_the_marks_that_it_names(place: Place) -> None:
+    other = place.start(copied := copy(place))
+    remove_marks(place, other.objection())
+    assert other.objection() is None
+    mark_again(other)
+    other.close()
+    again = place.start(copied)
+    assert again.objection() is None
+    assert place.start().objection() is not None
+    assert again.objection() is None
+
+
+def test_a_database_that_moves_under_a_running_process_is_no_copy(
+    place: Place, real: SharedStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Postgres, "address", lambda _: ("db2.example", ""))
+    monkeypatch.setattr(claim, "_ASK", claim._ASK.replace("extract(epoch from", "'again' || (", 1))
+    assert "may be a copy" in place.start().objection()
+    assert real.objection() is None
+    mark_again(real)
+    assert place.start().objection() is None
+
+
+@pytest.mark.parametrize(
+    ("found", "is_it"),
+    [
+        (Home("server", "run", ("a",)), True),
+        (Home("server", "run", ("new",)), True),
+        (Home("server", "later", ("b",)), True),
+        (Home("server", "later", ("new",)), False),
+        (Home("other", "run", ("a",)), False),
+    ],
+)
+def test_a_home_is_known_by_its_address_or_by_its_run(found: Home, *, is_it: bool) -> None:
+    assert Home("server", "run", ("a", "b")).has(found) is is_it
+
+
+def test_twins_know_of_each_other_and_remove_nothing_until_a_person_ends_the_doubt(
+    place: Place, real: SharedStore
+) -> None:
+    assert real.held_back is None
+    other = place.start(twin(place))
+    for store in (real, other):
+        mark_again(store)
+        assert "another copy" in store.held_back  # without asking the bucket again
+    for store in (real, other):
+        assert "another copy" in store.objection()
+        throw_away(store)
+    assert place.objects()
+    other.close()
+    mark_again(real)
+    assert "another copy" in real.held_back
+    remove_marks(place, real.held_back)
+    assert real.objection() is None
+    mark_again(real)
+    assert real.held_back is None
+
+
+@pytest.mark.usefixtures("real")
+def test_who_was_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
+    mark_again(other := place.start(twin(place)))
+    stopped = place.start()
+    assert stopped.objection() is not None
+    throw_away(other)
+    assert has_all(stopped, LARGE)
+
+
+def test_what_another_database_sent_is_nobodys_garbage_and_the_manual_tells_whose_it_is(
+    place: Place, real: SharedStore
+) -> None:
+    left, ours = copy(place), place.objects()
+    mark_again(real)
+    keep(other := place.start(left), FRESH)
+    manual = (Path(__file__).parents[3] / "docs/shared-store.md").read_text()
+    query = next(line for line in manual.splitlines() if line.startswith("psql")).split('"')[3]
+    known = {f"packs/{name}" for (name,) in place.db.execute(query.encode())}
+    assert known == ours < place.objects()
+    throw_away(real)
+    assert has_all(other, FRESH)
+
+
+@pytest.mark.usefixtures("real")
+def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> None:
+    place.db.execute("DROP TABLE marks")
+    place.db.execute("UPDATE format SET version = 1")
+    place.bucket.delete(list(marks(place)))
+    store = place.start()
+    assert (len(marks(place)), store.objection(), has_all(store, LARGE)) == (1, None, True)

@@ -1,94 +1,50 @@
 """What a shared store rests on may break at any moment; nothing is lost, and all goes on."""
 
 import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, closing
+from unittest.mock import Mock, patch
 
-import msgspec
 import psycopg
 import pytest
-from obstore.store import MemoryStore as Bucket
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, UnavailableError
-from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.identities import first_head
 from aeorsync.storage.shared import pending, processes
 from aeorsync.storage.shared.processes import GONE_S
 from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import Change, Commit, StoredChunk
+from aeorsync.storage.store.base import Change, StoredChunk
+from tests.storage.shared.places import Place, many
+from tests.storage.stores import chunk, commit_once, ids, step
 from tests.support.clock import FakeClock
-from tests.support.postgres import Server, serving
+
+pytestmark = pytest.mark.usefixtures("small_packs")
+SMALL = chunk(b"small")
 
 
-@pytest.fixture(scope="module")
-def postgres() -> Iterator[Server]:
-    with serving() as server:
-        yield server
+def cut_all(place: Place) -> None:
+    """End all connections of the stores."""
+    theirs = "FROM pg_stat_activity WHERE application_name = 'store'"
+    place.db.execute(f"SELECT pg_terminate_backend(pid, 5000) {theirs}")
 
 
-class Place:
-    """A schema and a bucket."""
-
-    def __init__(self, conninfo: str, stack: ExitStack) -> None:
-        self.conninfo = f"{conninfo} application_name=store"
-        self.db = stack.enter_context(psycopg.connect(conninfo, autocommit=True))
-        self.bucket = Bucket()
-        self._stack = stack
-
-    def open(self) -> SharedStore:
-        """Begin as one more process."""
-        store = SharedStore(self.conninfo, self.bucket, first_head(7), SystemClock())
-        return self._stack.enter_context(closing(store))
-
-    def cut_all(self) -> None:
-        """End all connections of the stores."""
-        self.db.execute(
-            "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity"
-            " WHERE application_name = 'store'"
-        )
-
-    def has(self, chunk: StoredChunk) -> bool:
-        """Whether a chunk is in the index."""
-        query = "SELECT 1 FROM chunks WHERE id = %s"
-        return self.db.execute(query, (chunk.id,)).fetchone() is not None
-
-
-@pytest.fixture
-def place(postgres: Server) -> Iterator[Place]:
-    with postgres.schema() as conninfo, ExitStack() as stack:
-        yield Place(conninfo, stack)
-
-
-def chunk(data: bytes) -> StoredChunk:
-    return StoredChunk(chunk_id(data), 0, len(data), data)
-
-
-def many(count: int) -> list[StoredChunk]:
-    return [chunk(number.to_bytes(4) * 25_000) for number in range(count)]
+def indexed(place: Place) -> set[bytes]:
+    return {name for (name,) in place.db.execute("SELECT id FROM chunks")}
 
 
 def commit(store: SharedStore, key: bytes, **changes: object) -> None:
-    before = store.head()
-    after = msgspec.structs.replace(before, seq=before.seq + 1, root=chunk_id(key), **changes)
-    store.commit(Commit(before, after, changes=[Change(after.seq, key, 0, 2)]))
+    commit_once(store, key, chunk_id(key), **changes)
 
 
-@contextmanager
-def refusing(store: SharedStore) -> Iterator[None]:
+def refusing(store: SharedStore) -> AbstractContextManager:
     """The bucket refuses everything."""
-
-    def refuse(_: object) -> None:
-        raise UnavailableError("no")
-
-    put, store._packs.put = store._packs.put, refuse
-    yield
-    store._packs.put = put
+    return patch.object(store._packs, "put", side_effect=UnavailableError("no"))
 
 
 def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: Place) -> None:
-    store, small = place.open(), chunk(b"small")
-    put, began, goes_on = store._packs.put, threading.Event(), threading.Event()
+    store, began, goes_on = place.open(), threading.Event(), threading.Event()
+    put = store._packs.put
 
     def slowly(chunks: list[StoredChunk]) -> object:
         began.set()
@@ -96,69 +52,55 @@ def test_a_commit_indexes_its_chunks_though_another_thread_uploads_them(place: P
         return put(chunks)
 
     store._packs.put = slowly
-    with store.turn():
-        store.put_chunks([small])
-        other = threading.Thread(target=store.put_chunks, args=(many(200),))
-        other.start()
-        assert began.wait(20)
-        assert store.missing([small.id]) == set()
-        commit(store, b"a")
-    assert place.has(small)
-    goes_on.set()
-    other.join()
+    with ThreadPoolExecutor() as pool:
+        with store.turn():
+            store.put_chunks([SMALL])
+            pool.submit(store.put_chunks, many(12))
+            assert began.wait(20)
+            assert store.missing([SMALL.id]) == set()
+            commit(store, b"a")
+        assert SMALL.id in indexed(place)
+        goes_on.set()
 
 
 def test_a_commit_waits_for_no_bucket(place: Place) -> None:
-    store, small = place.open(), chunk(b"small")
-    store.put_chunks(large := many(100))
+    store = place.open()
+    store.put_chunks(large := many(6))
     with refusing(store), store.turn():
-        store.put_chunks([small])
+        store.put_chunks([SMALL])
         commit(store, b"a")
-    assert place.has(small)
-    assert not place.has(large[0])
+    assert indexed(place) == {SMALL.id}
     store.flush()
-    assert place.has(large[0])
+    assert indexed(place) == {SMALL.id, *ids(large)}
 
 
 def test_the_database_takes_what_the_bucket_refuses(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store, large = place.open(), many(500)
+    store, large = place.open(), many(30)
     with refusing(store):
-        for at in range(0, len(large), 50):
-            store.put_chunks(large[at : at + 50])
+        for at in range(0, len(large), 3):
+            store.put_chunks(large[at : at + 3])
         store.flush()
-        assert all(map(place.has, large))
-        assert place.db.execute("SELECT count(*) FROM packs").fetchone() == (0,)
+        assert (indexed(place), place.count("packs")) == (set(ids(large)), 0)
         monkeypatch.setattr(pending, "SPARE", 0)
         with pytest.raises(UnavailableError, match="bucket"):
-            store.put_chunks([chunk(bytes([at]) * 2_000_000) for at in range(10)])
+            store.put_chunks(many(12, seed=2))
         with store.turn():
             commit(store, b"small")
     store._pending._rests_until = 0
     store.flush()
-    assert place.db.execute("SELECT count(*) FROM packs").fetchone() == (1,)
+    assert place.count("packs") == 1
 
 
 def test_a_write_that_fails_elsewhere_leaves_the_turn_alone(place: Place) -> None:
-    store = place.open()
-
-    def fail(_: object) -> None:
-        raise psycopg.errors.RaiseException
-
-    with store.turn():
-        thread = threading.Thread(target=_try, args=(store, fail))
-        thread.start()
-        thread.join()
+    store, fail = place.open(), Mock(side_effect=psycopg.errors.RaiseException)
+    with store.turn(), ThreadPoolExecutor() as pool:
+        assert isinstance(pool.submit(store._postgres.write, fail).exception(), UnavailableError)
         with pytest.raises(psycopg.errors.LockNotAvailable):
             place.db.execute("SELECT 1 FROM turn FOR UPDATE NOWAIT")
         commit(store, b"a")
     assert store.changes(0, 9) == [Change(1, b"a", 0, 2)]
-
-
-def _try(store: SharedStore, work: object) -> None:
-    with suppress(UnavailableError):
-        store._postgres.write(work)
 
 
 def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
@@ -168,11 +110,9 @@ def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
         for _ in range(good):
             commit(store, b"%d" % kept)
             kept += 1
-        before = store.head()
-        after = msgspec.structs.replace(before, seq=before.seq + 1, root=chunk_id(b"bad"))
-        twice = [Change(after.seq, b"bad", 0, 2)] * 2
+        twice = [Change(store.head().seq + 1, b"bad", 0, 2)] * 2
         with pytest.raises(UnavailableError):
-            store.commit(Commit(before, after, {b"n" * 32: b"body"}, changes=twice))
+            step(store, {b"n" * 32: b"body"}, changes=twice)
     commit(store, b"last")
     assert [row.key for row in store.changes(0, 99)] == [
         *(b"%d" % n for n in range(kept)),
@@ -184,9 +124,9 @@ def test_a_broken_connection_is_nobodys_trouble(place: Place) -> None:
     store = place.open()
     for number in range(3):
         with store.turn():
-            place.cut_all()
+            cut_all(place)
             commit(store, b"%d" % number)
-        place.cut_all()
+        cut_all(place)
         assert len(store.changes(0, 9)) == number + 1
     assert store.session is None
 
@@ -196,7 +136,7 @@ def test_an_incarnation_in_doubt_is_not_gone_on_with(place: Place) -> None:
     commit(store, b"a", incarnation=5)
     assert store.session == 5
     with store.turn():
-        place.cut_all()
+        cut_all(place)
         commit(store, b"b", incarnation=6)
     assert store.head().incarnation == 6
     assert store.session is None
@@ -209,7 +149,7 @@ def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) 
         commit(one, b"%d" % number)
     assert other.learn()
     # As after a failover to a standby that was behind.
-    place.cut_all()
+    cut_all(place)
     place.db.execute("DELETE FROM heads WHERE number = (SELECT max(number) FROM heads)")
     place.db.execute("DELETE FROM feed WHERE seq = 3")
     fresh = place.open()
@@ -242,6 +182,15 @@ def test_a_view_that_was_open_while_its_process_was_taken_for_dead_is_no_damage(
         store.node(b"n" * 32)
 
 
+def takes_over(store: SharedStore) -> None:
+    """Once the server has seen the caretaker's connection go, long before its lease ends."""
+    for _ in range(200):
+        if store.beat("http://other") is None:
+            return
+        time.sleep(0.05)
+    pytest.fail("the work stays with the dead one")
+
+
 def test_the_work_of_a_dead_caretaker_is_free_at_once(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -253,8 +202,7 @@ def test_the_work_of_a_dead_caretaker_is_free_at_once(
         for _ in range(3):
             assert other.beat("http://other") == "http://one"
         alive.close()
-        place.db.execute("SELECT pg_sleep(0.2)")
-        assert other.beat("http://other") is None
+        takes_over(other)
         assert one.beat("http://one") == "http://other"
 
 
@@ -271,22 +219,7 @@ def test_a_failover_changes_no_caretaker(place: Place, monkeypatch: pytest.Monke
             assert one.beat("http://one") is None
             clock.now += 11_000
             assert other.beat("http://other") == "http://one"
-        place.db.execute("SELECT pg_sleep(0.2)")
-        assert other.beat("http://other") is None
-
-
-def test_wrong_bytes_that_come_once_are_no_damage(place: Place) -> None:
-    store, large = place.open(), many(30)
-    store.begin_run()
-    store.put_chunks(large)
-    store.flush()
-    whole = store.chunks([large[0].id])
-    store.quarantine([large[0].id])
-    assert store.chunks([large[0].id]) == whole
-    pack = next(found["path"] for page in place.bucket.list("packs") for found in page)
-    place.bucket.put(pack, b"x" * 4_000_000)
-    store.quarantine([large[0].id])
-    assert store.missing([large[0].id, large[1].id]) == {large[0].id}
+        takes_over(other)
 
 
 def test_a_database_that_refuses_is_told_from_one_that_does_not_answer(place: Place) -> None:

@@ -1,13 +1,11 @@
 """What the bucket lacks is lost only if the bucket itself says so, and may then come again."""
 
-import os
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
-from aeorsync.core.paths import parse
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
@@ -15,63 +13,63 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.opening import open_store
+from tests.storage.shared.places import Place
 from tests.support.buckets import S3Server
-from tests.support.postgres import Server, serving
+from tests.support.cycles import noise
+from tests.support.repositories import do, get
 
-FILM = os.urandom(20 << 20)
-
-
-@pytest.fixture(scope="module")
-def postgres() -> Iterator[Server]:
-    with serving() as server:
-        yield server
+pytestmark = pytest.mark.usefixtures("small_packs")
+FILM = noise(1_600_000)
 
 
-class World(ExitStack):
+class World:
     """A repository in a database and a bucket that may fail."""
 
-    def __init__(self, server: Server, folder: Path) -> None:
-        super().__init__()
-        self.conninfo = self.enter_context(server.schema())
-        self.bucket = self.enter_context(S3Server(folder / "bucket"))
+    def __init__(self, place: Place, folder: Path) -> None:
+        self.place, self.bucket = place, place.enter_context(S3Server(folder / "bucket"))
 
     def start(self) -> Repository:
         """Begin as one more process."""
         endpoint, _, name = self.bucket.url.rpartition("/")
-        place = SharedPlace(self.conninfo, endpoint, name, keys=("id", "secret"))
-        store = open_store(place, None)
-        return self.enter_context(closing(Repository(store, SystemClock())))
+        where = SharedPlace(self.place.conninfo, endpoint, name, keys=("id", "secret"))
+        return self.place.enter_context(
+            closing(Repository(open_store(where, None), SystemClock()))
+        )
 
     def lose(self, prefix: str = "packs") -> None:
         """Remove objects behind the back of all."""
         for key in self.bucket.keys(prefix):
             self.bucket.file_of(key).unlink()
 
+    @contextmanager
+    def another_bucket(self) -> Iterator[None]:
+        """An empty bucket of the same name stands in the place of the real one."""
+        kept = {key: self.bucket.file_of(key).read_bytes() for key in self.bucket.keys("")}
+        self.lose("")
+        yield
+        self.lose("")
+        for key, body in kept.items():
+            self.bucket.file_of(key).write_bytes(body)
+
 
 @pytest.fixture
-def world(postgres: Server, tmp_path: Path) -> Iterator[World]:
-    with World(postgres, tmp_path) as world:
-        yield world
+def world(tmp_path: Path, place: Place) -> World:
+    return World(place, tmp_path)
 
 
 def save(repository: Repository, body: bytes = FILM) -> None:
     """Do as an upload of ``/film`` does, up to its 201."""
     upload = repository.upload()
-    for at in range(0, len(body), 1 << 20):
-        upload.feed(body[at : at + (1 << 20)])
-    file = FileState(upload.finish(), "video/mp4")
-    repository.commit(lambda draft: put_file(draft, parse("/film"), file)).result()
+    for at in range(0, len(body), 1 << 18):
+        upload.feed(body[at : at + (1 << 18)])
+    do(repository, put_file, "/film", FileState(upload.finish(), "video/mp4"))
 
 
 def load(repository: Repository) -> bytes:
-    """Read ``/film``."""
-    with repository.view() as view:
-        sight = view.sight(parse("/film"))
-    assert sight is not None
-    return b"".join(map(bytes, repository.read(sight.winner.content)))
+    return get(repository, "/film")
 
 
-def test_a_proxy_that_hides_the_bucket_for_a_moment_makes_nobody_lose_anything(
+def test_a_proxy_that_hides_the_bucket_or_another_of_its_name_makes_nobody_lose_anything(
     world: World,
 ) -> None:
     save(world.start())
@@ -80,20 +78,9 @@ def test_a_proxy_that_hides_the_bucket_for_a_moment_makes_nobody_lose_anything(
     with pytest.raises(UnavailableError, match="in front of the bucket"):
         load(repository)
     world.bucket.trouble = "none"
-    assert load(repository) == FILM
-    assert repository.damage.lost(9) == []
-
-
-def test_another_bucket_of_the_same_name_makes_nobody_lose_anything(world: World) -> None:
-    save(world.start())
-    repository = world.start()
-    kept = {key: world.bucket.file_of(key).read_bytes() for key in world.bucket.keys("")}
-    world.lose("")
-    with pytest.raises(UnavailableError, match="may not be the right one"):
+    with world.another_bucket(), pytest.raises(UnavailableError, match="may not be the right one"):
         load(repository)
-    for key, body in kept.items():
-        world.bucket.file_of(key).write_bytes(body)
-    assert load(repository) == FILM
+    assert (load(repository), repository.damage.lost(9)) == (FILM, [])
 
 
 def test_what_is_sent_while_the_bucket_lacks_its_disk_is_there_once_that_is_back(
@@ -101,13 +88,9 @@ def test_what_is_sent_while_the_bucket_lacks_its_disk_is_there_once_that_is_back
 ) -> None:
     save(world.start(), b"small")
     repository = world.start()
-    kept = {key: world.bucket.file_of(key).read_bytes() for key in world.bucket.keys("")}
-    world.lose("")  # and somebody has made the bucket anew
-    save(repository)
-    assert load(repository) == FILM
-    world.lose("")
-    for key, body in kept.items():
-        world.bucket.file_of(key).write_bytes(body)
+    with world.another_bucket():
+        save(repository)
+        assert load(repository) == FILM
     assert load(world.start()) == FILM
 
 

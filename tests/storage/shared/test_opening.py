@@ -2,6 +2,7 @@
 
 import threading
 from pathlib import Path
+from unittest.mock import patch
 
 import psycopg
 import pytest
@@ -15,7 +16,7 @@ from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import problem
 from aeorsync.storage.shared.opening import _encrypted, open_store
 from tests.support.buckets import S3Server
-from tests.support.postgres import serving
+from tests.support.postgres import Server
 
 PROVEN = "sslmode=verify-full"
 
@@ -83,16 +84,12 @@ def test_the_line_that_says_what_to_do_is_shown() -> None:
     assert "; Either provide the file" in problem(psycopg.OperationalError(told)).message
 
 
-def test_a_process_waits_for_a_database_that_is_still_starting(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(opening, "connect", lambda _: Bucket())
-    with serving() as server:
-        place = SharedPlace(server.conninfo, "", "bucket")
-        server.stop()
-        starting = threading.Timer(1, server.start)
+def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server) -> None:
+    with postgres.schema() as conninfo, patch.object(opening, "connect", return_value=Bucket()):
+        late = postgres.folder / "late"  # the folder of its socket appears a moment later
+        starting = threading.Timer(0.5, late.symlink_to, [postgres.folder])
         starting.start()
-        open_store(place, None).close()
+        open_store(SharedPlace(f"{conninfo} host={late}", "", "bucket"), None).close()
         starting.join()
 
 

@@ -5,30 +5,30 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from obstore.exceptions import GenericError
 from obstore.store import MemoryStore
 
-from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.concurrency import threads
 from aeorsync.storage.shared import bucket as bucket_module
 from aeorsync.storage.shared import packs as module
 from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.packs import BLOCK, ObjectPacks, ReadAhead
+from aeorsync.storage.shared.packs import ObjectPacks, ReadAhead
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.packs import RECORD_HEAD
+from tests.storage.stores import chunk
+from tests.support.cycles import noise
 
 
 def packs_in(bucket: MemoryStore) -> ObjectPacks:
     return ObjectPacks(Bucket(bucket), lambda _: None)
 
 
-def chunks(count: int, size: int, seed: int = 1) -> list[StoredChunk]:
-    source = random.Random(seed)
-    bodies = [source.randbytes(size + number) for number in range(count)]
-    return [StoredChunk(chunk_id(body), 0, len(body), body) for body in bodies]
+def chunks(count: int, size: int) -> list[StoredChunk]:
+    return [chunk(noise(size + number, number)) for number in range(count)]
 
 
 def test_a_pack_says_itself_what_is_in_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -60,24 +60,17 @@ def test_a_damaged_index_is_never_believed() -> None:
             assert packs.index(number, len(data)) == places
 
 
+@patch.object(module, "BLOCK", 40_000)
 def test_a_pack_that_is_read_in_order_comes_in_large_blocks() -> None:
-    packs = packs_in(MemoryStore())
-    many = chunks(160, 100_000)
+    packs, many = packs_in(MemoryStore()), chunks(160, 1000)
     places, _ = packs.put(many)
-    asked: list[int] = []
-    fetch = packs._ahead._fetch
-
-    def noting(number: int, at: int, size: int) -> bytes:
-        asked.append(size)
-        return fetch(number, at, size)
-
-    packs._ahead._fetch = noting
-    for at in range(0, len(many), 5):
-        some = {chunk.id: places[chunk.id] for chunk in many[at : at + 5]}
-        read, gone = packs.read(some)
-        assert not gone
-        assert [bytes(read[name].data) for name in some] == [c.data for c in many[at : at + 5]]
-    assert asked.count(BLOCK) >= 2
+    with patch.object(packs._ahead, "_fetch", wraps=packs._ahead._fetch) as fetch:
+        for at in range(0, len(many), 5):
+            some = {one.id: one for one in many[at : at + 5]}
+            read, gone = packs.read({name: places[name] for name in some})
+            assert (read, bool(gone)) == (some, False)
+    asked = [call.args[2] for call in fetch.call_args_list]
+    assert asked.count(40_000) >= 2
     assert len(asked) < 16
 
 

@@ -1,7 +1,5 @@
 """Whatever happened to a path since, a restore to a moment makes it what readers saw then."""
 
-from collections.abc import Iterator
-
 import pytest
 
 from aeorsync.core.auth.access import EVERYTHING, Access
@@ -14,28 +12,23 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.commit.past import find_past, past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.moment import (
-    Then,
-    differences,
-    restore_moment,
-    snapshots_around,
-)
+from aeorsync.storage.snapshots.moment import Then, differences, restore_moment, snapshots_around
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH
+from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
-from tests.support.repositories import exchange, files, memory_repository, pull, put
+from tests.support.repositories import do, exchange, files, memory_repository, pull, put, put_many
 
 
-@pytest.fixture
-def clock() -> FakeClock:
-    return FakeClock()
-
-
-@pytest.fixture
-def node(clock: FakeClock) -> Iterator[Repository]:
-    node = memory_repository(1, clock)
-    yield node
-    node.close()
+def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -> None:
+    """Rename something as the API does it, or as a synced folder tells of it."""
+    if not by_hand:
+        do(node, rename, source, target)
+        return
+    for path, text in files(node).items():
+        if path.startswith(source):
+            put(node, target + path[len(source) :], text)
+            do(node, delete, path)
+    do(node, delete, source, recursive=True)
 
 
 def later(clock: FakeClock) -> int:
@@ -56,14 +49,15 @@ def go_back(
     return node.commit(operation, alone=True).result(30)
 
 
-def test_everything_becomes_what_it_was(node, clock) -> None:
-    put(node, "/a", b"old")
-    put(node, "/d/b", b"old, too")
+def test_everything_becomes_what_it_was_and_has_its_old_name_only(node, clock) -> None:
+    old = {"/a": b"old", "/d/b": b"old, too", "/r/c": b"text"}
+    for path, text in old.items():
+        put(node, path, text)
     then = later(clock)
-    put(node, "/a", b"new")
-    put(node, "/d/b", b"new, too")
+    put_many(node, ["/a", "/d/b"], b"new")
+    do(node, rename, "/r", "/e")
     go_back(node, then)
-    assert files(node) == {"/a": b"old", "/d/b": b"old, too"}
+    assert files(node) == old
 
 
 @pytest.mark.parametrize("is_made_again", [False, True])
@@ -74,7 +68,7 @@ def test_a_deleted_file_with_an_old_date_is_not_taken_for_older_than_it_is(
     later(clock)
     put(node, "/f", b"second", mtime=5)
     second = later(clock)
-    node.commit(lambda draft: delete(draft, parse("/f"))).result()
+    do(node, delete, "/f")
     deleted = later(clock)
     if is_made_again:
         put(node, "/f", b"third")
@@ -87,26 +81,6 @@ def test_a_deleted_file_with_an_old_date_is_not_taken_for_older_than_it_is(
     assert files(node) == {}
     go_back(node, second)
     assert files(node) == {"/f": b"second"}
-
-
-def test_what_was_renamed_has_its_old_name_only(node, clock) -> None:
-    put(node, "/d/a", b"text")
-    then = later(clock)
-    node.commit(lambda draft: rename(draft, parse("/d"), parse("/e"))).result()
-    go_back(node, then)
-    assert files(node) == {"/d/a": b"text"}
-
-
-def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -> None:
-    """Rename something as the API does it, or as a synced folder tells of it."""
-    if not by_hand:
-        node.commit(lambda draft: rename(draft, parse(source), parse(target))).result()
-        return
-    for path, text in files(node).items():
-        if path.startswith(source):
-            put(node, target + path[len(source) :], text)
-            node.commit(lambda draft, path=path: delete(draft, parse(path))).result()
-    node.commit(lambda draft: delete(draft, parse(source), recursive=True)).result()
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
@@ -158,7 +132,7 @@ def test_one_file_that_was_moved_takes_nothing_else_of_its_old_folder_along(node
     put(node, "/d/c", b"stays")
     then = later(clock)
     move(node, "/d/a", "/e/a")
-    node.commit(lambda draft: delete(draft, parse("/d/b"))).result()
+    do(node, delete, "/d/b")
     later(clock)
     put(node, "/e/a", b"edited")
     go_back(node, then, "/e")
@@ -172,7 +146,7 @@ def test_a_path_that_was_deleted_and_made_again_is_not_new_once_it_is_thinned_ou
     put(node, "/f", b"first")
     then = clock.now + 30_000
     clock.now += 60_000
-    node.commit(lambda draft: delete(draft, parse("/f"))).result()
+    do(node, delete, "/f")
     gone = clock.now + 30_000
     for text in (b"second", b"third", b"fourth"):
         clock.now += 60_000
@@ -192,27 +166,20 @@ def test_a_snapshot_of_that_time_knows_what_is_not_kept_any_more(node, clock, is
     later(clock)
     put(node, "/f", b"in a snapshot")
     then = later(clock)
-    snapshots.commit(
-        node, lambda draft: snapshots.make_snapshot(node, draft, "monday", {})
-    ).result(30)
+    snapshot(node, "monday")
     later(clock)
     put(node, "/f", b"after")
     if is_deleted:
-        node.commit(lambda draft: delete(draft, parse("/f"))).result()
+        do(node, delete, "/f")
     with node.view() as view:
         past = [*view.tombstones(REPLACED_PATH, system=True), *view.tombstones()]
     node.forget([(key, decode_entry(data)) for key, data in past]).result()
-    around = snapshots_around(node, then)
-    node.commit(
-        lambda draft: restore_moment(draft, parse("/"), then, EVERYTHING, around=around),
-        alone=True,
-    ).result()
+    do(node, restore_moment, "/", then, EVERYTHING, around=snapshots_around(node, then))
     assert files(node) == {"/f": b"in a snapshot"}
 
 
 @pytest.mark.parametrize("pick", [None, "winner", "loser"])
-def test_what_was_in_conflict_becomes_what_readers_saw(node, clock, pick) -> None:
-    other = memory_repository(2, clock)
+def test_what_was_in_conflict_becomes_what_readers_saw(node, other, clock, pick) -> None:
     put(node, "/f", b"before")
     exchange(node, other)
     later(clock)
@@ -223,20 +190,18 @@ def test_what_was_in_conflict_becomes_what_readers_saw(node, clock, pick) -> Non
     exchange(node, other)
     assert files(node) == {"/f": b"theirs"}
     if pick is not None:
-        node.commit(lambda draft: resolve(draft, parse("/f"), pick)).result()
+        do(node, resolve, "/f", pick)
         later(clock)
         put(node, "/f", b"after")
     for when, text in ((both, b"theirs"), (only_mine, b"mine")):
         with node.view() as view:
             for one in differences(view, parse("/f"), when, EVERYTHING):
-                assert one.was is not None
-                entry = view.entry(b"f")
-                assert entry is not None
-                assert entry.version(one.was.id) or find_past(view, parse("/f"), one.was.id)
+                assert view.entry(b"f").version(one.was.id) or find_past(
+                    view, parse("/f"), one.was.id
+                )
         go_back(node, when, "/f")
         assert files(node) == {"/f": text}
         later(clock)
-    other.close()
 
 
 def test_it_is_undone_to_the_last_write_also_beside_a_node_whose_clock_is_ahead(
@@ -252,13 +217,12 @@ def test_it_is_undone_to_the_last_write_also_beside_a_node_whose_clock_is_ahead(
     assert files(node)["/f"] == b"old"
     go_back(node, before, "/f")
     assert files(node)["/f"] == b"new"
-    other.close()
 
 
 def test_who_may_only_read_makes_no_folder(node, clock) -> None:
-    node.commit(lambda draft: make_folder(draft, parse("/d/empty"))).result()
+    do(node, make_folder, "/d/empty")
     then = later(clock)
-    node.commit(lambda draft: delete(draft, parse("/d/empty"))).result()
+    do(node, delete, "/d/empty")
     reader = Access.reading([], [])
     with pytest.raises(NotFoundError):
         go_back(node, then, "/d", reader)

@@ -1,53 +1,69 @@
 """Snapshots, as the tree has them."""
 
 import msgspec
+import pytest
 
 from aeorsync.core.paths import join
-from aeorsync.core.tree.nodes import child_id, decode_node
-from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.errors import ConflictError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import contents_of_tree
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, kept_roots, snapshots
-from tests.support.repositories import memory_repository, put
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, choose, kept_roots, snapshots
+from tests.storage.shortcuts import put_record, snapshot, tree_nodes
+from tests.support.repositories import pull, put, put_many
 
 
-def save(repository: Repository, snapshot: Snapshot) -> None:
-    content = repository.store_small(msgspec.json.encode(snapshot))
-    path = join(SNAPSHOTS, f"{snapshot.id}.json")
-    state = FileState(content, "application/json")
-    repository.commit(lambda draft: put_file(draft, path, state)).result()
-
-
-def test_the_records_of_the_tree_are_the_snapshots() -> None:
-    repository = memory_repository()
-    assert snapshots(repository) == []
+def test_the_records_of_the_tree_are_the_snapshots(node: Repository) -> None:
+    assert snapshots(node) == []
     late = Snapshot(id="a", name="late", root="11" * 32, created_at=2)
     early = Snapshot(id="b", name="early", root="22" * 32, created_at=1)
-    save(repository, late)
-    save(repository, early)
-    assert snapshots(repository) == [early, late]
-    assert kept_roots(repository) == {
-        b"\x11" * 32: "snapshot late",
-        b"\x22" * 32: "snapshot early",
-    }
-    repository.close()
+    for one in (late, early):
+        put_record(node, join(SNAPSHOTS, f"{one.id}.json"), msgspec.json.encode(one))
+    assert snapshots(node) == [early, late]
+    assert kept_roots(node) == {b"\x11" * 32: "snapshot late", b"\x22" * 32: "snapshot early"}
 
 
-def test_what_a_tree_has_is_read_though_others_write_meanwhile() -> None:
-    there, here = memory_repository(1), memory_repository(2)
-    for number in range(100):
-        put(there, f"/{number:03}", b"%d" % number)
-        put(here, f"/{number:03}", b"new %d" % number)
-    names = [there.head.root]
-    while names:
-        bodies = there.trees.bodies(names, 1 << 30).found
-        here.trees.put(bodies)
-        nodes = [decode_node(body) for body in bodies.values()]
-        names = [child_id(ref) for node in nodes if node.level for ref in node.values]
-    contents = contents_of_tree(here, there.head.root)
+RECORD = b'{"id": "%s", "name": "n", "root": "%s", "created_at": 1}'
+NO_RECORDS = {
+    "empty": b"",
+    "null": b"null",
+    "torn": b"{",
+    "no root": RECORD % (b"x", b"zz"),
+    "a long root": RECORD % (b"x", b"ab" * 40),
+    "another id": RECORD % (b"other", b"ab" * 32),
+    "too long": b"x" * 100_000,
+}
+
+
+@pytest.mark.parametrize("data", NO_RECORDS.values(), ids=NO_RECORDS)
+def test_what_is_no_record_is_passed_over(node: Repository, data: bytes) -> None:
+    put_record(node, join(SNAPSHOTS, "x.json"), data)
+    assert (snapshots(node), kept_roots(node)) == ([], {})
+    node.recheck_trees().result(30)
+
+
+def test_two_snapshots_of_one_name_are_both_kept_and_told_apart_by_id(
+    node: Repository, other: Repository
+) -> None:
+    put(node, "/a", b"here")
+    put(other, "/b", b"there")
+    mine, theirs = snapshot(node, "s"), snapshot(other, "s")
+    pull(node, other)
+    assert {one.id for one in snapshots(node)} == {mine.id, theirs.id}
+    with pytest.raises(ConflictError, match="use an id"):
+        choose(snapshots(node), "s", "snapshot")
+    assert choose(snapshots(node), mine.id, "snapshot") == mine
+
+
+def test_what_a_tree_has_is_read_though_others_write_meanwhile(
+    node: Repository, other: Repository
+) -> None:
+    names = [f"/{number:03}" for number in range(100)]
+    for name in names:
+        put(other, name, name.encode())
+    put_many(node, names, b"new")
+    node.trees.put(other.trees.bodies([*tree_nodes(other, other.head.root)], 1 << 30).found)
+    contents = contents_of_tree(node, other.head.root)
     found = [next(contents)]
-    for number in range(100):
-        put(here, f"/{number:03}", b"newer %d" % number)
+    for body in (b"newer", b"newest", b"last"):
+        put_many(node, names, body)
     assert len([*found, *contents]) == 100
-    there.close()
-    here.close()

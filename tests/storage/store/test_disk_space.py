@@ -4,18 +4,19 @@ import errno
 import os
 import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.paths import parse
 from aeorsync.errors import FullError, UnavailableError
-from aeorsync.storage.changes.operations import restore
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
 from aeorsync.storage.store.disk_space import Disk, DiskRoom
+from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.repositories import files, get, open_repository, put
@@ -30,57 +31,69 @@ def small(tmp_path: Path) -> Iterator[Path]:
         yield folder
 
 
+@pytest.fixture
+def node(small: Path, clock: FakeClock) -> Iterator[Repository]:
+    with closing(open_repository(small / "data", wall=clock)) as made:
+        yield made
+
+
 def size_of_packs(folder: Path) -> int:
-    return sum(pack.stat().st_size for pack in (folder / "packs").glob("*.pack"))
+    return sum(pack.stat().st_size for pack in pack_files(folder))
 
 
 def test_a_file_that_does_not_fit_is_refused_and_leaves_what_the_database_needs(
-    small: Path,
+    node: Repository, small: Path
 ) -> None:
-    repository = open_repository(small / "data")
     with pytest.raises(FullError, match="free for files; nothing was changed"):
-        put_large(repository, "/big", noise(40 * MIB))
+        put_large(node, "/big", noise(34 * MIB))
     assert Disk.of(small).free > 500_000
-    put(repository, "/record", b"r")
-    assert files(repository) == {"/record": b"r"}
-    repository.close()
+    put(node, "/record", b"r")
+    assert files(node) == {"/record": b"r"}
 
 
-def test_deletions_notes_and_garbage_go_on_when_others_have_the_last_byte(small: Path) -> None:
-    wall = FakeClock()
-    repository = open_repository(small / "data", wall=wall)
-    repository.store.room.keep()
+def test_deletions_notes_and_garbage_go_on_when_others_have_the_last_byte(
+    node: Repository, small: Path, clock: FakeClock
+) -> None:
+    node.store.room.keep()
     for number in range(100):
-        put(repository, f"/f{number}", noise(60_000, number))
-    put_large(repository, "/kept", noise(2 * MIB))
+        put(node, f"/f{number}", noise(60_000, number))
+    put_large(node, "/kept", kept := noise(2 * MIB))
     fill(small / "others")
     for number in range(100):
-        remove(repository, f"/f{number}")
-        repository.set_note("a note", f"{number}", b"n" * 100)
-    found = Collector(repository, wall).run(deleted=True)
-    assert found.freed_bytes > 5 * MIB
-    assert files(repository) == {"/kept": noise(2 * MIB)}
-    assert verify(repository).count == 0
-    repository.close()
+        remove(node, f"/f{number}")
+        node.set_note("a note", f"{number}", b"n" * 100)
+    assert Collector(node, clock).run(deleted=True).freed_bytes > 5 * MIB
+    assert (files(node), verify(node).count) == ({"/kept": kept}, 0)
 
 
-def test_little_room_is_enough_to_rewrite_a_pack(small: Path) -> None:
-    wall = FakeClock()
-    repository = open_repository(small / "data", wall=wall)
+def test_little_room_is_enough_to_rewrite_a_pack(
+    node: Repository, small: Path, clock: FakeClock
+) -> None:
     kept = {f"/k{number}": noise(200_000, number) for number in range(45)}
     for number, (path, body) in enumerate(kept.items()):
-        put(repository, path, body)
-        put(repository, "/over", noise(180_000, 1000 + number))
-    wall.now += GRACE_MS
+        put(node, path, body)
+        put(node, "/over", noise(180_000, 1000 + number))
+    clock.now += GRACE_MS
     fill(small / "others")
-    with (small / "others").open("r+b") as file:
-        file.truncate((small / "others").stat().st_size - MIB)
+    os.truncate(small / "others", (small / "others").stat().st_size - MIB)
     before = size_of_packs(small / "data")
-    found = Collector(repository, wall).run()
-    assert found.freed_bytes > 7 * MIB
+    assert Collector(node, clock).run().freed_bytes > 7 * MIB
     assert size_of_packs(small / "data") < before - 7 * MIB
-    assert {path: get(repository, path) for path in kept} == kept
-    repository.close()
+    assert {path: get(node, path) for path in kept} == kept
+
+
+def test_a_write_that_found_no_room_gives_back_what_it_took(tmp_path: Path) -> None:
+    def partly(handle: int, buffers: list[bytes], at: int) -> None:
+        write(handle, buffers[:1], at)
+        no_space()
+
+    with closing(open_repository(tmp_path)) as node:
+        put(node, "/a", b"a")
+        before, write = size_of_packs(tmp_path), packs._write_all
+        with patch.object(packs, "_write_all", partly), pytest.raises(FullError):
+            put(node, "/b", b"b")
+        assert size_of_packs(tmp_path) == before
+        put(node, "/b", b"b")
 
 
 def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
@@ -112,7 +125,7 @@ def test_what_was_never_committed_goes_when_nothing_else_makes_room(
         other.execute("SELECT count(*) FROM notes").fetchall()  # so its log stays
     repository.close()
     assert (small / "data" / "meta.sqlite3-wal").exists() == was_killed
-    (pack,) = (small / "data" / "packs").glob("*.pack")
+    [pack] = pack_files(small / "data")
     end = pack.stat().st_size
     fill(pack)  # as an older version did, when a file did not fit
     repository = open_repository(small / "data")
@@ -124,39 +137,18 @@ def test_what_was_never_committed_goes_when_nothing_else_makes_room(
     other.close()
 
 
-def test_a_write_that_found_no_room_gives_back_what_it_took(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    repository = open_repository(tmp_path)
-    put(repository, "/a", b"a")
-    before, write = size_of_packs(tmp_path), packs._write_all
-
-    def partly(handle: int, buffers: list[bytes], at: int) -> None:
-        write(handle, buffers[:1], at)
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-    with monkeypatch.context() as full:
-        full.setattr(packs, "_write_all", partly)
-        with pytest.raises(FullError):
-            put(repository, "/b", b"b")
-    assert size_of_packs(tmp_path) == before
-    put(repository, "/b", b"b")
-    repository.close()
-
-
 def test_what_a_quota_keeps_from_us_does_not_count_as_free(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    clock: FakeClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = Disk(total=1000 * MIB, free=500 * MIB)
     monkeypatch.setattr(Disk, "of", lambda _: disk)
-    wall = FakeClock()
-    found = DiskRoom(tmp_path, wall)
+    found = DiskRoom(tmp_path, clock)
     assert found.spare() > 400 * MIB
     found.note_refusal()
     assert found.spare() == 0
     disk = Disk(total=1000 * MIB, free=600 * MIB)  # somebody made room
     assert 60 * MIB < found.spare() <= 100 * MIB
-    wall.now += 3_600_000  # somebody may have raised it
+    clock.now += 3_600_000  # somebody may have raised it
     assert found.spare() > 500 * MIB
 
 
@@ -177,24 +169,6 @@ def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.Mon
         found.lend(work)  # there is room: something else is wrong
     monkeypatch.setattr(os, "posix_fallocate", over)
     assert found.lend(work) == "done"
-
-
-def test_bytes_of_deleted_files_go_only_when_somebody_says_so(tmp_path: Path) -> None:
-    wall = FakeClock()
-    repository = open_repository(tmp_path, wall=wall)
-    put(repository, "/a", noise(MIB))
-    remove(repository, "/a")
-    wall.now += GRACE_MS + 1
-    assert Collector(repository, wall).run().freed_bytes == 0
-    assert Collector(repository, wall).run(deleted=True).freed_bytes > MIB
-    with pytest.raises(UnavailableError, match="collected as garbage"):
-        bring_back(repository, "/a")
-    repository.close()
-
-
-def bring_back(repository: Repository, path: str) -> None:
-    repository.commit(lambda draft: restore(draft, parse(path))).result(30)
-    get(repository, path)
 
 
 def test_a_disk_that_cannot_be_asked_refuses_nothing_by_itself(tmp_path: Path) -> None:

@@ -1,11 +1,13 @@
 """Finds out at the start whether a data folder is as it was left, or made of parts of backups."""
 
 import shutil
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.versions import Version
+from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import origin
@@ -14,79 +16,112 @@ from aeorsync.storage.store.origin import CRASHED, DOUBT
 from tests.support.repositories import files, get, open_repository, put
 
 
-def doubts(repository: Repository) -> bytes | None:
-    """Why this node does not vote; it is closed."""
-    found = DOUBT.read(repository)
-    repository.close()
-    return found
+def opened(folder: Path) -> closing[Repository]:
+    return closing(open_repository(folder))
 
 
-def test_a_folder_that_was_only_stopped_is_what_it_was(tmp_path: Path) -> None:
-    assert doubts(open_repository(tmp_path / "data")) is None
-    assert doubts(open_repository(tmp_path / "data")) is None
+def doubts(folder: Path) -> bytes | None:
+    """Why a node that starts in this folder does not vote."""
+    with opened(folder) as node:
+        return DOUBT.read(node)
 
 
-def test_a_folder_that_was_put_back_is_a_copy(tmp_path: Path) -> None:
-    folder, backup = tmp_path / "data", tmp_path / "backup"
-    open_repository(folder).close()
-    shutil.copytree(folder, backup)
-    open_repository(folder).close()
+def put_back(backup: Path, folder: Path) -> None:
     shutil.rmtree(folder)
     shutil.copytree(backup, folder)
-    assert doubts(open_repository(folder)) == b"copied"
-    assert doubts(open_repository(folder)) == b"copied", "who looks at it does not end the doubt"
 
 
-def test_a_database_alone_that_was_put_back_is_one_too(tmp_path: Path) -> None:
+@pytest.mark.parametrize("part", ["all", "the database"])
+def test_a_folder_that_was_put_back_is_a_copy_and_one_that_was_only_stopped_is_not(
+    tmp_path: Path, part: str
+) -> None:
     folder = tmp_path / "data"
-    open_repository(folder).close()
-    shutil.copy2(folder / "meta.sqlite3", tmp_path)
-    open_repository(folder).close()
-    (folder / "meta.sqlite3").write_bytes((tmp_path / "meta.sqlite3").read_bytes())
-    assert doubts(open_repository(folder)) == b"copied"
+    assert doubts(folder) is None
+    backup = shutil.copytree(folder, tmp_path / "backup")
+    assert doubts(folder) is None
+    if part == "all":
+        put_back(backup, folder)
+    else:
+        (folder / "meta.sqlite3").write_bytes((backup / "meta.sqlite3").read_bytes())
+    assert doubts(folder) == b"copied"
+    assert doubts(folder) == b"copied", "who looks at it does not end the doubt"
 
 
 @pytest.mark.parametrize(("boot", "expected"), [("one", None), ("two", CRASHED)])
 def test_one_that_was_not_closed_counts_unless_the_machine_was_started_since(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, boot: str, expected: bytes | None
+    tmp_path: Path, boot: str, expected: bytes | None
 ) -> None:
-    monkeypatch.setattr(origin, "_boot", lambda: "one")
-    node = open_repository(tmp_path / "data")
-    node.store.close = lambda: None  # type: ignore[method-assign]  # as if it were killed
-    node.close()
-    node.store._database.close()  # type: ignore[attr-defined]
-    node.store._lock.release()  # type: ignore[attr-defined]
-    monkeypatch.setattr(origin, "_boot", lambda: boot)
-    assert doubts(open_repository(tmp_path / "data")) == expected
-
-
-def run(folder: Path, name: str, killed: Path) -> None:
-    """Write a file; ``killed`` becomes what a kill would have left, or a snapshot of the disk."""
-    node = open_repository(folder)
-    put(node, name, name.encode())
-    shutil.copytree(folder, killed)
-    node.close()
+    with patch.object(origin, "_boot", return_value="one"), opened(tmp_path) as node:
+        node.store.close = lambda: None  # as if it were killed
+    node.store._database.close()
+    node.store._lock.release()
+    with patch.object(origin, "_boot", return_value=boot):
+        assert doubts(tmp_path) == expected
 
 
 def names(folder: Path) -> set[str]:
-    node = open_repository(folder)
-    try:
+    """The files of a node that lacks nothing."""
+    with opened(folder) as node:
+        assert MISSING.read(node) is None
         return {body.decode() for body in files(node).values()}
-    finally:
-        node.close()
-
-
-def contents(folder: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
 @pytest.fixture
 def days(tmp_path: Path) -> Path:
-    """Copies of one folder from two days, each as it ran and when it was stopped."""
+    """Copies of one folder from two days, each as a kill would have left it and when stopped."""
     for day in ("monday", "tuesday"):
-        run(tmp_path / "data", f"/{day}", tmp_path / f"{day}-running")
+        with opened(tmp_path / "data") as node:
+            put(node, f"/{day}", f"/{day}".encode())
+            shutil.copytree(tmp_path / "data", tmp_path / f"{day}-running")
         shutil.copytree(tmp_path / "data", tmp_path / f"{day}-stopped")
     return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("backup", "folder"),
+    [
+        ("monday-stopped", "tuesday-stopped"),
+        ("monday-running", "tuesday-stopped"),
+        ("monday-running", "tuesday-running"),
+    ],
+)
+def test_a_backup_beside_which_no_other_log_stays_is_opened_as_it_was(
+    days: Path, backup: str, folder: str
+) -> None:
+    shutil.copytree(days / backup, days / folder, dirs_exist_ok=True)
+    assert names(days / folder) == {"/monday"}
+
+
+def test_a_node_that_was_killed_has_what_is_in_its_log_as_one_that_was_stopped(days: Path) -> None:
+    assert names(days / "tuesday-running") == names(days / "data") == {"/monday", "/tuesday"}
+
+
+def test_packs_of_yesterday_and_a_database_of_today(days: Path) -> None:
+    put_back(days / "monday-stopped/packs", days / "data/packs")
+    with opened(days / "data") as node:
+        assert node.missing([chunk_id(b"/monday"), chunk_id(b"/tuesday")]) == {
+            chunk_id(b"/tuesday")
+        }
+        assert MISSING.read(node) is not None
+        assert node.placement.owes
+        # What comes meanwhile is not written where the missing bytes were.
+        put(node, "/meanwhile", b"meanwhile" * 100)
+    with opened(days / "data") as node:
+        assert get(node, "/meanwhile") == b"meanwhile" * 100
+
+
+def test_packs_that_were_only_away_are_back(days: Path) -> None:
+    away = (days / "data/packs").rename(days / "away")
+    with opened(days / "data") as node:
+        assert node.missing([chunk_id(b"/monday")])
+        put(node, "/meanwhile", b"/meanwhile")
+    shutil.copytree(away, days / "data/packs", dirs_exist_ok=True)
+    with opened(days / "data") as node:
+        assert set(files(node).values()) == {b"/monday", b"/tuesday", b"/meanwhile"}
+
+
+def contents(folder: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
 @pytest.mark.parametrize(
@@ -107,82 +142,3 @@ def test_the_log_of_another_day_is_not_played_into_a_backup(
     assert contents(days / folder) == before
     (days / folder / "meta.sqlite3-wal").unlink()
     assert names(days / folder) == kept
-
-
-@pytest.mark.parametrize(
-    ("backup", "folder"),
-    [
-        ("monday-stopped", "tuesday-stopped"),
-        ("monday-running", "tuesday-stopped"),
-        ("monday-running", "tuesday-running"),
-    ],
-)
-def test_a_backup_beside_which_no_other_log_stays_is_opened_as_it_was(
-    days: Path, backup: str, folder: str
-) -> None:
-    shutil.copytree(days / backup, days / folder, dirs_exist_ok=True)
-    assert names(days / folder) == {"/monday"}
-
-
-def test_a_node_that_was_killed_has_what_is_in_its_log(days: Path) -> None:
-    assert names(days / "tuesday-running") == {"/monday", "/tuesday"}
-
-
-def lacks(repository: Repository, *versions: Version) -> bool:
-    return bool(repository.lacking([version.content for version in versions])[0])
-
-
-def test_packs_of_yesterday_and_a_database_of_today(tmp_path: Path) -> None:
-    folder, packs = tmp_path / "data", tmp_path / "data" / "packs"
-    node = open_repository(folder)
-    old = put(node, "/old", b"old" * 100)
-    node.close()
-    shutil.copytree(packs, tmp_path / "yesterday")
-    node = open_repository(folder)
-    new = put(node, "/new", b"new" * 100)
-    node.close()
-    shutil.rmtree(packs)
-    shutil.copytree(tmp_path / "yesterday", packs)
-    node = open_repository(folder)
-    assert lacks(node, new)
-    assert not lacks(node, old)
-    assert MISSING.read(node) is not None
-    assert node.placement.owes
-    # What comes meanwhile is not written where the missing bytes were.
-    put(node, "/meanwhile", b"meanwhile" * 100)
-    node.close()
-    node = open_repository(folder)
-    assert get(node, "/meanwhile") == b"meanwhile" * 100
-    node.close()
-
-
-def test_packs_that_were_only_away_are_back(tmp_path: Path) -> None:
-    folder, packs = tmp_path / "data", tmp_path / "data" / "packs"
-    node = open_repository(folder)
-    kept = put(node, "/kept", b"kept" * 100)
-    node.close()
-    packs.rename(tmp_path / "away")
-    node = open_repository(folder)
-    assert lacks(node, kept)
-    put(node, "/meanwhile", b"meanwhile" * 100)
-    node.close()
-    for pack in (tmp_path / "away").iterdir():
-        shutil.copy2(pack, packs)
-    node = open_repository(folder)
-    assert get(node, "/kept") == b"kept" * 100
-    assert get(node, "/meanwhile") == b"meanwhile" * 100
-    node.close()
-
-
-@pytest.mark.parametrize("is_killed", [True, False])
-def test_a_store_with_all_its_packs_lacks_nothing(tmp_path: Path, *, is_killed: bool) -> None:
-    folder = tmp_path / "data"
-    node = open_repository(folder)
-    put(node, "/a", b"a" * 1000)
-    if is_killed:
-        shutil.copytree(folder, tmp_path / "killed")
-    node.close()
-    node = open_repository(tmp_path / "killed" if is_killed else folder)
-    assert MISSING.read(node) is None
-    assert get(node, "/a") == b"a" * 1000
-    node.close()

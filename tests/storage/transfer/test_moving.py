@@ -8,19 +8,20 @@ from typing import Any
 
 import msgspec
 import pytest
-from obstore.store import MemoryStore as Bucket
 
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.snapshots.snapshots import commit, make_snapshot, snapshots
+from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import GONE, Metadata, Movable
 from aeorsync.storage.transfer.moving import Move
-from tests.support.postgres import Server, serving
-from tests.support.repositories import files, memory_repository, pull, put
+from tests.storage.shared.places import Place
+from tests.storage.shortcuts import snapshot
+from tests.storage.stores import flip, pack_files
+from tests.support.repositories import files, memory_repository, pull, put, put_many
 
 WALL = SystemClock()
 Open = Callable[[], Movable]
@@ -49,17 +50,9 @@ class Dying:
         return call(*values, **options)
 
 
-@pytest.fixture(scope="module")
-def postgres() -> Iterator[Server]:
-    with serving() as server:
-        yield server
-
-
 @pytest.fixture
-def shared(postgres: Server) -> Iterator[Open]:
-    bucket = Bucket()
-    with postgres.schema() as conninfo:
-        yield lambda: SharedStore(conninfo, bucket, first_head(8), WALL)
+def shared(place: Place) -> Open:
+    return lambda: SharedStore(place.conninfo, place.bucket, first_head(8), WALL)
 
 
 @pytest.fixture
@@ -78,45 +71,48 @@ def ends(request: pytest.FixtureRequest, shared: Open, folder: Open) -> tuple[Op
 def running(store: Open) -> Iterator[Repository]:
     opened = store()
     try:
-        repository = Repository(opened, WALL)
+        node = Repository(opened, WALL)
     except BaseException:
         opened.close()
         raise
-    with closing(repository):
-        yield repository
+    with closing(node):
+        yield node
 
 
 def fill(store: Open) -> None:
     """What a node may have: files, a conflict, a deletion's past, a snapshot, local records."""
-    with running(store) as repository, closing(memory_repository(9, WALL)) as other:
-        for number in range(30):
-            put(repository, f"/many/{number}", b"%d " % number * 100)
-        put(repository, "/big", bytes(range(256)) * 4096)
-        put(repository, "/plan", b"ours")
+    with running(store) as node, closing(memory_repository(9, WALL)) as other:
+        for number in range(3):
+            put(node, f"/many/{number}", b"%d " % number * 100)
+        put_many(node, [f"/more/{number}" for number in range(30)])
+        put(node, "/big", bytes(range(256)) * 4096)
+        put(node, "/plan", b"ours")
         put(other, "/plan", b"theirs")
-        pull(repository, other)
-        commit(repository, partial(make_snapshot, repository, name="monday", metadata={})).result()
-        put(repository, "/many/1", b"after the snapshot")
-        repository.set_note("links", "1", b"a peer")
+        pull(node, other)
+        snapshot(node, "monday")
+        put(node, "/many/1", b"after the snapshot")
+        node.set_note("links", "1", b"a peer")
 
 
-def seen(repository: Repository) -> tuple[object, ...]:
+def seen(node: Repository) -> tuple[object, ...]:
     """What is the same before and after."""
     return (
-        repository.head.node,
-        repository.database_id,
-        files(repository),
-        [(found.path, len(found.entry.versions)) for found in repository.conflicts()],
-        snapshots(repository),
-        repository.note("links", "1"),
-        repository.known(),
+        node.head.node,
+        node.database_id,
+        files(node),
+        [(found.path, len(found.entry.versions)) for found in node.conflicts()],
+        snapshots(node),
+        node.note("links", "1"),
+        node.known(),
     )
 
 
-def move(source: Movable, target: Movable) -> None:
-    work = Move(source, target)
-    work.copy("there")
-    work.finish()
+def move(before: Open, after: Open, writes: int | None = None) -> None:
+    """Move a node, in a process that is killed after so many writes."""
+    with closing(before()) as source, closing(after()) as target:
+        work = Move(source, target if writes is None else Dying(target, writes))
+        work.copy("there")
+        work.finish()
 
 
 def refuses(store: Open, why: str) -> None:
@@ -126,12 +122,8 @@ def refuses(store: Open, why: str) -> None:
 
 
 def refuses_to_move(before: Open, after: Open, why: str) -> None:
-    with (
-        closing(before()) as source,
-        closing(after()) as target,
-        pytest.raises((ConflictError, NotFoundError), match=why),
-    ):
-        Move(source, target)
+    with pytest.raises((ConflictError, NotFoundError), match=why):
+        move(before, after)
 
 
 def test_it_goes_on_with_all_that_it_had_and_its_peers_where_they_were(
@@ -139,21 +131,20 @@ def test_it_goes_on_with_all_that_it_had_and_its_peers_where_they_were(
 ) -> None:
     before, after = ends
     fill(before)
-    with running(before) as repository:
-        was, epoch, seq = seen(repository), repository.epoch, repository.head.seq
-        assert len(list(repository.conflicts())) == 1
-    with closing(before()) as source, closing(after()) as target:
-        move(source, target)
-    with running(after) as repository:
-        assert seen(repository) == was
-        assert repository.has_feed_since(epoch, seq)
-        assert not repository.has_feed_since(epoch, seq - 1)
-        incarnation = repository.head.incarnation
-        put(repository, "/new", b"new")
-        assert repository.head.incarnation != incarnation
-        assert repository.changes(seq, 10)[0].seq == seq + 1
-        (monday,) = snapshots(repository)
-        assert repository.has_trees(monday.trees)
+    with running(before) as node:
+        was, epoch, seq = seen(node), node.epoch, node.head.seq
+        assert len(list(node.conflicts())) == 1
+    move(before, after)
+    with running(after) as node:
+        assert seen(node) == was
+        assert node.has_feed_since(epoch, seq)
+        assert not node.has_feed_since(epoch, seq - 1)
+        incarnation = node.head.incarnation
+        put(node, "/new", b"new")
+        assert node.head.incarnation != incarnation
+        assert node.changes(seq, 10)[0].seq == seq + 1
+        (monday,) = snapshots(node)
+        assert node.has_trees(monday.trees)
 
 
 def test_killed_anywhere_it_is_whole_where_it_was_and_the_same_call_finishes(
@@ -163,58 +154,48 @@ def test_killed_anywhere_it_is_whole_where_it_was_and_the_same_call_finishes(
     fill(before)
     is_done, writes = False, 0
     while not is_done:
-        with closing(before()) as source, closing(after()) as target:
-            try:
-                move(source, Dying(target, writes))  # type: ignore[arg-type]  # it is like one
-                is_done = True
-            except Killed:
-                writes += 1
-        with running(before) as repository:
-            put(repository, f"/later/{writes}", b"%d" % writes)
-            was = seen(repository)
+        try:
+            move(before, after, writes)
+            is_done = True
+        except Killed:
+            writes += 1
+        with running(before) as node:
+            put(node, f"/later/{writes}", b"%d" % writes)
+            was = seen(node)
         if not is_done and writes > 1:
             refuses(after, "run the same aeorsync move again")
     assert writes > 4
     # It was killed after the target was complete, and the node went on where it was.
-    with closing(before()) as source, closing(after()) as target:
-        move(source, target)
-    with running(after) as repository:
-        assert seen(repository) == was
+    move(before, after)
+    with running(after) as node:
+        assert seen(node) == was
+
+
+def test_of_two_copies_the_one_that_goes_on_stays_and_if_both_do_they_are_left_alone(
+    ends: tuple[Open, Open],
+) -> None:
+    before, after = ends
+    fill(before)
+    move(before, after)
+    with running(after) as node:
+        put(node, "/new", b"new")
+        was = seen(node)
+    move(before, after)
+    with running(after) as node:
+        assert seen(node) == was
+    with running(before) as node:
+        put(node, "/new", b"new")
+    refuses_to_move(before, after, "both were used since")
 
 
 def test_a_place_with_other_data_is_refused(ends: tuple[Open, Open]) -> None:
     before, after = ends
     fill(before)
-    with running(after) as repository:
-        put(repository, "/mine", b"mine")
+    with running(after) as node:
+        put(node, "/mine", b"mine")
     refuses_to_move(before, after, "another node has its data there")
-    with running(after) as repository:
-        assert files(repository) == {"/mine": b"mine"}
-
-
-def test_two_copies_that_were_both_used_are_left_alone(ends: tuple[Open, Open]) -> None:
-    before, after = ends
-    fill(before)
-    with closing(before()) as source, closing(after()) as target:
-        move(source, target)
-    for store in ends:
-        with running(store) as repository:
-            put(repository, "/new", b"new")
-    refuses_to_move(before, after, "both were used since")
-
-
-def test_of_two_copies_the_one_that_goes_on_stays(ends: tuple[Open, Open]) -> None:
-    before, after = ends
-    fill(before)
-    with closing(before()) as source, closing(after()) as target:
-        move(source, target)
-    with running(after) as repository:
-        put(repository, "/new", b"new")
-        was = seen(repository)
-    with closing(before()) as source, closing(after()) as target:
-        move(source, target)
-    with running(after) as repository:
-        assert seen(repository) == was
+    with running(after) as node:
+        assert files(node) == {"/mine": b"mine"}
 
 
 def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: Open) -> None:
@@ -232,16 +213,11 @@ def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: O
 
 def test_damage_is_told_and_not_moved(shared: Open, folder: Open, tmp_path: Path) -> None:
     fill(folder)
-    pack = next((tmp_path / "node/packs").glob("*.pack"))
-    body = bytearray(pack.read_bytes())
-    body[300] ^= 1
-    pack.write_bytes(body)
-    with closing(folder()) as source, closing(shared()) as target:
-        work = Move(source, target)
-        with pytest.raises(CorruptError, match="1 chunks or tree nodes"):
-            work.copy("there")
-    with running(folder) as repository:
-        assert repository.head.seq
+    flip(*pack_files(tmp_path / "node"), 16 + 45 + 5)  # in the first chunk
+    with pytest.raises(CorruptError, match="1 chunks or tree nodes"):
+        move(folder, shared)
+    with running(folder) as node:
+        assert node.head.seq
 
 
 def test_a_store_that_loses_records_never_gets_a_node(
@@ -261,7 +237,6 @@ def test_a_store_that_loses_records_never_gets_a_node(
         move.copy("here")
         with pytest.raises(CorruptError, match="not all records"):
             move.finish(lambda: GONE.write(source, "there"))
-    with pytest.raises(CorruptError, match="not all data"), running(new):
-        pass
-    with running(old) as repository:
-        assert repository.note("links", "1") == b"a peer"
+    refuses(new, "not all data")
+    with running(old) as node:
+        assert node.note("links", "1") == b"a peer"

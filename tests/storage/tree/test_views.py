@@ -1,114 +1,159 @@
-"""Reads the trees as they were at one head."""
+"""Reads the trees as they were at one head, and holds a bounded part of them in memory."""
 
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from itertools import islice
 from unittest.mock import patch
 
-import pytest
-
-from aeorsync.core.paths import ROOT, parse
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
+from aeorsync.core.paths import ROOT
+from aeorsync.core.tree import merkle
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import PinnedViews
+from aeorsync.storage.tree.views import NodeCache, PinnedViews
 from tests.support.clock import FakeClock
-from tests.support.repositories import memory_repository, put
+from tests.support.repositories import files, put, put_many
 
 FILES = 3000
 
 
-@pytest.fixture
-def repository() -> Iterator[Repository]:
-    made = memory_repository()
-    yield made
-    made.close()
-
-
-def shown(repository: Repository, shelf: PinnedViews, text: str) -> bytes:
+def shown(node: Repository, shelf: PinnedViews, text: str) -> bytes:
     """Change the tree, and keep it; returns its root."""
-    put(repository, "/a", text.encode())
-    view = repository.view()
+    put(node, "/a", text.encode())
+    view = node.view()
     shelf.put(view)
     return view.head.root
 
 
-def is_kept(repository: Repository, root: bytes) -> bool:
+def is_kept(node: Repository, root: bytes) -> bool:
     """Whether a tree can still be read once others have replaced it."""
     for text in ("x", "y"):
-        put(repository, "/last", text.encode())
-    return not repository.trees.bodies([root], 1 << 20).missing
+        put(node, "/last", text.encode())
+    return not node.trees.bodies([root], 1 << 20).missing
 
 
-def test_a_tree_is_kept_as_long_as_somebody_touches_it(repository: Repository) -> None:
+def test_a_tree_is_kept_as_long_as_somebody_touches_it(node: Repository) -> None:
     clock = FakeClock()
     shelf = PinnedViews(clock.monotonic, places=9, hold_s=10)
-    root = shown(repository, shelf, "1")
+    root = shown(node, shelf, "1")
     head = shelf.find(lambda name: name == root)
     assert head is not None
     for _ in range(3):
         clock.now += 8_000
         assert shelf.touch(head)
         shelf.tidy()
-        assert is_kept(repository, root)
+        assert is_kept(node, root)
     clock.now += 11_000
     shelf.tidy()
     assert not shelf.touch(head)
     assert shelf.find(lambda name: name == root) is None
-    assert not is_kept(repository, root)
+    assert not is_kept(node, root)
 
 
-def test_a_tree_goes_early_when_much_changed_since_or_it_is_in_the_way(
-    repository: Repository,
-) -> None:
+def test_a_tree_goes_early_when_much_changed_since_or_it_is_in_the_way(node: Repository) -> None:
     shelf = PinnedViews(FakeClock().monotonic, places=9, hold_s=1000, most_behind=3)
-    first = shown(repository, shelf, "1")
-    second = shown(repository, shelf, "2")
-    assert is_kept(repository, first)
-    third = shown(repository, shelf, "3")
-    assert not is_kept(repository, first)
+    first = shown(node, shelf, "1")
+    second = shown(node, shelf, "2")
+    assert is_kept(node, first)
+    third = shown(node, shelf, "3")
+    assert not is_kept(node, first)
     assert shelf.find(lambda name: name == second) is not None
-    shelf.tidy(before=repository.head.seq)
+    shelf.tidy(before=node.head.seq)
     assert shelf.find(lambda name: name in {second, third}) is None
-    assert repository.store.pins.oldest() is None
+    assert node.store.pins.oldest() is None
 
 
 @contextmanager
-def asked(repository: Repository) -> Iterator[list[int]]:
+def asked(node: Repository) -> Iterator[list[int]]:
     """How many tree nodes each question to the store was for, where answers take long."""
     found: list[int] = []
     sent: set[bytes] = set()
-    whole = repository.store.node
+    whole = node.store.node
 
-    def node(name: bytes, following: Collection[bytes] = ()) -> bytes:
+    def read(name: bytes, following: Collection[bytes] = ()) -> bytes:
         if name not in sent:
             found.append(1 + len(following))
             sent.update(following)
         return whole(name)
 
-    with (
-        patch.object(repository.store, "node", node),
-        patch.object(repository.store, "is_shared", new=True),
-    ):
-        repository._cache.clear()
+    with patch.object(node.store, "node", read), patch.object(node.store, "is_shared", new=True):
+        node._cache.clear()
         yield found
 
 
-def test_a_long_folder_is_read_by_many_tree_nodes_at_once() -> None:
-    repository = memory_repository()
-
-    def put_all(draft: Draft) -> None:
-        file = FileState(repository.store_small(b"x"), "text/plain")
-        for number in range(FILES):
-            put_file(draft, parse(f"/{number:04d}"), file)
-
-    repository.commit(put_all).result()
+def test_a_long_folder_is_read_by_many_tree_nodes_at_once(node: Repository) -> None:
+    put_many(node, [f"/{number:04d}" for number in range(FILES)])
     for read in (lambda view: view.children(ROOT), lambda view: view.walk()):
-        with repository.view() as view:
-            with asked(repository) as found:
+        with node.view() as view:
+            with asked(node) as found:
                 assert len(list(read(view))) == FILES
             assert len(found) < sum(found) / 4
-            with asked(repository) as found:
+            with asked(node) as found:
                 assert len(list(islice(read(view), 5))) == 5
             assert sum(found) <= 5
-    repository.close()
+
+
+MOST = 20_000
+
+
+def test_the_nodes_of_trees_long_gone_do_not_pile_up(node: Repository) -> None:
+    cache = NodeCache(node.store, MOST)
+    seen = 0
+    for number in range(60):
+        put(node, f"/{number % 20}", b"%d" % number)
+        root = node.head.root
+        assert merkle.count(root, cache.read) == min(20, number + 1)
+        assert cache.held <= MOST
+        seen += len(node.store.node(root))
+    assert seen > MOST
+    assert cache.held > MOST // 2
+
+
+def test_a_write_reads_back_nothing_and_lets_go_of_the_nodes_that_it_replaced(
+    node: Repository,
+) -> None:
+    put(node, "/first", b"1")
+    with patch.object(node.store, "node", side_effect=AssertionError):
+        for number in range(99):
+            put(node, f"/{number}", b"%d" % number)
+            assert merkle.count(node.head.root, node._cache.read) == number + 2
+        assert len(files(node)) == 100
+    live = NodeCache(node.store)
+    assert len(list(merkle.scan(node.head.root, live.read))) == 100
+    assert live.held <= node.trees.held < 1.5 * live.held  # those of the last go with the next
+
+
+def test_what_was_forgotten_is_read_again(node: Repository) -> None:
+    put(node, "/a", b"1")
+    cache = NodeCache(node.store, 0)
+    root = node.head.root
+    assert cache.read(root) == cache.read(root)
+    cache.clear()
+    assert cache.held == 0
+    assert cache.read(root).keys
+
+
+def test_what_nobody_reads_any_more_is_let_go_of_and_the_rest_stays(node: Repository) -> None:
+    with ExitStack() as views:
+        roots = []
+        for number in range(40):
+            put(node, f"/{number}", b"%d" % number)
+            roots.append(views.enter_context(node.view()).head.root)
+        large = NodeCache(node.store, 1 << 30)
+        for root in roots:
+            large.read(root)
+        full = large.held
+        large.rest()
+        large.rest()
+        assert large.held == full  # so little is not worth it
+        small = NodeCache(node.store, 3 * full)
+        for root in roots:
+            small.read(root)
+        small.rest()
+        with patch.object(node.store, "node", wraps=node.store.node) as asked:
+            small.read(roots[-1])
+            assert small.held == full
+            small.rest()
+            assert 0 < small.held < full // 4
+            small.read(roots[-1])
+            asked.assert_not_called()
+            small.read(roots[0])
+            assert [call.args[0] for call in asked.call_args_list] == [roots[0]]

@@ -1,0 +1,34 @@
+"""Trees in memory."""
+
+from aeorsync.core.tree.merkle import edit
+from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, child_id, decode_node
+
+
+class Shelf:
+    """Nodes by id, and how many were read."""
+
+    def __init__(self) -> None:
+        self.nodes: dict[bytes, bytes] = {}
+        self.reads = 0
+
+    def read(self, name: bytes) -> Node:
+        self.reads += 1
+        return EMPTY_NODE if name == EMPTY else decode_node(self.nodes[name])
+
+    def grow(self, items: dict, root: bytes = EMPTY) -> bytes:
+        """Edit a tree, the empty one by default; returns the new root."""
+        made = edit(root, self.read, dict(items))
+        self.nodes.update(made.made)
+        return made.root
+
+    def reachable(self, root: bytes) -> set[bytes]:
+        if root == EMPTY:
+            return set()
+        node = self.read(root)
+        return {root}.union(*(self.reachable(child_id(ref)) for ref in node.values if node.level))
+
+
+def differences(ours: dict, theirs: dict) -> list[tuple]:
+    """What a plain comparison of two maps tells."""
+    rows = [(key, ours.get(key), theirs.get(key)) for key in sorted(ours.keys() | theirs.keys())]
+    return [row for row in rows if row[1] != row[2]]

@@ -1,0 +1,319 @@
+"""Conflicts are resolved by picking a side or keeping all, and that can be undone on all nodes."""
+
+import re
+from collections.abc import Callable
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.core.auth.access import Access
+from aeorsync.core.hashing import content_hash
+from aeorsync.core.versions import Kind, Version
+from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
+from aeorsync.storage.changes import operations
+from aeorsync.storage.changes.conditions import Conditions
+from aeorsync.storage.changes.operations import LinkState, put_link
+from aeorsync.storage.changes.resolve import give_up, keep_both, resolve, undo
+from aeorsync.storage.commit.given_up import find_settlement
+from aeorsync.storage.commit.past import find_past
+from aeorsync.storage.repository import Repository
+from tests.storage.shortcuts import conflict, conflicts, sides, text, texts, winner
+from tests.support.clock import FakeClock
+from tests.support.cycles import remove
+from tests.support.repositories import do, exchange, files, get, memory_repository, put, put_many
+
+# Picking
+
+
+@pytest.mark.parametrize(
+    ("pick", "stays"), [("winner", b"yours"), ("loser", b"mine"), ("id", b"mine")]
+)
+def test_a_write_from_an_older_base_is_a_conflict_that_one_call_resolves(
+    node: Repository, pick: str, stays: bytes
+) -> None:
+    first, mine = put(node, "/f", b"base"), put(node, "/f", b"mine")
+    put(node, "/f", b"yours", base=first.context)
+    assert node.conflict("/f").sight.conflict_type == "ConcurrentModify"
+    assert texts(node) == [b"yours", b"mine"]
+    with pytest.raises(NotFoundError, match="no version"):
+        do(node, resolve, "/f", "1-1")
+    do(node, resolve, "/f", mine.id if pick == "id" else pick)
+    assert (get(node, "/f"), node.conflict("/f"), conflicts(node)) == (stays, None, [])
+
+
+def test_resolving_to_the_deletion_deletes(node: Repository, other: Repository) -> None:
+    put(node, "/f", b"base")
+    exchange(node, other)
+    remove(node, "/f")
+    put(other, "/f", b"edited")
+    exchange(node, other)
+    assert [one.sight.conflict_type for one in node.conflicts()] == ["ModifyDelete"]
+    do(node, resolve, "/f", "loser")
+    exchange(node, other)
+    assert (files(node), files(other), conflicts(other)) == ({}, {}, [])
+
+
+def test_a_version_given_up_here_makes_no_conflict_with_an_edit_of_the_other_one_there(
+    node: Repository, other: Repository
+) -> None:
+    loser, shown = put(node, "/f", b"given up"), put(other, "/f", b"shown")
+    exchange(node, other)
+    put(node, "/f", b"shown, and edited", base=shown.context)
+    assert do(other, give_up, "/f", loser.id).updated == shown.updated
+    exchange(node, other)
+    assert texts(node) == texts(other) == [b"shown, and edited"]
+    assert conflicts(node) == conflicts(other) == []
+
+
+# Keeping both
+
+
+def keep(node: Repository, path: str, *how: object) -> list[str]:
+    """Keep both, and return the paths of the copies."""
+    return [copy.path for copy in do(node, keep_both, path, *how)[1]]
+
+
+def test_what_does_not_stay_is_saved_under_the_name_with_its_time_and_mode(
+    node: Repository,
+) -> None:
+    put(node, "/d/plan.txt", b"loser", base=(), mtime=5_000_000_001, executable=True)
+    put(node, "/d/plan.txt", b"winner", base=())
+    assert keep(node, "/d/plan.txt", "Bob's plan.txt") == ["/d/Bob's plan.txt"]
+    assert files(node) == {"/d/plan.txt": b"winner", "/d/Bob's plan.txt": b"loser"}
+    copy = winner(node, "/d/Bob's plan.txt")
+    assert (copy.mtime, copy.executable, conflicts(node)) == (5_000_000_001, True, [])
+
+
+def test_another_than_the_winner_may_stay_and_a_number_that_is_taken_is_skipped(
+    node: Repository,
+) -> None:
+    put(node, "/old 2", b"other")
+    conflict(node, "/f", b"3rd", b"2nd", b"1st")
+    assert keep(node, "/f", "old", "loser") == ["/old", "/old 3"]
+    assert files(node) == {"/f": b"2nd", "/old": b"1st", "/old 2": b"other", "/old 3": b"3rd"}
+
+
+@pytest.mark.parametrize(
+    ("name", "second"),
+    [
+        ("report.tar.gz", "report 2.tar.gz"),
+        (".env", ".env 2"),
+        ("a.b.txt", "a.b 2.txt"),
+        ("n" * 251 + ".txt", "n" * 249 + " 2.txt"),
+        ("é" * 127, "é" * 126 + " 2"),
+    ],
+)
+def test_several_are_numbered_before_their_ending_and_never_too_long(
+    node: Repository, name: str, second: str
+) -> None:
+    conflict(node, "/f", b"3rd", b"2nd", b"1st")
+    assert keep(node, "/f", name) == [f"/{name}", f"/{second}"]
+
+
+def test_without_a_name_copies_are_called_as_synced_folders_call_them(node: Repository) -> None:
+    conflict(node, "/d/" + "n" * 255, b"3rd", b"2nd", b"1st")
+    copies = keep(node, "/d/" + "n" * 255, "")
+    assert len(set(copies)) == 2
+    for path in copies:
+        assert re.fullmatch(r"/d/n+ \(conflict [0-9a-f]{6} [-\d]{10} [-\d]{8}\)", path)
+        assert len(path) == len("/d/") + 255
+
+
+@pytest.mark.parametrize(
+    ("name", "error"),
+    [
+        *((name, ConflictError) for name in ("taken", "folder", "\u00e9f", "\u00e9F", "e\u0301f")),
+        *((name, BadRequestError) for name in ("a/b", "/a", "..", "n" * 256, "a\nb")),
+        (".aeordb-system", NotFoundError),
+    ],
+)
+def test_a_name_that_cannot_be_used_on_every_disk_changes_nothing(
+    node: Repository, name: str, error: type[AeorError]
+) -> None:
+    put_many(node, ["/taken", "/folder/a"])
+    conflict(node, "/\u00e9f")
+    before = node.head.root
+    with pytest.raises(error):
+        keep(node, "/\u00e9f", name)
+    assert node.head.root == before
+
+
+def test_a_symlink_is_saved_as_the_link_it_is(node: Repository) -> None:
+    put(node, "/f", b"file", base=())
+    do(node, put_link, "/f", LinkState("/there", node.store_small(b"/there")), Conditions(base=()))
+    keep(node, "/f", "link", "loser")
+    assert (winner(node, "/link").kind, winner(node, "/link").target) == (Kind.SYMLINK, "/there")
+
+
+@pytest.mark.parametrize(("pick", "copies", "path"), [(None, [], "/f"), ("loser", ["/g"], "/g")])
+def test_an_edit_goes_on_under_the_name_only_if_its_deletion_is_picked(
+    node: Repository, pick: str | None, copies: list[str], path: str
+) -> None:
+    first = put(node, "/f", b"first")
+    put(node, "/f", b"edited")
+    do(node, operations.delete_one, "/f", first.context)
+    assert keep(node, "/f", "g", pick) == copies
+    assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
+
+
+def test_where_the_client_may_not_make_the_copy_nothing_changes(node: Repository) -> None:
+    conflict(node, "/f")
+    with pytest.raises(NotFoundError, match="/g cannot be made with this key"):
+        keep(node, "/f", "g", None, Access.of([[("/f", "cru-----")]]))
+    assert (conflicts(node), get(node, "/g")) == (["/f"], None)
+
+
+@pytest.mark.parametrize("path", ["/d/f", "/d", "/none", "/"])
+def test_a_path_without_a_conflict_has_nothing_to_keep(node: Repository, path: str) -> None:
+    put(node, "/d/f", b"text")
+    with pytest.raises(NotFoundError):
+        keep(node, path, "g")
+
+
+# Undoing
+
+WAYS = {
+    "winner": lambda node: do(node, resolve, "/f", "winner"),
+    "loser": lambda node: do(node, resolve, "/f", "loser"),
+    "keep both": lambda node: do(node, keep_both, "/f", "g")[0],
+    "combine": lambda node: put(node, "/f", b"ours and theirs"),
+    "delete": lambda node: do(node, operations.delete_one, "/f", None),
+    "give up": lambda node: do(node, give_up, "/f", sides(node)[1].id),
+}
+
+
+@pytest.fixture
+def nodes(clock: FakeClock) -> list[Repository]:
+    """Three nodes; two of them edited /f at once, and all know of it."""
+    nodes = [memory_repository(node, clock) for node in (1, 2, 3)]
+    put(nodes[0], "/f", b"draft")
+    exchange(*nodes)
+    for node, body in zip(nodes, (b"ours", b"theirs"), strict=False):
+        put(node, "/f", body, mtime=clock.now * 1_000_000)
+        clock.now += 60_000
+    exchange(*nodes)
+    clock.now += 60_000
+    return nodes
+
+
+def shown(node: Repository) -> list[Version]:
+    """What readers can tell of the versions of /f: all but their ids and histories."""
+    return [replace(one, incarnation=1, n=1, vector=()) for one in sides(node)]
+
+
+def take_back(node: Repository, version: Version) -> list[str]:
+    """Undo what wrote a version; returns the copies that stay."""
+    with node.view() as view:
+        known = find_settlement(view, "/f", version.id)
+    return [copy.path for copy in do(node, undo, "/f", version.id, known)[1]]
+
+
+def settle_and_undo(nodes: list[Repository], way: str) -> None:
+    """The conflict is settled on one node, and back on all once another has undone that."""
+    before = shown(nodes[0]), files(nodes[0]), ["/f"]
+    version = WAYS[way](nodes[0])
+    exchange(*nodes)
+    assert len(shown(nodes[2])) == 1
+    take_back(nodes[2], version)
+    exchange(*nodes)
+    assert [(shown(node), files(node), conflicts(node)) for node in nodes] == [before] * 3, way
+    assert len({node.head.root for node in nodes}) == 1
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_the_conflict_is_back_as_it_was_though_undone_on_another_node(
+    nodes: list[Repository], way: str
+) -> None:
+    assert [one.base for one in shown(nodes[0])] == [content_hash(b"draft")] * 2
+    settle_and_undo(nodes, way)
+    settle_and_undo(nodes[::-1], "loser")
+
+
+def test_a_deletion_is_a_side_that_comes_back_again_and_again(nodes: list[Repository]) -> None:
+    WAYS["combine"](nodes[0])
+    exchange(*nodes)
+    WAYS["delete"](nodes[0])
+    put(nodes[1], "/f", b"edited")
+    exchange(*nodes)
+    assert [one.deleted for one in shown(nodes[0])] == [False, True]
+    for way in ("winner", "loser", "keep both"):
+        settle_and_undo(nodes[1:] + nodes[:1], way)
+
+
+def test_what_combined_both_is_kept_when_that_is_undone(nodes: list[Repository]) -> None:
+    version = WAYS["combine"](nodes[0])
+    take_back(nodes[0], version)
+    with nodes[0].view() as view:
+        assert text(nodes[0], find_past(view, "/f", version.id)) == b"ours and theirs"
+
+
+@pytest.mark.parametrize(
+    "since", [take_back, lambda node, _: put(node, "/f", b"since")], ids=["undid", "wrote"]
+)
+def test_who_wrote_or_undid_it_since_is_not_overruled(
+    nodes: list[Repository], since: Callable
+) -> None:
+    version = WAYS["winner"](nodes[0])
+    since(nodes[0], version)
+    root = nodes[0].head.root
+    with pytest.raises(ConflictError, match="was changed since"):
+        take_back(nodes[0], version)
+    assert nodes[0].head.root == root
+
+
+def test_undone_on_two_nodes_at_once_it_is_back_once(nodes: list[Repository]) -> None:
+    before, version = shown(nodes[0]), WAYS["loser"](nodes[0])
+    exchange(*nodes)
+    for node in nodes:
+        take_back(node, version)
+    exchange(*nodes)
+    assert [shown(node) for node in nodes] == [before] * 3
+    WAYS["winner"](nodes[1])
+    exchange(*nodes)
+    assert [len(shown(node)) for node in nodes] == [1] * 3
+
+
+@pytest.mark.parametrize("has_heard", [True, False], ids=["after the pick", "before all that"])
+def test_an_edit_that_crosses_the_undo_replaces_the_side_it_was_made_from(
+    nodes: list[Repository], *, has_heard: bool
+) -> None:
+    if not has_heard:
+        put(nodes[2], "/f", b"theirs, edited", base=sides(nodes[2])[0].context)
+    version = WAYS["winner"](nodes[0])
+    if has_heard:
+        exchange(*nodes)
+        put(nodes[1], "/f", b"theirs, edited")
+    take_back(nodes[0], version)
+    exchange(*nodes)
+    assert [texts(node) for node in nodes] == [[b"theirs, edited", b"ours"]] * 3
+
+
+def test_a_copy_that_somebody_changed_stays(nodes: list[Repository]) -> None:
+    version = WAYS["keep both"](nodes[0])
+    put(nodes[0], "/g", b"changed")
+    assert take_back(nodes[0], version) == ["/g"]
+    assert get(nodes[0], "/g") == b"changed"
+
+
+@pytest.mark.parametrize("is_picked", [False, True], ids=["untouched", "the file was picked"])
+def test_of_a_file_and_a_folder_the_folder_stays_and_both_can_be_back(
+    node: Repository, other: Repository, *, is_picked: bool
+) -> None:
+    put(other, "/f/inside", b"inside")
+    file = put(node, "/f", b"file")
+    exchange(node, other)
+    with pytest.raises(ConflictError):
+        keep(node, "/f", "g", file.id)
+    if is_picked:
+        do(node, resolve, "/f", file.id)
+        exchange(node, other)
+    before = shown(node)
+    assert len(before) == 2 - is_picked
+    version = WAYS["keep both"](node)
+    exchange(node, other)
+    for one in (node, other):
+        assert (files(one), conflicts(one)) == ({"/f/inside": b"inside", "/g": b"file"}, [])
+    take_back(other, version)
+    exchange(node, other)
+    for one in (node, other):
+        assert (shown(one), get(one, "/g"), conflicts(one)) == (before, None, ["/f"])

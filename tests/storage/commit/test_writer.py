@@ -1,0 +1,228 @@
+"""An operation is judged when it is made: in a dry run, and beside others if it is long."""
+
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from unittest.mock import DEFAULT, patch
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from aeorsync.core.tree import merkle
+from aeorsync.core.versions import NO_CONTENT, Dot, decode_entry
+from aeorsync.errors import AeorError, BadRequestError, ConflictError, ReadOnlyError, StaleError
+from aeorsync.storage.changes.operations import (
+    FileState,
+    copy,
+    delete,
+    make_folder,
+    put_file,
+    rename,
+)
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.intent import Intent
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.revisions import PastRevision
+from tests.support.repositories import do, entry_at, files, get, memory_repository, put, put_many
+
+
+def putting(path: str) -> Callable[[Draft], object]:
+    return partial(put_file, path=path, file=FileState(NO_CONTENT, ""))
+
+
+def test_a_dry_run_leaves_no_trace_and_refuses_what_would_be_refused(node: Repository) -> None:
+    put(node, "/a", b"a")
+    before = node.head
+    node.dry_run(putting("/new/b"))
+    assert node.head == before
+    put(node, "/new", b"there is no folder in its way")
+    with pytest.raises(ConflictError, match="/a is a file"):
+        node.dry_run(putting("/a/b"))
+    with pytest.raises(ReadOnlyError, match="leaving"):
+        node.dry_run(putting("/b"), Intent(refusal=lambda _: "this node is leaving"))
+    with pytest.raises(BadRequestError, match="the past"):
+        PastRevision(node, (node.head.root, node.head.graves)).dry_run(putting("/b"))
+
+
+def test_a_file_that_began_to_arrive_before_the_node_refused_changes_is_refused(
+    node: Repository,
+) -> None:
+    reasons = list[str]()
+    by = Intent(author=1, refusal=lambda _: next(iter(reasons), None))
+    put(node, "/film", b"long", by=by)
+    reasons.append("this node is leaving")
+    with pytest.raises(ReadOnlyError, match="leaving"):
+        put(node, "/film", b"longer", by=by)
+    assert get(node, "/film") == b"long"
+
+
+# A long operation runs beside the others, and does what it would have done alone.
+
+MOVING = partial(rename, path="/docs", to="/moved")
+
+
+@pytest.fixture
+def ready(node: Repository) -> Callable[[Draft], object]:
+    """The move of a folder of three files, run apart and not committed yet."""
+    put_many(node, ["/docs/a", "/docs/b", "/docs/sub/c", "/other"])
+    return node.run_apart(MOVING)
+
+
+def known_dots(node: Repository) -> list[Dot]:
+    """The dots of all live versions; each is given out once, and known to the node."""
+    with node.view() as view:
+        dots = [one.dot for _, data in view.walk() for one in decode_entry(data).versions]
+    assert len(set(dots)) == len(dots)
+    assert all(n <= node.known()[incarnation] for incarnation, n in dots)
+    return dots
+
+
+@pytest.mark.parametrize("path", ["/other", "/docs/a", "/docs/new", "/docs/sub/deep/er"])
+def test_what_others_write_meanwhile_stays_or_moves_with_its_folder(
+    node: Repository, ready: Callable, path: str
+) -> None:
+    put(node, path, b"newer")
+    assert "/docs/a" in files(node)
+    do(node, ready)
+    moved = dict.fromkeys(["/moved/a", "/moved/b", "/moved/sub/c", "/other"], b"x")
+    assert files(node) == moved | {path.replace("/docs", "/moved"): b"newer"}
+
+
+def test_who_makes_the_target_meanwhile_keeps_it(node: Repository, ready: Callable) -> None:
+    put(node, "/moved", b"mine")
+    with pytest.raises(AeorError, match="exists already"):
+        do(node, ready)
+    assert {"/docs/a", "/moved"} <= files(node).keys()
+
+
+def test_what_is_refused_apart_is_judged_by_its_commit(node: Repository) -> None:
+    ready = node.run_apart(MOVING)
+    put(node, "/docs/a", b"x")
+    do(node, ready)
+    assert files(node) == {"/moved/a": b"x"}
+
+
+def in_one_commit(draft: Draft, first: Callable, *others: Callable) -> None:
+    first(draft)
+    for operation in others:
+        draft.keep()
+        draft.begin()
+        operation(draft)
+
+
+def test_an_edit_before_it_in_the_same_commit_counts_as_well(
+    node: Repository, ready: Callable
+) -> None:
+    do(node, in_one_commit, partial(delete, path="/docs/a"), ready)
+    assert files(node).keys() == {"/moved/b", "/moved/sub/c", "/other"}
+
+
+def test_what_is_edited_after_it_in_the_same_commit_counts_as_it_is_then(
+    node: Repository, ready: Callable
+) -> None:
+    after = partial(delete, path="/moved/a"), partial(rename, path="/moved/b", to="/c")
+    do(node, in_one_commit, ready, *after)
+    assert files(node).keys() == {"/c", "/moved/sub/c", "/other"}
+    assert entry_at(node, "/docs/a") is not None
+    assert node.store.conflicts(b"", 10) == []
+
+
+def test_a_commit_that_has_to_be_made_again_leaves_nothing_of_the_first_attempt(
+    node: Repository, ready: Callable
+) -> None:
+    def more(draft: Draft) -> None:
+        if not commit.called:
+            make_folder(draft, "/only/at/first")
+        ready(draft)
+        make_folder(draft, "/moved/new")
+
+    tries = [StaleError("another process was faster"), DEFAULT]
+    with patch.object(node.store, "commit", wraps=node.store.commit, side_effect=tries) as commit:
+        do(node, more)
+    assert commit.call_count == 2
+    assert known_dots(node)
+
+
+def test_its_versions_are_known_like_all_others_also_of_two_at_a_time(
+    node: Repository, ready: Callable
+) -> None:
+    do(node, ready)
+    put(node, "/other", b"later")
+    assert len(dict(known_dots(node))) > 1
+    first, second = (
+        node.run_apart(partial(copy, path="/moved", folder=to)) for to in ("/1", "/2")
+    )
+    do(node, second)
+    do(node, first)
+    assert known_dots(node)
+
+
+def test_however_often_a_folder_moves_the_history_of_its_files_grows_no_longer(
+    node: Repository,
+) -> None:
+    put_many(node, ["/a/x"])
+    for source, target in [("/a", "/b"), ("/b", "/a")] * 5:
+        overtaken = node.run_apart(partial(rename, path=source, to=target))
+        node.run_apart(partial(rename, path="/c", to=target))  # refused
+        put(node, f"{source}/x", b"newer")
+        do(node, overtaken)
+        do(node, node.run_apart(partial(rename, path=target, to="/c")))
+        do(node, node.run_apart(partial(rename, path="/c", to=target)))
+    assert len(entry_at(node, "/a/x").context) <= 3
+
+
+BY = Intent(author=5)
+PATHS = st.sampled_from(["/a", "/a/x", "/a/y", "/a/x/z", "/b", "/b/x", "/c"])
+ACTS = st.one_of(
+    st.builds(partial, st.just(rename), path=PATHS, to=PATHS),
+    st.builds(partial, st.just(copy), path=PATHS, folder=PATHS),
+    st.builds(partial, st.just(delete), path=PATHS, recursive=st.just(value=True)),
+    st.builds(partial, st.just(make_folder), path=PATHS),
+)
+
+
+@settings(max_examples=60)
+@given(before=st.lists(ACTS, max_size=4), long=ACTS, meanwhile=st.lists(ACTS, max_size=3))
+def test_the_outcome_is_that_of_one_after_the_other(
+    before: list[Callable], long: Callable, meanwhile: list[Callable]
+) -> None:
+    with closing(memory_repository()) as apart, closing(memory_repository()) as plain:
+        for one in (apart, plain):
+            put_many(one, ["/a/x/z", "/b/x"])
+            _outcomes(one, *before)
+        ready = apart.run_apart(long, BY)
+        assert _outcomes(apart, *meanwhile, ready) == _outcomes(plain, *meanwhile, long)
+        assert _listing(apart) == _listing(plain)
+
+
+def _outcomes(node: Repository, *operations: Callable) -> list[object]:
+    found = []
+    for operation in operations:
+        try:
+            found.append(node.commit(operation, BY).result(30))
+        except AeorError as error:
+            found.append(error.message)
+    return found
+
+
+def _listing(node: Repository) -> tuple[dict[str, bytes], dict[bytes, list[int]]]:
+    """The files, and who wrote or deleted each path."""
+    with node.view() as view:
+        items = [*view.walk(), *view.tombstones()]
+    return files(node), {
+        key: [v.author for v in decode_entry(data).versions] for key, data in items
+    }
+
+
+def test_others_do_not_wait_while_each_file_is_cut_into_the_tree_and_asked_about(
+    node: Repository,
+) -> None:
+    put_many(node, [f"/docs/{number}" for number in range(1000)])
+    ready, asked = node.run_apart(MOVING), list[str]()
+    put(node, "/moved beside", b"x")
+    with patch.object(merkle, "is_boundary", wraps=merkle.is_boundary) as cuts:
+        node.commit(ready, Intent(refusal=asked.append, is_alike=lambda: True)).result(30)
+    assert (cuts.call_count < 500, len(asked)) == (True, 1)
+    with node.view() as view:
+        assert len(list(view.children("/moved"))) == 1000

@@ -1,0 +1,91 @@
+"""Short words for what the tests of storage ask of a repository."""
+
+from collections.abc import Callable
+from unittest.mock import patch
+
+from aeorsync.core.chunks import manifest
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.versions import Version
+from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.storage.maintenance.marking import Marking
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots import snapshots
+from aeorsync.storage.store.base import StoredChunk
+from tests.support.cycles import put_large
+from tests.support.repositories import T, do, entry_at, put
+
+
+def winner(node: Repository, path: str) -> Version:
+    """The version that readers see at a live path."""
+    with node.view() as view:
+        return view.sight(path).winner
+
+
+def sides(node: Repository, path: str = "/f") -> list[Version]:
+    """The winner and the losers at a path."""
+    entry = entry_at(node, path)
+    if entry is None:
+        return []
+    sight = visible_versions(entry)
+    return [sight.winner, *sight.losers]
+
+
+def text(node: Repository, version: Version) -> bytes:
+    return b"".join(node.read(version.content))
+
+
+def texts(node: Repository, path: str = "/f") -> list[bytes]:
+    """The bytes of the winner and of the losers; a deletion has none."""
+    return [text(node, one) for one in sides(node, path) if not one.deleted]
+
+
+def conflict(node: Repository, path: str, *bodies: bytes) -> list[Version]:
+    """Write versions of which none had seen another; the last one wins."""
+    return [put(node, path, body, base=()) for body in bodies or (b"loser", b"winner")]
+
+
+def conflicts(node: Repository) -> list[str]:
+    return [one.path for one in node.conflicts()]
+
+
+def held(node: Repository) -> set[bytes]:
+    """The names of all chunks in the store."""
+    return {row.id for row in node.store.chunk_rows(b"", 10**6)}
+
+
+def tree_nodes(node: Repository, root: bytes) -> set[bytes]:
+    """The names of the nodes of a tree."""
+    marking = Marking(node.store, 1, lambda: None)
+    marking.add_head_tree(root)
+    return marking.nodes
+
+
+def put_with_manifest(node: Repository, path: str, data: bytes) -> None:
+    """Write a few chunks as a very large file is written: their list is a chunk of its own."""
+    with patch.object(manifest, "INLINE", 2):
+        put_large(node, path, data)
+    assert winner(node, path).content.depth == 1
+
+
+def put_record(node: Repository, path: str, data: bytes) -> None:
+    """Write a file of the system as another program might."""
+    do(node, put_file, path, FileState(node.store_small(data), "application/json"))
+
+
+def lose_record(node: Repository, folder: str) -> list[StoredChunk]:
+    """Take the bytes of the only record in a folder away, as a broken disk does."""
+    with node.view() as view:
+        [record] = view.children(folder, system=True)
+    names = [name for _, name, _ in node.references(record.version.content)]
+    lost = node.store.peek(names)
+    node.store.quarantine(names)
+    return lost
+
+
+def alone(node: Repository, operation: Callable[..., T], *values: object) -> T:
+    """Commit an operation on snapshots or forks and wait until it is durable."""
+    return snapshots.commit(node, lambda draft: operation(node, draft, *values)).result(30)
+
+
+def snapshot(node: Repository, name: str) -> snapshots.Snapshot:
+    return alone(node, snapshots.make_snapshot, name, {})[0]

@@ -1,0 +1,53 @@
+"""Chunks are compressed where that pays, and checked whenever they are unpacked."""
+
+import pytest
+import zstandard
+
+from aeorsync.core.hashing import chunk_id
+from aeorsync.errors import CorruptError
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.compression import PLAIN, ZSTD, pack, unpack
+from aeorsync.wire.limits import MAX_CHUNK
+from tests.storage.shortcuts import held
+from tests.support.cycles import noise
+
+
+@pytest.mark.parametrize(
+    ("data", "codec"),
+    [(b"a", PLAIN), (b"text " * 5000, ZSTD), (noise(128_000), PLAIN)],
+    ids=["short", "text", "noise"],
+)
+def test_what_shrinks_is_compressed_and_all_comes_back(data: bytes, codec: int) -> None:
+    stored = pack(chunk_id(data), data)
+    assert (stored.codec, unpack(stored)) == (codec, data)
+    assert len(stored.data) <= len(data)
+
+
+@pytest.mark.parametrize(
+    ("codec", "size", "data"),
+    [(0, 1, b"b"), (0, 2, b"a"), (9, 1, b"a"), (1, 1, b"not zstd"), (1, 1, b"")],
+)
+def test_a_chunk_that_does_not_match_its_name_is_never_unpacked(
+    codec: int, size: int, data: bytes
+) -> None:
+    with pytest.raises(CorruptError):
+        unpack(StoredChunk(chunk_id(b"a"), codec, size, data))
+
+
+@pytest.mark.parametrize(("size", "said"), [(200_000, 10), (MAX_CHUNK + 1, MAX_CHUNK + 1)])
+def test_a_bomb_is_refused_before_it_goes_off_whether_it_lies_or_not(size: int, said: int) -> None:
+    with pytest.raises(CorruptError, match="states a wrong size"):
+        unpack(StoredChunk(b"n" * 32, ZSTD, said, zstandard.compress(bytes(size))))
+
+
+@pytest.mark.parametrize("are_plain", [False, True])
+def test_chunks_from_elsewhere_are_checked_before_any_is_stored(
+    node: Repository, *, are_plain: bool
+) -> None:
+    right, wrong = pack(chunk_id(b"right"), b"right"), pack(chunk_id(b"right!"), b"wrong!")
+    with pytest.raises(CorruptError):
+        node.receive([right, wrong], are_plain=are_plain)
+    assert held(node) == set()
+    node.receive([right], are_plain=are_plain)
+    assert held(node) == {right.id}

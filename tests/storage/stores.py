@@ -1,0 +1,79 @@
+"""Short words for what the tests of storage ask of a store."""
+
+import errno
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from unittest.mock import patch
+
+from msgspec.structs import replace
+
+from aeorsync.core.hashing import chunk_id
+from aeorsync.storage.identities import first_head
+from aeorsync.storage.store import packs
+from aeorsync.storage.store.base import Change, Commit, Head, Store, StoredChunk
+
+HEAD = first_head(7)
+
+
+def chunk(data: bytes) -> StoredChunk:
+    return StoredChunk(chunk_id(data), 0, len(data), data)
+
+
+def ids(chunks: Sequence[StoredChunk]) -> list[bytes]:
+    return [one.id for one in chunks]
+
+
+def has_all(store: Store, *chunks: StoredChunk) -> bool:
+    """Whether these chunks are read back byte for byte."""
+    return store.chunks(ids(chunks)) == list(chunks)
+
+
+def keep(store: Store, *chunks: StoredChunk) -> None:
+    """Put chunks and make them durable."""
+    store.put_chunks(chunks)
+    store.flush()
+
+
+def later(head: Head, **changes: object) -> Head:
+    return replace(head, **{"seq": head.seq + 1, **changes})
+
+
+def commit_once(
+    store: Store, key: bytes = b"k", root: bytes = b"r" * 32, **changes: object
+) -> Head:
+    """Commit one row of the feed."""
+    before = store.head()
+    after = later(before, root=root, **changes)
+    store.commit(Commit(before, after, changes=[Change(after.seq, key, 0, 2)]))
+    return after
+
+
+def step(store: Store, *parts: object, **named: object) -> list[bytes]:
+    """Commit the next head with the given parts of a `Commit`; returns the nodes that went."""
+    return list(store.commit(Commit(store.head(), later(store.head()), *parts, **named)))
+
+
+def flip(file: Path, at: int) -> None:
+    """Change one bit of a file."""
+    body = bytearray(file.read_bytes())
+    body[at] ^= 1
+    with file.open("r+b") as opened:
+        opened.write(body)
+
+
+def pack_files(folder: Path) -> list[Path]:
+    return sorted((folder / "packs").glob("*.pack"))
+
+
+def open_files() -> int:
+    return len(list(Path("/proc/self/fd").iterdir()))
+
+
+def no_space(*_: object) -> None:
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
+def full_disk() -> AbstractContextManager:
+    """No byte can be added to a pack."""
+    return patch.object(packs, "_write_all", no_space)

@@ -1,0 +1,256 @@
+"""What is exported comes back whole, and an import loses, doubles and believes nothing."""
+
+import json
+import re
+from collections.abc import Collection
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.core.hashing import chunk_id
+from aeorsync.core.versions import Entry, encode_entry
+from aeorsync.errors import (
+    AeorError,
+    BadRequestError,
+    ConflictError,
+    CorruptError,
+    NotFoundError,
+    UnavailableError,
+)
+from aeorsync.storage.maintenance.verify import verify
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.transfer.archive import MAGIC, ArchiveReader, ArchiveWriter, Header
+from aeorsync.storage.transfer.exporting import export, stream
+from aeorsync.storage.transfer.importing import import_archive
+from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
+from tests.support.clock import FakeClock
+from tests.support.cycles import noise, remove
+from tests.support.keeping import Keeps
+from tests.support.repositories import (
+    entry_at,
+    exchange,
+    files,
+    get,
+    memory_repository,
+    open_repository,
+    put,
+    put_many,
+    take_snapshot,
+)
+
+NOW = 1_700_000_000_000
+VECTOR = Path(__file__).parents[3] / "docs/vectors/export.json"
+BIG = noise(1_500_000)
+EDITED = BIG[:700_000] + b"?" + BIG[700_001:]
+
+
+@pytest.fixture
+def source(node: Repository) -> Repository:
+    for number in range(8):
+        put(node, f"/d{number % 4}/f{number}", b"%d " % number * 100)
+    put(node, "/empty", b"")
+    put(node, "/gone", b"deleted")
+    remove(node, "/gone")
+    conflict(node, "/both")
+    put_with_manifest(node, "/big", BIG)
+    return node
+
+
+def write(node: Repository, folder: Path, **how: str) -> Path:
+    export(node, file := folder / "-".join(["export", *how]), now_ms=NOW, **how)
+    return file
+
+
+def test_a_whole_store_comes_back_whole_and_once_and_the_two_go_on_as_one_cluster(
+    source: Repository, other: Repository, tmp_path: Path
+) -> None:
+    file = write(source, tmp_path)
+    done, head = import_archive(other, file), other.head
+    assert (files(other), conflicts(other)) == (files(source), ["/both"])
+    assert (head.root, head.graves) == (source.head.root, source.head.graves)
+    assert (done.changed, verify(other).findings) == (done.entries, [])
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert import_archive(other, file).changed == import_archive(source, file).changed == 0
+    assert (other.head.root, other.head.seq) == (head.root, head.seq)
+    put(other, "/d1/f1", b"edited there")
+    exchange(source, other)
+    assert (get(source, "/d1/f1"), source.head.root) == (b"edited there", other.head.root)
+
+
+def test_what_was_changed_on_both_sides_becomes_a_conflict(
+    source: Repository, other: Repository, tmp_path: Path
+) -> None:
+    put_many(other, ["/d1/f1", "/mine"], b"mine")
+    assert import_archive(other, write(source, tmp_path)).conflicts == 2
+    assert (conflicts(other), get(other, "/mine")) == (["/both", "/d1/f1"], b"mine")
+    assert set(texts(other, "/d1/f1")) == {b"mine", b"1 " * 100}
+
+
+def test_an_older_export_never_takes_back_what_came_after_it(
+    source: Repository, tmp_path: Path
+) -> None:
+    file = write(source, tmp_path)
+    put(source, "/d1/f1", b"newer")
+    remove(source, "/d2/f2")
+    head = source.head
+    assert (import_archive(source, file).changed, source.head) == (0, head)
+
+
+def test_a_snapshot_is_exported_as_it_was_and_a_patch_brings_what_differs_from_it(
+    source: Repository, other: Repository, tmp_path: Path
+) -> None:
+    was = files(source)
+    take_snapshot(source, "monday")
+    put(source, "/d1/f1", b"of tuesday")
+    put(source, "/copy", b"7 " * 100)
+    remove(source, "/d2/f2")
+    put_with_manifest(source, "/big", EDITED)
+    difference, head = write(source, tmp_path, base="monday"), other.head
+    assert difference.stat().st_size < 600_000
+    with pytest.raises(CorruptError, match=r"/big.*snapshot monday: import that first"):
+        import_archive(other, difference)
+    assert (other.head, held(other)) == (head, set())
+    import_archive(other, write(source, tmp_path, snapshot="monday"))
+    assert files(other) == was
+    import_archive(other, difference)
+    assert files(other) == files(source)
+
+
+def test_an_export_that_fails_leaves_no_file_and_replaces_none(
+    source: Repository, tmp_path: Path
+) -> None:
+    with pytest.raises(NotFoundError, match="no snapshot nobody"):
+        write(source, tmp_path, snapshot="nobody")
+    source.store.quarantine([chunk_id(b"7 " * 100)])
+    with pytest.raises(CorruptError, match="/d3/f7 cannot be exported"):
+        write(source, tmp_path)
+    assert (list(tmp_path.iterdir()), kept_roots(source)) == ([], {})
+    (tmp_path / "export").write_bytes(b"precious")
+    with pytest.raises(ConflictError, match="exists already"):
+        write(memory_repository(), tmp_path)
+    assert (tmp_path / "export").read_bytes() == b"precious"
+
+
+def test_system_entries_come_only_when_asked_for(
+    source: Repository, other: Repository, tmp_path: Path
+) -> None:
+    take_snapshot(source, "monday")
+    file = write(source, tmp_path)
+    assert import_archive(other, file).skipped > 0
+    assert kept_roots(other) == {}
+    assert import_archive(other, file, system=True).skipped == 0
+    assert set(kept_roots(other).values()) == {"snapshot monday"}
+
+
+def test_entries_from_the_future_are_refused(node: Repository, tmp_path: Path) -> None:
+    put(node, "/late", b"1")
+    with pytest.raises(BadRequestError, match="written in the future"):
+        import_archive(memory_repository(2, FakeClock(NOW - 3_600_000)), write(node, tmp_path))
+
+
+CHANGES = {
+    "flip": lambda body, at: body[:at] + bytes([body[at] ^ 1 << at % 8]) + body[at + 1 :],
+    "cut": lambda body, at: body[:at],
+    "insert": lambda body, at: body[:at] + noise(1 + at % 40) + body[at:],
+    "drop": lambda body, at: body[:at] + body[at + 1 + at % 60 :],
+    "grow": lambda body, at: body + b"x" * (1 + at),
+}
+
+
+@pytest.mark.parametrize("how", CHANGES)
+def test_a_file_that_was_changed_anywhere_changes_nothing(
+    node: Repository, other: Repository, tmp_path: Path, how: str
+) -> None:
+    put(node, "/a", b"hello " * 30)
+    put(node, "/b", b"")
+    file, head = write(node, tmp_path), other.head
+    whole = file.read_bytes()
+    for at in range(0, len(whole), 3 if how == "flip" else 13):
+        file.write_bytes(CHANGES[how](whole, at))
+        with pytest.raises(BadRequestError, match=re.escape(str(file))):
+            import_archive(other, file)
+        assert (other.head, held(other)) == (head, set()), at
+
+
+def crafted(path: Path, *items: tuple[bytes, bytes], version: int = 1) -> Path:
+    """A file whose checks are right and whose contents are not."""
+    with ArchiveWriter(path) as writer:
+        writer.header(Header(version, NOW, 1, b"r" * 32, "current"))
+        writer.entries(items)
+        writer.finish()
+    return path
+
+
+@pytest.mark.parametrize(
+    ("key", "data"),
+    [(b"a\0..\0b", None), (b"", None), (b"a\0\0b", None), (b"a", b"\x91\x90"), (b"a", b"text")],
+)
+def test_a_crafted_entry_is_refused_whole(
+    node: Repository, other: Repository, tmp_path: Path, key: bytes, data: bytes | None
+) -> None:
+    good = encode_entry(Entry((put(node, "/b", b""),)))
+    with pytest.raises(BadRequestError, match="nothing was changed"):
+        import_archive(other, crafted(tmp_path / "x", (b"b", good), (key, data or good)))
+    assert files(other) == {}
+
+
+def test_a_file_that_does_not_match_its_content_hash_is_refused(
+    node: Repository, tmp_path: Path
+) -> None:
+    version = put(node, "/x", b"hello " * 30)
+    lying = replace(version, content=replace(version.content, hash=b"h" * 32))
+    with pytest.raises(CorruptError, match="nothing was changed"):
+        import_archive(node, crafted(tmp_path / "x", (b"a", encode_entry(Entry((lying,))))))
+    assert get(node, "/a") is None
+
+
+def test_a_newer_format_is_told_from_damage(node: Repository, tmp_path: Path) -> None:
+    with pytest.raises(BadRequestError, match="newer aeorsync"):
+        import_archive(node, crafted(tmp_path / "x", version=2))
+    (tmp_path / "y").write_bytes(b"PK\x03\x04" * 10)
+    with pytest.raises(BadRequestError, match="no export of aeorsync"):
+        import_archive(node, tmp_path / "y")
+    with pytest.raises(AeorError, match="cannot be read"):
+        import_archive(node, tmp_path / "nowhere")
+
+
+def test_the_vector_of_the_format_is_read_as_it_is_written_down(tmp_path: Path) -> None:
+    vector = json.loads(VECTOR.read_text())
+    body = bytes.fromhex(vector["archive"])
+    assert body.startswith(MAGIC)
+    (tmp_path / "v").write_bytes(body)
+    with closing(open_repository(tmp_path / "data")) as target:
+        done = import_archive(target, tmp_path / "v")
+        assert {path: data.decode() for path, data in files(target).items()} == vector["files"]
+        assert done.header.root.hex() == target.head.root.hex() == vector["root"]
+        export(target, tmp_path / "again", now_ms=done.header.created)
+    with ArchiveReader(tmp_path / "v") as old, ArchiveReader(tmp_path / "again") as new:
+        frames = [frame for _, frame in old.frames()]
+        assert [frame.kind.name for frame in frames] == vector["frames"]
+        assert frames[1:] == [frame for _, frame in new.frames()][1:]
+
+
+def test_what_other_nodes_keep_is_borrowed_again_if_it_comes_damaged_or_said_to_be_there(
+    node: Repository, other: Repository, tmp_path: Path
+) -> None:
+    put(other, "/away/film", film := bytes(range(256)) * 20_000)
+    node.placement, asked = Keeps(), list[Collection[bytes]]()
+    node.apply([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
+    with pytest.raises(
+        UnavailableError, match="/away/film cannot be exported: other nodes keep it"
+    ):
+        write(node, tmp_path)  # a node that is stopped; this is no damage
+    assert list(tmp_path.iterdir()) == []
+
+    def borrow(names: Collection[bytes]) -> None:
+        first, *rest = other.stored_chunks([*names])
+        node.borrowed.borrow([first if asked else StoredChunk(first.id, 0, 5, b"wrong"), *rest])
+        asked.append(names)
+
+    (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))
+    import_archive(restored := memory_repository(), tmp_path / "all")
+    assert (get(restored, "/away/film"), held(node), len(asked[1])) == (film, set(), 1)
