@@ -19,15 +19,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import print_etag
-from tests.api.blob_calls import (
-    check,
-    commit,
-    commit_framed,
-    committed,
-    file,
-    names,
-    upload,
-)
+from tests.api.blob_calls import check, commit, commit_framed, committed, file, names, upload
 from tests.api.conftest import Browser
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put

@@ -18,14 +18,7 @@ from tests.api.blob_calls import commit, commit_framed, committed, file, names, 
 from tests.api.conflicted import conflict, conflicts, settle, show
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
-from tests.support.repositories import (
-    exchange,
-    files,
-    get,
-    memory_repository,
-    put,
-    put_many,
-)
+from tests.support.repositories import exchange, files, get, memory_repository, put, put_many
 
 
 @pytest.fixture

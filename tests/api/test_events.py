@@ -29,7 +29,6 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.repository import Repository
 from aeorsync.wire.headers import PULSE
 from tests.api.conftest import Browser, Running, Start, browsing
 from tests.api.streams import Event, Served, Stream, served, until
@@ -382,23 +381,14 @@ async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Se
     assert (made.call_count, all(one is got[0] for one in got)) == (1, True)
 
 
-async def test_pages_that_are_held_for_others_have_a_bound() -> None:
-    rows = 10 * file_events.PAGE_ROWS
-
-    def read_page(_: Repository, after: int, __: int) -> file_events.Page:
-        return file_events.Page([], min(after + file_events.PAGE_ROWS, rows))
-
-    with (
-        closing(memory_repository()) as repository,
-        patch.object(file_events, "read_page", read_page),
-    ):
+@pytest.mark.parametrize(("rows", "held"), [(file_events.PAGE_ROWS, 4), (1, 64)])
+async def test_pages_that_are_held_for_others_have_a_bound(rows: int, held: int) -> None:
+    read = patch.object(file_events, "read_page", lambda _, after, __: Page([], after + rows))
+    with closing(memory_repository()) as repository, read:
         teller = file_events.Teller(repository, FakeClock())
-        for after in range(0, rows, 97):
+        for after in range(70):
             await teller.page(after)
-    assert (
-        sum(page.end - after for after, page in teller._pages.items()) <= 4 * file_events.PAGE_ROWS
-    )
-    assert rows - 97 < max(teller._pages) < rows
+    assert list(teller._pages) == list(range(70 - held, 70))
 
 
 # The end of a stream

@@ -113,6 +113,7 @@ def test_a_body_that_says_it_is_too_long_is_not_read(common: Browser) -> None:
 def test_a_commit_that_would_never_fit_into_memory_is_not_told_to_come_again(
     common: Browser,
 ) -> None:
+    assert caller_limits.MAX_PARSED < caller_limits.BYTES // 2, "one caller may hold that much"
     with patch.object(caller_limits, "MAX_PARSED", 100_000):
         assert common.status("POST", "/blobs/commit", json={"files": FILES * 10}) == 413
 

@@ -273,10 +273,9 @@ async def test_large_pieces_are_for_requests_that_have_memory_for_them(
     site: Site, memory: int, lent: int, piece: int
 ) -> None:
     site.app = reader = Reader(memory)
-    assert await site.hear(HEAD % (8 * MOST) + b"a" * (8 * MOST), b"junk\r\n", after=1) in (
-        [200],
-        [200, 400],
-    )
+    assert await site.hear(
+        HEAD.replace(b"Host: x\r\n", CLOSE) % (8 * MOST) + b"a" * (8 * MOST)
+    ) == [200]
     await site.free()
     assert (sum(map(len, reader.parts)), max(reader.held), reader.budget.held(b"")) == (
         8 * MOST,

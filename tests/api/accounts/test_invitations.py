@@ -4,6 +4,7 @@ import base64
 import json
 import os
 from typing import Any
+from unittest.mock import patch
 from uuid import uuid4
 
 import httpx
@@ -217,6 +218,13 @@ def test_the_other_machine_is_told_an_address_that_it_can_reach(call: Browser) -
 def test_exchanges_of_one_address_are_limited(few_tries: Browser) -> None:
     text = invite(few_tries, path="/notes")["code"]
     assert [Guest(few_tries, text).hello.status_code for _ in range(4)] == [200] * 3 + [429]
+
+
+def test_many_exchanges_of_one_code_end_its_oldest(call: Browser) -> None:
+    text = invite(call, path="/notes")["code"]
+    with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
+        oldest, second, _ = (Guest(call, text) for _ in range(3))
+    assert (oldest.take().json()["code"], second.come()["label"]) == ("STALE", "laptop")
 
 
 def test_many_codes_of_one_key_end_its_oldest_and_none_of_others(call: Browser) -> None:

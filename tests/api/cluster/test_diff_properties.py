@@ -1,5 +1,8 @@
 """Whoever reads on to the end has the tree, whatever happens meanwhile."""
 
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
 from unittest.mock import patch
 
 from hypothesis import given, settings
@@ -8,6 +11,7 @@ from hypothesis import strategies as st
 from aeorsync.cluster import feed
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.storage.commit.given_up import is_place
+from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.wire import limits
 from tests.api.readers import (
@@ -26,62 +30,56 @@ histories = st.lists(operations | turns, max_size=40)
 small = st.integers(1, 3)
 
 
-@settings(max_examples=25)
+def read_along(
+    history: list[Operation | str], repository: Repository, new: Callable[[], Any]
+) -> list[Any]:
+    """Let readers come and read in turn while a history happens; in the end all catch up."""
+    readers = [new()]
+    for number, event in enumerate(history):
+        reader = readers[number % len(readers)]
+        match event:
+            case "fork" if isinstance(reader, JsonReader):
+                readers.append(reader.copy())
+            case "turn" | "fork":
+                reader.turn()
+            case "catch up":
+                reader.catch_up()
+            case "new":
+                readers.append(new())
+            case _:
+                perform(repository, event)
+    for reader in readers:
+        reader.catch_up()
+    return readers
+
+
+@settings(max_examples=50)
 @given(history=histories, page=small, scan=st.integers(1, 5), system=st.booleans())
 def test_json_pages_lead_every_reader_to_the_tree(
     history: list[Operation | str], page: int, scan: int, *, system: bool
 ) -> None:
-    repository = memory_repository()
-    readers = [JsonReader(repository, ReaderFilter(shows_system=system))]
+    repository, sieve = memory_repository(), ReaderFilter(shows_system=system)
     with patch.object(limits, "MAX_PAGE", page), patch.object(feed, "MAX_SCAN", scan):
-        for number, event in enumerate(history):
-            reader = readers[number % len(readers)]
-            match event:
-                case "turn":
-                    reader.turn()
-                case "catch up":
-                    reader.catch_up()
-                case "fork":
-                    readers.append(reader.copy())
-                case "new":
-                    readers.append(JsonReader(repository, ReaderFilter(shows_system=system)))
-                case _:
-                    assert not isinstance(event, str)
-                    perform(repository, event)
-        for reader in readers:
-            reader.catch_up()
+        for reader in read_along(history, repository, lambda: JsonReader(repository, sieve)):
             assert reader.tree == Tree.of(repository, system=system)
             assert reader.token == repository.head.root.hex()
     repository.close()
 
 
-@settings(max_examples=25)
+@settings(max_examples=50)
 @given(histories, small, st.integers(1, 5))
 def test_frames_tell_a_node_of_every_key_while_others_write(
     history: list[Operation | str], page: int, scan: int
 ) -> None:
-    repository = memory_repository()
-    readers = [FrameReader(repository)]
-    with patch.object(feed, "PAGE_ITEMS", page), patch.object(feed, "MAX_SCAN", scan):
-        for number, event in enumerate(history):
-            reader = readers[number % len(readers)]
-            match event:
-                case "turn" | "fork":
-                    reader.turn()
-                case "catch up":
-                    reader.catch_up()
-                case "new":
-                    readers.append(FrameReader(repository))
-                case _:
-                    assert not isinstance(event, str)
-                    perform(repository, event)
-        for reader in readers:
-            reader.catch_up()
+    with (
+        closing(memory_repository()) as repository,
+        patch.multiple(feed, PAGE_ITEMS=page, MAX_SCAN=scan),
+    ):
+        for reader in read_along(history, repository, lambda: FrameReader(repository)):
             assert reader.entries == everything(repository)
             told = len(reader.told)
             reader.catch_up()
             assert len(reader.told) == told
-    repository.close()
 
 
 @settings(max_examples=25)

@@ -54,6 +54,7 @@ async def test_a_peer_hears_where_we_stand_and_when_we_move_but_not_its_echo(
         assert (hello.kind, hello.data["root_hash"]) == ("hello", head.root.hex())
         assert (hello.data["node_id"], hello.data["seq"]) == (7, head.seq)
         assert hello.data["database"] == repository.database_id
+        await others.event()
         with closing(memory_repository(node=5)) as source:
             put(source, "/from5", b"1")
             pull(repository, source)
@@ -86,10 +87,7 @@ async def test_what_a_peer_takes_from_its_sender_is_told_with_the_next_sign_of_l
         while (moved := (await soon.of("root")).data)["seq"] != head.seq:
             pass
         assert moved["via"] == [5]
-        assert (moved["root_hash"], moved["graves_hash"]) == (
-            head.root.hex(),
-            head.graves.hex(),
-        )
+        assert (moved["root_hash"], moved["graves_hash"]) == (head.root.hex(), head.graves.hex())
         # What was written here is told at once.
         put(node.repository, "/ours", b"2")
         assert "via" not in (await late.of("root")).data

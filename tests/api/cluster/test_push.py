@@ -205,7 +205,7 @@ def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(
         ("offer", offers),
         ("offer/chunks", [chunk(b"x"), header() + entries() + END]),
     ):
-        for body in (b"", END, header(), *bodies):
+        for body in (b"", END, header(), encode(Frame.HEADER, b"\xc1") + END, *bodies):
             assert node.status("POST", f"/sync/{url}", content=body) == 400, (url, body)
     assert offer(node, ONE, node_id=node.repository.head.node).status_code == 409
 

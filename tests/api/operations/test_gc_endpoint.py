@@ -19,7 +19,7 @@ def test_a_dry_run_tells_and_a_run_does_without_waiting_for_a_peer(call: Browser
     assert (told["versions_scanned"] >= 1, told["held_back"]) == (True, None)
     call.json("POST", "/sync/nodes", json={"ids": [], "include_system": True})  # holds a tree
     call("PUT", "/files/b.txt", content=b"later")
-    told, began = call.json("POST", "/system/gc?dry_run=true"), time.monotonic()
+    began = time.monotonic()
     done = call.json("POST", "/system/gc")
     assert time.monotonic() - began < 10
     assert (done["dry_run"], done["garbage_chunks"], done["duration_ms"] >= 0) == (False, 1, True)
