@@ -1,31 +1,49 @@
+"""Nodes 1, 2 and 3. A test that is a coroutine runs in an event loop of its own."""
+
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.storage.repository import Repository
+from tests.cluster.pairs import B, C, Network
+from tests.support.loops import call_test
 from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository
 
 
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    return call_test(pyfuncitem)
+
+
 @pytest.fixture
 def ours() -> Iterator[Repository]:
-    repository = memory_repository(node=1)
-    yield repository
-    repository.close()
+    with closing(memory_repository(node=1)) as repository:
+        yield repository
 
 
 @pytest.fixture
 def theirs() -> Iterator[Repository]:
-    repository = memory_repository(node=2)
-    yield repository
-    repository.close()
+    with closing(memory_repository(node=2)) as repository:
+        yield repository
 
 
 @pytest.fixture
 def peer(theirs: Repository) -> FakePeer:
     return FakePeer(theirs)
+
+
+@pytest.fixture
+def third() -> Iterator[FakePeer]:
+    with closing(memory_repository(node=3)) as repository:
+        yield FakePeer(repository)
+
+
+@pytest.fixture
+def network(ours: Repository, peer: FakePeer, third: FakePeer) -> Network:
+    return Network(ours, {B: peer, C: third})
 
 
 @pytest.fixture

@@ -1,421 +1,299 @@
-"""The links of a node: added, removed, remembered, woken, and asked all at once."""
+"""The links of a node: added, changed, removed, remembered, woken, and asked all at once."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 
-import httpx
 import msgspec
 import pytest
 
 from aeorsync.cluster import on_demand
-from aeorsync.cluster.links import registry
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkBook, PeerState
+from aeorsync.cluster.links import link as link_module
+from aeorsync.cluster.links import registry, session
+from aeorsync.cluster.peers.records import Direction, LinkBook
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
-from aeorsync.remote.connection import Connection, Mint
-from aeorsync.remote.peer import Remote
-from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.node_facts import NodeFacts
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerTerms
-from tests.support.clock import FakeClock
-from tests.support.loops import run, until
+from tests.cluster.pairs import NOW, SORRY, B, C, Network, add, arrived, settled, state
+from tests.support.loops import until
 from tests.support.peer import FakePeer
-from tests.support.repositories import files, memory_repository, put
-from tests.support.versionless import versionless_peers
+from tests.support.repositories import files, put
 
-NOW = 1_700_000_000_000
-
-
-@dataclass
-class Network:
-    """Who answers at which address."""
-
-    peers: dict[str, FakePeer] = field(default_factory=dict)
-    dialed: list[str] = field(default_factory=list)
-
-    def dial(self, address: str, mint: Mint | None) -> Remote:
-        self.dialed.append(address)
-        nobody = httpx.MockTransport(self._refuse)
-        return Remote(Connection(address, mint, self.peers.get(address, nobody)))
-
-    def _refuse(self, _: httpx.Request) -> httpx.Response:
-        raise httpx.ConnectError("nobody is there")
-
-    def member(
-        self,
-        repository: Repository,
-        wall: WallClock | None = None,
-        facts: NodeFacts | None = None,
-    ) -> Member:
-        return Member(
-            repository,
-            lambda: "token",
-            wall or FakeClock(),
-            sync_interval_s=60,
-            versionless=versionless_peers(repository),
-            own_url="http://me:1",
-            facts=facts,
-            dial=self.dial,
-            jitter=lambda: 0.0,
-        )
+AWAY = "http://away:1"
 
 
-@pytest.fixture
-def network(peer: FakePeer) -> Network:
-    return Network({"http://b:1": peer, "http://localhost:1": peer})
-
-
-@asynccontextmanager
-async def started(member: Member) -> AsyncIterator[Member]:
-    await member.start()
-    try:
-        yield member
-    finally:
-        await member.stop()
-
-
-def terms(label: str | None, globs: list[str] | None = None) -> PeerTerms:
-    return PeerTerms(label=label, sync_paths=globs)
-
-
-def state(member: Member) -> PeerState:
-    [only] = member.peers()
-    return only
-
-
-def test_a_peer_that_is_added_is_pulled_from(
+async def test_a_peer_that_is_added_is_pulled_from_also_after_a_restart(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
-    put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            added = await member.add_peer("http://B:1/", terms("west", ["/a"]))
-            assert (added.node_id, added.address, added.label) == (2, "http://b:1", "west")
-            assert (added.state, added.sync_paths) == ("disconnected", ("/a", "/a/**"))
-            await until(lambda: files(ours))
-            await until(lambda: state(member).state == "active")
-
-    run(main())
-
-
-def test_a_new_sync_interval_holds_for_the_links_that_run(
-    ours: Repository, network: Network
-) -> None:
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).sync_status.total_syncs)
-            member.set_sync_interval(0.02)
-            before = state(member).sync_status.total_syncs
-            await until(lambda: state(member).sync_status.total_syncs > before + 5)
-
-    run(main())
+    put(peer.repository, "/a/1", b"one")
+    async with network.member() as member:
+        added = await member.add_peer("http://B:1/", PeerTerms(label="west", sync_paths=["/a"]))
+        assert (added.node_id, added.address, added.label) == (2, B, "west")
+        assert (added.state, added.sync_paths) == ("disconnected", ("/a", "/a/**"))
+        await arrived(ours, "/a/1")
+        assert state(member).state == "active"
+    assert peer.listeners == []
+    put(peer.repository, "/a/2", b"two")
+    async with network.member() as member:
+        assert state(member).label == "west"
+        await arrived(ours, "/a/2")
 
 
-def test_a_node_with_a_damaged_tree_starts_since_its_peers_can_mend_that(
-    ours: Repository, network: Network, monkeypatch: pytest.MonkeyPatch
+async def test_a_new_sync_interval_holds_for_the_links_that_run(network: Network) -> None:
+    async with network.member(B) as member:
+        member.set_sync_interval(0.002)
+        before = state(member).sync_status.total_syncs
+        await until(lambda: state(member).sync_status.total_syncs > before + 5)
+
+
+async def test_a_node_with_a_damaged_tree_starts_since_its_peers_can_mend_that(
+    network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def damaged(*_: object, **__: object) -> None:
         raise CorruptError("a tree node is damaged")
 
     monkeypatch.setattr(Draft, "live", damaged)
     monkeypatch.setattr(View, "children", damaged)
-
-    async def main() -> None:
-        async with started(network.member(ours, facts=NodeFacts("me"))) as member:
-            await member.links.add("http://b:1", {}, 2)
-            await until(lambda: state(member).state != "disconnected")
-
-    run(main())
+    async with network.member(facts=NodeFacts("me")) as member:
+        await member.links.add(B, {}, 2)
+        await until(lambda: state(member).state != "disconnected")
 
 
-def test_links_are_remembered_and_run_again_after_a_restart(
-    ours: Repository, peer: FakePeer, network: Network
+async def test_a_peer_that_is_away_can_be_added_before_the_start_and_is_learned_later(
+    peer: FakePeer, network: Network
 ) -> None:
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1", terms("west"), node_id=2)
-        assert peer.listeners == []
-        put(peer.repository, "/a", b"one")
-        async with started(network.member(ours)) as member:
-            assert state(member).label == "west"
-            await until(lambda: files(ours))
-
-    run(main())
+    member = network.unstarted()
+    stand_in = await member.add_peer(AWAY)
+    network.peers[AWAY] = peer
+    await member.start()
+    await until(lambda: state(member).node_id == 2)
+    # By either number it can be meant; the first is what somebody was once told.
+    assert (await member.remove_peer(stand_in.node_id)).node_id == 2
+    await member.stop()
 
 
-def test_a_peer_that_is_away_can_be_added_and_is_learned_later(
-    ours: Repository, peer: FakePeer, network: Network
+async def test_adding_a_peer_again_changes_only_what_is_given(
+    ours: Repository, network: Network
 ) -> None:
-    async def main() -> None:
-        member = network.member(ours)
-        stand_in = await member.add_peer("http://later:1")
-        network.peers["http://later:1"] = peer
-        async with started(member):
-            await until(lambda: state(member).node_id == 2)
-            # By either number it can be meant; the first is what somebody was once told.
-            assert (await member.remove_peer(stand_in.node_id)).node_id == 2
-
-    run(main())
-
-
-def test_adding_a_peer_twice_is_adding_it_once(ours: Repository, network: Network) -> None:
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            first = await member.add_peer("http://b:1", terms("west", ["/a/**"]))
-            again = await member.add_peer("http://B:1/")
-            assert (again.node_id, again.label) == (first.node_id, "west")
-            changed = await member.add_peer("http://b:1", terms("east", ["/b/**"]))
-            assert len(member.peers()) == 1
-            assert (changed.label, changed.sync_paths) == ("east", ("/b/**",))
-            await until(lambda: state(member).state == "active")
-        [record] = LinkBook(ours).links()
-        assert (record.label, record.sync_paths) == ("east", ("/b/**",))
-
-    run(main())
+    async with network.member() as member:
+        await member.add_peer(B, PeerTerms(direction="pull", enabled=False, sync_paths=["/a/**"]))
+        await member.add_peer(B, PeerTerms(label="west"))
+        again = await member.add_peer("http://B:1/")
+        assert (again.node_id, again.direction, again.label) == (2, Direction.PULL, "west")
+        assert (again.enabled, again.state, again.reason) == (False, "disconnected", "paused")
+        await add(member, B, enabled=True, label="east", sync_paths=["/b/**"])
+        assert (state(member).label, state(member).sync_paths) == ("east", ("/b/**",))
+    [record] = LinkBook(ours).links()
+    assert (record.label, record.sync_paths) == ("east", ("/b/**",))
 
 
-def test_this_node_is_no_peer_of_its_own(
-    ours: Repository, peer: FakePeer, network: Network
-) -> None:
-    async def main() -> None:
-        member = network.member(ours)
-        with pytest.raises(ConflictError, match="this node itself"):
-            await member.add_peer("http://me:1/")
-        with pytest.raises(ConflictError, match="this node itself"):
-            await member.add_peer("http://elsewhere:1", node_id=1)
-        peer.node_id = 1
-        with pytest.raises(ConflictError, match="this node itself"):
-            await member.add_peer("http://b:1")
+async def test_this_node_is_no_peer_of_its_own(peer: FakePeer, network: Network) -> None:
+    peer.node_id = 1
+    async with network.member() as member:
+        for address, node_id in (("http://me:1/", None), (AWAY, 1), (B, None)):
+            with pytest.raises(ConflictError, match="this node itself"):
+                await member.add_peer(address, node_id=node_id)
         assert member.peers() == []
-
-    run(main())
 
 
 @pytest.mark.parametrize(
-    ("address", "label", "globs"),
-    [("b:1", None, None), ("http://b:1", "a\nb", None), ("http://b:1", None, ["["])],
+    ("address", "terms"),
+    [("b:1", PeerTerms()), (B, PeerTerms(label="a\nb")), (B, PeerTerms(sync_paths=["["]))],
+    ids=["address", "label", "filter"],
 )
-def test_nonsense_is_refused_before_anybody_is_asked(
-    ours: Repository, network: Network, address: str, label: str | None, globs: list[str] | None
+async def test_nonsense_is_refused_before_anybody_is_asked(
+    network: Network, address: str, terms: PeerTerms
 ) -> None:
-    async def main() -> None:
-        member = network.member(ours)
+    async with network.member() as member:
         with pytest.raises(BadRequestError):
-            await member.add_peer(address, terms(label, globs))
-        assert member.peers() == []
-        assert network.dialed == []
-
-    run(main())
+            await member.add_peer(address, terms)
+        assert (member.peers(), network.dialed) == ([], [])
 
 
-def test_a_peer_that_hangs_does_not_hold_up_the_one_who_adds_it(
-    ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
+async def test_a_peer_that_hangs_holds_up_neither_who_adds_it_nor_other_links(
+    ours: Repository,
+    peer: FakePeer,
+    third: FakePeer,
+    network: Network,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(registry, "INTRODUCE_S", 0.01)
-    peer.hang.add("/sync/clock")
-
-    async def main() -> None:
-        member = network.member(ours)
-        added = await member.add_peer("http://b:1")
-        assert added.state == "disconnected"
-
-    run(main())
-
-
-def test_a_removed_peer_is_forgotten(ours: Repository, peer: FakePeer, network: Network) -> None:
+    third.hang.update({"/sync/clock", "/sync/diff", "/sync/events"})
     put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).last_sync_at)
-            assert (await member.remove_peer(2)).peer_told
-            with pytest.raises(NotFoundError):
-                await member.remove_peer(2)
-            assert member.peers() == []
-            assert peer.listeners == []
-            assert LinkBook(ours).links() == []
-            assert ours.notes("cursors") == {}
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).last_sync_at)
-
-    run(main())
-    cursors = [msgspec.json.decode(r.body).get("cursor") for r in peer.asked("/sync/diff")]
-    assert cursors.count(None) == 2
+    async with network.member() as member:
+        assert (await member.add_peer(C)).state == "disconnected"
+        await member.add_peer(B)
+        await arrived(ours, "/a")
 
 
-def test_a_paused_link_moves_nothing_and_stays_paused_over_a_restart(
-    ours: Repository, peer: FakePeer, network: Network
+async def test_a_wake_up_call_reaches_the_peer_and_those_who_may_be_it(
+    ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).state == "active")
-            paused = await member.change_peer(2, PeerTerms(enabled=False))
-            assert (paused.state, paused.reason) == ("disconnected", "paused")
-            assert peer.listeners == []
+    monkeypatch.setattr(session, "BACK_OFF_S", 1000)
+    monkeypatch.setattr(link_module, "FLOOR_S", 0.001)
+    async with network.member(B) as member:
+        await settled(member.links.known(2), peer)
         put(peer.repository, "/a", b"one")
-        asked = len(peer.requests)
-        async with started(network.member(ours)) as member:
-            member.wake(2)
-            report = await member.trigger(force_activate=True)
-            assert [skipped.reason for skipped in report.skipped] == ["paused"]
-            assert (report.results, report.forced_active) == ((), ())
-            assert len(peer.requests) == asked
-            await member.change_peer(2, PeerTerms(enabled=True))
-            await until(lambda: files(ours))
-            with pytest.raises(NotFoundError):
-                await member.change_peer(99, PeerTerms(enabled=True))
-
-    run(main())
+        member.wake(99)
+        await asyncio.sleep(0.01)
+        assert files(ours) == {}
+        member.wake(2)
+        await arrived(ours, "/a")
+        await member.add_peer(AWAY)
+        await until(lambda: member.peers()[1].sync_status.total_failures)
+        failures = member.peers()[1].sync_status.total_failures
+        member.wake(44)
+        await until(lambda: member.peers()[1].sync_status.total_failures > failures)
 
 
-def test_a_trigger_pulls_from_every_active_peer_and_tells_how_it_went(
+# Changes
+
+
+async def test_what_needs_no_new_connection_leaves_it_alone(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
-    third = memory_repository(node=3)
-    broken = network.peers["http://c:1"] = FakePeer(third)
-    broken.status["/sync/diff"] = (500, b'{"error":"sorry"}')
-
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).last_sync_at)
-            await member.add_peer("http://away:1")
-            put(peer.repository, "/a", b"one")
-            report = await member.trigger()
-            assert (report.peers_synced, report.peers_failed, report.peers_skipped) == (1, 0, 1)
-            [result] = report.results
-            assert (result.node_id, result.ok, result.changes_applied) == (2, True, True)
-            assert (result.operations_applied, result.conflicts_detected) == (1, 0)
-            [skipped] = report.skipped
-            assert (skipped.state, skipped.reason) == ("disconnected", skipped.reason)
-            assert files(ours) == {"/a": b"one"}
-
-            broken.status.clear()
-            await member.add_peer("http://c:1")
-            await until(lambda: member.peers()[2].last_sync_at)
-            broken.status["/sync/diff"] = (500, b'{"error":"sorry"}')
-            report = await member.trigger()
-            assert (report.peers_synced, report.peers_failed) == (1, 1)
-            failed = report.results[1]
-            assert not failed.ok
-            assert "sorry" in str(failed.error)
-            shown = msgspec.json.decode(msgspec.json.encode(report))
-            assert set(shown["results"][0]) == {
-                "node_id",
-                "ok",
-                "changes_applied",
-                "operations_applied",
-                "conflicts_detected",
-            }
-            assert set(shown["results"][1]) == {"node_id", "ok", "error"}
-
-    run(main())
-    third.close()
+    put(peer.repository, "/q/b", b"2")
+    async with network.member() as member:
+        await add(member, B, sync_paths=["/p/**"])
+        await until(lambda: peer.listeners)
+        stream = peer.listeners[0]
+        terms = PeerTerms(sync_paths=None, label="b", bandwidth_limit=9999, compression="none")
+        changed = await member.change_peer(2, terms)
+        assert (changed.label, changed.sync_paths, changed.bandwidth_limit) == ("b", None, 9999)
+        await arrived(ours, "/q/b")
+        assert peer.listeners == [stream]
+    [record] = LinkBook(ours).links()
+    assert (record.label, record.bandwidth_limit) == ("b", 9999)
 
 
-def test_a_trigger_by_force_activates_whatever_answers(
+async def test_one_bad_term_and_nothing_is_changed(ours: Repository, network: Network) -> None:
+    async with network.member(B) as member:
+        with pytest.raises(BadRequestError):
+            await member.change_peer(2, PeerTerms(label="new", direction="sideways"))
+        assert state(member).label is LinkBook(ours).links()[0].label is None
+
+
+async def test_a_paused_link_moves_nothing_and_stays_paused_over_a_restart(
+    ours: Repository, peer: FakePeer, network: Network
+) -> None:
+    async with network.member(B) as member:
+        paused = await member.change_peer(2, PeerTerms(enabled=False))
+        assert (paused.state, paused.reason, peer.listeners) == ("disconnected", "paused", [])
+    put(peer.repository, "/a", b"one")
+    peer.requests.clear()
+    async with network.member() as member:
+        member.wake(2)
+        report = await member.trigger(force_activate=True)
+        assert [skipped.reason for skipped in report.skipped] == ["paused"]
+        assert (report.results, report.forced_active, peer.requests) == ((), (), [])
+        await member.change_peer(2, PeerTerms(enabled=True))
+        await arrived(ours, "/a")
+        with pytest.raises(NotFoundError):
+            await member.change_peer(99, PeerTerms(enabled=True))
+
+
+# Links that end
+
+
+async def test_a_removed_peer_is_told_and_forgotten(
+    ours: Repository, peer: FakePeer, network: Network
+) -> None:
+    put(peer.repository, "/a", b"one")
+    async with network.member(B) as member:
+        removal = await member.remove_peer(2)
+        assert (removal.node_id, removal.peer_told, removal.reason) == (2, True, None)
+        assert peer.said("/sync/leave") == [{"node_id": 1, "told": 2}]
+        with pytest.raises(NotFoundError):
+            await member.remove_peer(2)
+        assert member.peers() == peer.listeners == LinkBook(ours).links() == []
+        assert ours.notes("cursors") == {}
+        await add(member, B)
+    assert [body.get("cursor") for body in peer.said("/sync/diff")].count(None) == 2
+
+
+@pytest.mark.parametrize("fault", ["down", "hangs", "refuses"])
+async def test_a_peer_that_cannot_be_told_does_not_keep_the_link(
+    peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    monkeypatch.setattr(registry, "LEAVE_S", 0.05)
+    async with network.member(B) as member:
+        peer.down = fault == "down"
+        peer.hang = {"/sync/leave"} if fault == "hangs" else set()
+        peer.status["/sync/leave"] = (404, b'{"error":"what?"}')
+        removing = asyncio.create_task(member.remove_peer(2))
+        await until(lambda: not member.peers())
+        await member.add_peer(AWAY)  # nobody waits for the one who is being told
+        removal = await removing
+        assert not removal.peer_told
+        assert removal.reason
+
+
+async def test_who_is_left_forgets_the_link_and_tells_nobody(
+    ours: Repository, peer: FakePeer, network: Network
+) -> None:
+    async with network.member(B) as member:
+        assert (await member.forget_peer(2)).address == B
+        assert await member.forget_peer(2) is None
+        assert member.peers() == peer.asked("/sync/leave") == LinkBook(ours).links() == []
+
+
+# Triggers
+
+
+async def test_a_trigger_pulls_from_every_active_peer_and_tells_how_it_went(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    async with network.member(B, C) as member:
+        await settled(member.links.known(2), peer)
+        await settled(member.links.known(3), third)
+        await member.add_peer(AWAY)
+        put(peer.repository, "/a", b"one")
+        third.status["/sync/diff"] = SORRY
+        report = await member.trigger()
+        assert files(ours) == {"/a": b"one"}
+    assert (report.peers_synced, report.peers_failed, report.peers_skipped) == (1, 1, 1)
+    assert [skipped.state for skipped in report.skipped] == ["disconnected"]
+    good, bad = msgspec.to_builtins(report.results)
+    counts = {"changes_applied": True, "operations_applied": 1, "conflicts_detected": 0}
+    assert good == {"node_id": 2, "ok": True, **counts}
+    assert "sorry" in bad.pop("error")
+    assert bad == {"node_id": 3, "ok": False}
+
+
+async def test_a_trigger_by_force_activates_whatever_answers(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     peer.clock_ms = lambda: NOW + 3_600_000
     put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await member.add_peer("http://away:1")
-            await until(lambda: member.peers()[0].state == "honeymoon")
-            assert (await member.trigger()).peers_skipped == 2
-            assert files(ours) == {}
-            report = await member.trigger(force_activate=True)
-            assert (report.peers_synced, report.peers_failed, report.peers_skipped) == (1, 1, 0)
-            assert report.forced_active == (2,)
-            assert files(ours) == {"/a": b"one"}
-
-    run(main())
+    async with network.member() as member:
+        await member.add_peer(B)
+        await member.add_peer(AWAY)
+        await until(lambda: member.peers()[0].state == "honeymoon")
+        assert (await member.trigger()).peers_skipped == 2
+        assert files(ours) == {}
+        report = await member.trigger(force_activate=True)
+        assert (report.peers_synced, report.peers_failed, report.peers_skipped) == (1, 1, 0)
+        assert report.forced_active == (2,)
+        assert files(ours) == {"/a": b"one"}
 
 
-def test_a_trigger_does_not_wait_for_ever(
-    ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
+async def test_a_trigger_does_not_wait_for_ever(
+    peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(on_demand, "TRIGGER_S", 0.05)
-
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).last_sync_at)
-            peer.hang.add("/sync/diff")
-            [result] = (await member.trigger()).results
-            assert (result.ok, result.error) == (False, "no end after 0.05 s")
-
-    run(main())
+    async with network.member(B) as member:
+        peer.hang.add("/sync/diff")
+        [result] = (await member.trigger()).results
+        assert (result.ok, result.error) == (False, "no end after 0.05 s")
 
 
-def test_a_hung_peer_delays_nobody_else(
-    ours: Repository, peer: FakePeer, network: Network
+async def test_a_trigger_asks_no_peer_from_which_nothing_is_pulled(
+    peer: FakePeer, network: Network
 ) -> None:
-    third = memory_repository(node=3)
-    hung = network.peers["http://c:1"] = FakePeer(third)
-    hung.hang.update({"/sync/clock", "/sync/diff", "/sync/events"})
-
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://c:1", node_id=3)
-            await member.add_peer("http://b:1")
-            put(peer.repository, "/a", b"one")
-            await until(lambda: files(ours))
-
-    run(main())
-    third.close()
-
-
-def test_a_wake_up_call_reaches_the_peer_and_those_who_may_be_it(
-    ours: Repository, peer: FakePeer, network: Network
-) -> None:
-    async def main() -> None:
-        async with started(network.member(ours)) as member:
-            await member.add_peer("http://b:1")
-            await until(lambda: state(member).last_sync_at)
-            put(peer.repository, "/a", b"one")
-            member.wake(99)
-            await asyncio.sleep(0.01)
-            assert files(ours) == {}
-            member.wake(2)
-            await until(lambda: files(ours))
-            await member.add_peer("http://later:1")
-            await until(lambda: member.peers()[1].sync_status.total_failures)
-            failures = member.peers()[1].sync_status.total_failures
-            member.wake(44)
-            await until(lambda: member.peers()[1].sync_status.total_failures > failures)
-
-    run(main())
-
-
-def test_two_members_that_link_to_each_other_end_up_equal(ours: Repository) -> None:
-    other = memory_repository(node=2)
-    network = Network({"http://a:1": FakePeer(ours), "http://b:1": FakePeer(other)})
-    put(ours, "/ours", b"ours")
-    put(other, "/theirs", b"theirs")
-    put(ours, "/both", b"1")
-    put(other, "/both", b"2")
-
-    async def main() -> None:
-        async with started(network.member(ours)) as a, started(network.member(other)) as b:
-            await a.add_peer("http://b:1")
-            await b.add_peer("http://a:1")
-            await until(lambda: state(a).last_sync_at and state(b).last_sync_at)
-            await a.trigger()
-            await b.trigger()
-            assert ours.head.root == other.head.root
-
-    run(main())
-    assert len(list(ours.conflicts())) == 1
-    other.close()
+    async with network.member() as member:
+        await member.add_peer(B, PeerTerms(direction="push"))
+        await until(lambda: state(member).state == "active")
+        report = await member.trigger(force_activate=True)
+    assert [one.reason for one in report.skipped] == ["nothing is pulled: its direction is push"]
+    assert (report.results, peer.asked("/sync/diff")) == ((), [])

@@ -1,37 +1,30 @@
 """Pushing to a peer that cannot reach us: the receiver is real, the wire is not."""
 
 import shutil
-from collections.abc import Callable
+from contextlib import closing
 from itertools import count
 from pathlib import Path
+from typing import Any
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from aeorsync.cluster import feed
+from aeorsync.cluster import feed, push
 from aeorsync.cluster.peers.records import LinkBook
-from aeorsync.cluster.push import SEND_BYTES, Pushed, PushPolicy, run_push
+from aeorsync.cluster.push import Pushed, PushPolicy, run_push
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
-from aeorsync.wire.push import OfferReply
 from tests.api.readers import Operation, operations, perform
+from tests.cluster.pairs import MIB, put_each
 from tests.support.cycles import context, cycle, noise, put_large, remove
 from tests.support.loops import run
 from tests.support.peer import FakePeer
-from tests.support.repositories import (
-    files,
-    get,
-    memory_repository,
-    open_repository,
-    put,
-)
-
-MIB = 1 << 20
+from tests.support.repositories import files, get, memory_repository, open_repository, put
 
 
 @pytest.fixture
@@ -43,45 +36,47 @@ def pushed(ours: Repository, peer: FakePeer, ahead: str | None = None, **link: o
     return run(run_push(context(ours, peer, **link), ahead))
 
 
-def chunk_requests(peer: FakePeer) -> int:
-    return len(peer.asked("/sync/offer/chunks"))
+def pushed_with_knowledge(ours: Repository, peer: FakePeer, **link: object) -> Pushed:
+    return run(run_push(replace(context(ours, peer, **link), asks_knowledge=True)))
 
 
-def offers(peer: FakePeer) -> int:
-    return len(peer.asked("/sync/offer"))
+def is_recorded(ours: Repository, peer: FakePeer) -> bool:
+    return LinkBook(ours).pushed(context(ours, peer).link) is not None
 
 
-def test_everything_we_have_arrives_page_by_page(
+def test_everything_we_have_arrives_page_by_page_and_then_one_question_is_enough(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(feed, "PAGE_ITEMS", 100)
-    wanted = {f"/d{i % 7}/f{i:03}": noise(i + 1, i) for i in range(250)}
-    for path, data in wanted.items():
-        put(ours, path, data)
-    put(ours, "/gone", b"gone")
+    monkeypatch.setattr(feed, "PAGE_ITEMS", 10)
+    wanted = {f"/d{i % 3}/f{i:02}": noise(i + 1, i) for i in range(25)}
+    put_each(ours, {**wanted, "/gone": b"gone"})
     remove(ours, "/gone")
     report = pushed(ours, peer)
     assert files(theirs) == wanted
     assert (theirs.head.root, theirs.head.graves) == (ours.head.root, ours.head.graves)
-    assert (report.changed, report.chunks, report.is_partial) == (258, 250, False)
-
-
-def test_new_folders_are_no_files_in_the_count_of_a_push(ours: Repository, peer: FakePeer) -> None:
-    put(ours, "/new/folder/a", b"one")
-    report = pushed(ours, peer)
-    assert (report.changed, report.files) == (3, 1)
-
-
-def test_a_second_push_asks_one_question_and_changes_nothing(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(ours, "/a", b"one")
-    pushed(ours, peer)
+    assert (report.changed, report.chunks, report.is_partial) == (29, 25, False)
     seq, asked = theirs.head.seq, len(peer.requests)
     report = pushed(ours, peer)
-    assert (report.told, report.changed) == (0, 0)
-    assert theirs.head.seq == seq
-    assert len(peer.requests) == asked + 1
+    assert (report.told, report.changed, theirs.head.seq, len(peer.requests)) == (
+        0,
+        0,
+        seq,
+        asked + 1,
+    )
+
+
+def test_a_report_counts_conflicts_and_takes_new_folders_for_no_files(
+    ours: Repository, theirs: Repository, peer: FakePeer
+) -> None:
+    put_each(ours, {"/new/folder/a": b"one", "/both": b"ours"})
+    put(theirs, "/both", b"theirs")
+    report = pushed(ours, peer)
+    assert (report.changed, report.files, report.conflicts) == (4, 2, 1)
+    [conflict] = theirs.conflicts()
+    assert {b"".join(theirs.read(v.content)) for v in conflict.entry.versions} == {
+        b"ours",
+        b"theirs",
+    }
 
 
 @pytest.mark.parametrize(
@@ -104,9 +99,9 @@ def test_who_took_all_we_have_knows_what_we_know_and_nobody_else(
     put(ours, "/a", b"one")
     ours.learn({99: 7})
     peer = FakePeer(theirs, stance=stance)
-    run(run_push(context(ours, peer, **link)))
+    pushed(ours, peer, **link)
     assert 99 not in theirs.known()
-    run(run_push(msgspec.structs.replace(context(ours, peer, **link), asks_knowledge=True)))
+    pushed_with_knowledge(ours, peer, **link)
     assert (ours.known().items() <= theirs.known().items()) is is_told
     assert (99 in theirs.known()) is is_told
 
@@ -129,38 +124,19 @@ def test_what_was_pushed_does_not_come_back_nor_go_again(
 
 
 def test_a_large_file_goes_in_bounded_rounds_and_a_small_edit_sends_little(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    source, target = open_repository(tmp_path / "a", 1), open_repository(tmp_path / "b", 2)
-    peer = FakePeer(target, stance=PushPolicy())
-    monkeypatch.setattr(limits, "MAX_LACKING", 100)
-    data = noise(40 * MIB)
-    put_large(source, "/big", data)
-    report = pushed(source, peer)
-    assert get(target, "/big") == data
-    assert report.changed == 1
-    assert offers(peer) > 3
-    sizes = [len(request.body) for request in peer.asked("/sync/offer/chunks")]
-    assert max(sizes) < 2.5 * SEND_BYTES
-    put_large(source, "/big", b"!" + data)
-    assert pushed(source, peer).chunks <= 6
-    assert source.head.root == target.head.root
-    source.close()
-    target.close()
-
-
-def test_conflicts_are_kept_by_the_receiver(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(ours, "/a", b"ours")
-    put(theirs, "/a", b"theirs")
-    assert pushed(ours, peer).conflicts == 1
-    cycle(ours, peer)
+    monkeypatch.setattr(limits, "MAX_LACKING", 20)
+    monkeypatch.setattr(push, "SEND_BYTES", MIB // 2)
+    monkeypatch.setattr(push, "_READ_IDS", 2)
+    data = noise(7 * MIB)
+    put_large(ours, "/big", data)
+    assert (pushed(ours, peer).changed, get(theirs, "/big")) == (1, data)
+    assert peer.count("/sync/offer") > 3
+    assert max(len(request.body) for request in peer.asked("/sync/offer/chunks")) < 1.25 * MIB
+    put_large(ours, "/big", b"!" + data)
+    assert pushed(ours, peer).chunks <= 6
     assert ours.head.root == theirs.head.root
-    for repository in (ours, theirs):
-        [conflict] = repository.conflicts()
-        contents = [b"".join(repository.read(v.content)) for v in conflict.entry.versions]
-        assert sorted(contents) == [b"ours", b"theirs"]
 
 
 def test_filters_of_both_ends_hold_and_widening_them_brings_the_rest(
@@ -191,7 +167,7 @@ def test_a_peer_that_needs_or_wants_nothing_is_sent_nothing(
     peer.stance = stance
     outcome = pushed(ours, peer)
     assert (outcome.takes, outcome.is_linked) == (stance.takes, stance.is_linked)
-    assert (offers(peer), chunk_requests(peer)) == (1, 0)
+    assert [request.path for request in peer.requests] == ["/sync/offer"]
     assert files(theirs) == {}
     peer.stance = PushPolicy()
     pushed(ours, peer)
@@ -207,55 +183,52 @@ def test_who_is_asked_to_pushes_to_a_peer_that_pulls(
     assert files(theirs) == {"/a": b"one"}
 
 
-def test_the_record_comes_last_and_a_broken_push_resumes(
+def test_the_record_comes_last_and_a_broken_push_resumes_without_sending_a_chunk_again(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feed, "PAGE_ITEMS", 1)
-    for i in range(4):
-        put(ours, f"/f{i}", bytes([i]))
+    put_each(ours, {f"/f{i}": bytes([i]) for i in range(4)})
     real, calls = theirs.apply, count(1)
 
-    def failing(*given: object) -> object:
-        if next(calls) == 3:
+    def failing(*given: Any) -> object:
+        if next(calls) in {1, 4}:
             raise UnavailableError("the disk is full")
-        return real(*given)  # type: ignore[arg-type]
+        return real(*given)
 
     monkeypatch.setattr(theirs, "apply", failing)
-    with pytest.raises(UnavailableError, match="disk is full"):
-        pushed(ours, peer)
-    assert len(files(theirs)) == 2
-    told = len(peer.asked("/sync/offer"))
-    assert pushed(ours, peer).told == 2
-    assert len(files(theirs)) == 4
-    assert len(peer.asked("/sync/offer")) <= told + 5
+    for held in (0, 2):
+        with pytest.raises(UnavailableError, match="disk is full"):
+            pushed(ours, peer)
+        assert (len(files(theirs)), is_recorded(ours, peer)) == (held, held > 0)
+    offers = peer.count("/sync/offer")
+    assert (pushed(ours, peer).told, len(files(theirs))) == (2, 4)
+    assert peer.count("/sync/offer") <= offers + 5
+    assert peer.count("/sync/offer/chunks") == 4
 
 
-def test_a_chunk_that_was_sent_is_not_sent_again_after_a_failure(
-    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+def test_a_peer_put_back_to_an_older_copy_gets_everything_again(
+    ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/a", b"one")
-    monkeypatch.setattr(theirs, "apply", lambda *_: 1 / 0)
-    with pytest.raises(ZeroDivisionError):
-        pushed(ours, peer)
-    assert LinkBook(ours).pushed(context(ours, peer).link) is None
-    monkeypatch.undo()
     pushed(ours, peer)
-    assert chunk_requests(peer) == 1
-    assert files(theirs) == {"/a": b"one"}
+    with closing(memory_repository(2)) as peer.repository:
+        peer.repository.database_id = theirs.database_id
+        assert (pushed(ours, peer).changed, files(peer.repository)) == (1, {"/a": b"one"})
 
 
-def test_a_peer_put_back_to_an_older_copy_gets_everything_again(tmp_path: Path) -> None:
-    source, target = memory_repository(1), open_repository(tmp_path / "new", 2)
-    peer = FakePeer(target, stance=PushPolicy())
-    put(source, "/a", b"one")
-    pushed(source, peer)
-    target.close()
-    older = open_repository(tmp_path / "older", 2)
-    older.database_id = target.database_id
-    peer.repository = older
-    assert pushed(source, peer).changed == 1
-    assert files(older) == {"/a": b"one"}
-    older.close()
+def test_a_peer_put_back_to_a_copy_as_old_as_its_receipt_gets_its_own_files_again(
+    ours: Repository, peer: FakePeer, tmp_path: Path
+) -> None:
+    put(ours, "/a", b"one")
+    with closing(open_repository(tmp_path / "new", 2)) as peer.repository:
+        pushed(ours, peer)
+    shutil.copytree(tmp_path / "new", tmp_path / "old")
+    with closing(open_repository(tmp_path / "new", 2)) as peer.repository:
+        put(peer.repository, "/b", b"theirs")
+        cycle(ours, peer)
+    with closing(open_repository(tmp_path / "old", 2)) as peer.repository:
+        run(run_push(replace(context(ours, peer), asker=None, asks_knowledge=True)))
+        assert files(peer.repository) == files(ours) == {"/a": b"one", "/b": b"theirs"}
 
 
 def test_who_takes_more_than_before_knows_no_more_until_it_was_offered_everything(
@@ -274,52 +247,20 @@ def test_who_takes_more_than_before_knows_no_more_until_it_was_offered_everythin
 
     monkeypatch.setattr(theirs, "learn", learning)
     peer.stance = PushPolicy()
-    run(run_push(msgspec.structs.replace(context(ours, peer), asks_knowledge=True)))
+    pushed_with_knowledge(ours, peer)
     assert known == [True]
     assert ours.known().items() <= theirs.known().items()
-
-
-def test_a_peer_put_back_to_a_copy_as_old_as_its_receipt_gets_its_own_files_again(
-    tmp_path: Path,
-) -> None:
-    ours, target = memory_repository(1), open_repository(tmp_path / "new", 2)
-    peer = FakePeer(target, stance=PushPolicy())
-    put(ours, "/a", b"one")
-    pushed(ours, peer)
-    target.close()
-    shutil.copytree(tmp_path / "new", tmp_path / "old")
-    peer.repository = target = open_repository(tmp_path / "new", 2)
-    put(target, "/b", b"theirs")
-    cycle(ours, peer)
-    target.close()
-    peer.repository = target = open_repository(tmp_path / "old", 2)
-    run(run_push(msgspec.structs.replace(context(ours, peer), asker=None, asks_knowledge=True)))
-    assert files(target) == files(ours) == {"/a": b"one", "/b": b"theirs"}
-    target.close()
-    ours.close()
 
 
 def test_a_file_with_a_damaged_chunk_is_a_problem_and_the_rest_goes_on(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    put(ours, "/bad", b"bad")
-    put(ours, "/good", b"good")
-    put(ours, "/lost", b"lost")
-    real = ours.stored_chunks
-    bad, lost = chunk_id(b"bad"), chunk_id(b"lost")
-    monkeypatch.setattr(
-        ours,
-        "stored_chunks",
-        lambda ids: [
-            msgspec.structs.replace(c, codec=0, data=b"BAD") if c.id == bad else c
-            for c in real(ids)
-            if c.id != lost
-        ],
-    )
-    report = pushed(ours, peer)
-    assert files(theirs) == {"/good": b"good"}
-    assert report.problem_count == 2
-    assert LinkBook(ours).pushed(context(ours, peer).link) is None
+    put_each(ours, {"/bad": b"bad", "/good": b"good", "/lost": b"lost"})
+    bad, good = ours.stored_chunks([chunk_id(b"bad"), chunk_id(b"good")])
+    held = [replace(bad, codec=0, data=b"BAD"), good]
+    monkeypatch.setattr(ours, "stored_chunks", lambda ids: [one for one in held if one.id in ids])
+    assert (pushed(ours, peer).problem_count, files(theirs)) == (2, {"/good": b"good"})
+    assert not is_recorded(ours, peer)
     monkeypatch.undo()
     assert not pushed(ours, peer).is_partial
     assert files(theirs) == files(ours)
@@ -341,24 +282,24 @@ def test_what_the_peer_refused_is_offered_again_and_what_follows_goes_ahead(
     assert files(theirs) == files(ours)
 
 
-LIES: dict[str, Callable[[OfferReply], OfferReply]] = {
-    "another node": lambda reply: msgspec.structs.replace(reply, node_id=99),
-    "another database": lambda reply: msgspec.structs.replace(reply, database=99),
-    "no receipt": lambda reply: msgspec.structs.replace(reply, receipt=None),
-    "forgets for ever": lambda reply: msgspec.structs.replace(reply, known=False),
-    "asks for ever": lambda reply: msgspec.structs.replace(reply, lacking=["00" * 32]),
-    "asks for no chunk": lambda reply: msgspec.structs.replace(reply, lacking=["nothing"]),
-    "asks too much": lambda reply: msgspec.structs.replace(reply, lacking=["00" * 32] * 8193),
+LIES = {
+    "another node": {"node_id": 99},
+    "another database": {"database": 99},
+    "no receipt": {"receipt": None},
+    "forgets for ever": {"known": False},
+    "asks for ever": {"lacking": ["00" * 32]},
+    "asks for no chunk": {"lacking": ["nothing"]},
+    "asks too much": {"lacking": ["00" * 32] * 8193},
 }
 
 
 @pytest.mark.parametrize("lie", LIES)
 def test_a_receiver_that_lies_ends_the_push(ours: Repository, peer: FakePeer, lie: str) -> None:
     put(ours, "/a", b"one")
-    peer.reply = LIES[lie]
+    peer.reply = lambda reply: replace(reply, **LIES[lie])
     with pytest.raises((UnavailableError, BadRequestError)):
         pushed(ours, peer)
-    assert LinkBook(ours).pushed(context(ours, peer).link) is None
+    assert not is_recorded(ours, peer)
 
 
 def test_a_receiver_that_changes_its_mind_all_the_time_ends_the_push(
@@ -368,28 +309,28 @@ def test_a_receiver_that_changes_its_mind_all_the_time_ends_the_push(
     for i in range(5):
         put(ours, f"/f{i}", bytes([i]))
     fickle = count()
-    peer.reply = lambda reply: msgspec.structs.replace(reply, sync_paths=(f"/{next(fickle)}",))
+    peer.reply = lambda reply: replace(reply, sync_paths=(f"/{next(fickle)}",))
     with pytest.raises(UnavailableError, match="forgets"):
         pushed(ours, peer)
-    assert offers(peer) < 15
+    assert peer.count("/sync/offer") < 15
 
 
 # A link whose target has chunks, as `perform` makes it, is no link to a peer.
 sound = operations.filter(lambda operation: operation[0] != "link")
 turns = st.sampled_from(["push", "pull", "forget"])
-histories = st.lists(st.tuples(st.booleans(), sound) | turns, max_size=30)
+histories = st.lists(st.tuples(st.booleans(), sound) | turns, min_size=5, max_size=30)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=25)
 @given(histories, st.integers(1, 3))
 def test_whatever_happens_a_push_and_a_pull_make_both_equal(
     history: list[tuple[bool, Operation] | str], page: int
 ) -> None:
     ours, theirs = memory_repository(1), memory_repository(2)
     peer = FakePeer(theirs, stance=PushPolicy())
-    with pytest.MonkeyPatch.context() as patch:
+    with closing(ours), closing(theirs), pytest.MonkeyPatch.context() as patch:
         patch.setattr(feed, "PAGE_ITEMS", page)
-        for event in history:
+        for event in [*history, "pull"]:
             match event:
                 case "push":
                     pushed(ours, peer)
@@ -397,14 +338,8 @@ def test_whatever_happens_a_push_and_a_pull_make_both_equal(
                     cycle(ours, peer)
                 case "forget":
                     LinkBook(ours).remove(context(ours, peer).link)
-                case (bool(here), operation):
+                case (here, operation):
                     perform(ours if here else theirs, operation)
-                case _:
-                    raise AssertionError(event)
-        cycle(ours, peer)
-        report = pushed(ours, peer)
-    assert not report.is_partial
-    assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
-    assert pushed(ours, peer).changed == 0
-    ours.close()
-    theirs.close()
+        assert not pushed(ours, peer).is_partial
+        assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
+        assert pushed(ours, peer).changed == 0

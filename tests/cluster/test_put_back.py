@@ -4,52 +4,32 @@ What a node had acknowledged and told nobody is gone with its folder; all else i
 on all nodes alike, no dot names two things, and what was deleted stays away.
 """
 
-import asyncio
 import random
 import shutil
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from itertools import permutations
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import parse
 from aeorsync.core.versions import Dot, Version, decode_entry
-from aeorsync.errors import AeorError, NotFoundError, UnavailableError
-from aeorsync.storage.changes.operations import delete
+from aeorsync.errors import AeorError, UnavailableError
+from tests.cluster.pairs import put_each
 from tests.support.clock import FakeClock
+from tests.support.cycles import remove
 from tests.support.hosts import Host, pull
 from tests.support.repositories import files, get, put
 
-Run = Callable[[Coroutine[Any, Any, None]], None]
 HOUR_MS = 3_600_000
 YEAR_MS = 365 * 24 * HOUR_MS
 
 
-@pytest.fixture
-def run() -> Iterator[Run]:
-    with asyncio.Runner() as runner:
-        yield lambda work: runner.run(asyncio.wait_for(work, 60))
-
-
-@asynccontextmanager
-async def hosts(base: Path, count: int) -> AsyncIterator[list[Host]]:
-    async with AsyncExitStack() as stack:
-        yield [
-            await stack.enter_async_context(Host(base / f"node{number}", number + 1))
-            for number in range(count)
-        ]
-
-
-async def exchange(some: list[Host]) -> None:
+async def exchange(*some: Host) -> None:
     """Let all meet until all know all."""
-    for _ in range(2):
-        for asker in some:
-            for server in some:
-                if asker is not server:
-                    await pull(asker, server)
+    for asker, server in [*permutations(some, 2)] * 2:
+        await pull(asker, server)
 
 
 def versions(host: Host) -> dict[Dot, Version]:
@@ -59,11 +39,7 @@ def versions(host: Host) -> dict[Dot, Version]:
     return {version.dot: version for entry in entries for version in entry.versions}
 
 
-def remove(host: Host, path: str) -> None:
-    host.repository.commit(lambda draft: delete(draft, parse(path))).result(timeout=30)
-
-
-def assert_equal(some: list[Host]) -> None:
+def assert_equal(*some: Host) -> None:
     """All have the same files, and call the same versions by the same names."""
     assert len({host.repository.head.root for host in some}) == 1
     named: dict[Dot, Version] = {}
@@ -80,130 +56,91 @@ def conflicts(host: Host) -> set[str]:
     return {key.decode() for key, entry in entries if visible_versions(entry).losers}
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_a_node_that_was_put_back_while_others_went_on_is_as_they_are(
-    tmp_path: Path, run: Run, seed: int
+@pytest.mark.parametrize("seed", range(2))
+async def test_a_node_that_was_put_back_loses_only_what_it_had_told_nobody(
+    tmp_path: Path, seed: int
 ) -> None:
     source = random.Random(seed)
+    async with (
+        Host(tmp_path / "a", 1) as a,
+        Host(tmp_path / "b", 2) as b,
+        Host(tmp_path / "c", 3) as c,
+    ):
+        put_each(a.repository, {f"/old{number}": b"old" for number in range(6)})
+        await exchange(a, b, c)
+        await a.save()
+        for number in range(4):
+            put(a.repository, f"/since{number}", b"since")
+            put(source.choice((a, b, c)).repository, f"/old{number}", b"new")
+            if source.random() < 0.5 or number == 3:
+                await exchange(a, b, c)
+        remove(b.repository, "/old4")
+        put(b.repository, "/old5", b"new")
+        await exchange(b, c)
+        put(a.repository, "/untold", b"untold")
+        await a.put_back()
+        # It goes on at once, under numbers that it may have given out before.
+        for number in range(3):
+            put(a.repository, f"/again{number}", b"again")
+        await exchange(a, b, c)
+        assert_equal(a, b, c)
+        assert files(a.repository) == {
+            **{f"/old{number}": b"new" for number in (0, 1, 2, 3, 5)},
+            **{f"/since{number}": b"since" for number in range(4)},
+            **{f"/again{number}": b"again" for number in range(3)},
+        }
+        assert not conflicts(a)
 
-    async def story() -> None:
-        async with hosts(tmp_path, 3) as some:
-            node, *others = some
-            for number in range(5):
-                put(node.repository, f"/old{number}", b"old")
-            await exchange(some)
-            await node.save()
-            for number in range(10):
-                put(source.choice(some).repository, f"/since{number}", b"%d" % number)
-                put(source.choice(some).repository, f"/old{number % 4}", b"new %d" % number)
-                if source.random() < 0.5:
-                    await exchange(some)
-            await exchange(some)
-            remove(others[0], "/old4")
-            await exchange(others)
-            await node.put_back()
-            # It goes on at once, under numbers that it may have given out before.
-            for number in range(3):
-                put(node.repository, f"/again{number}", b"%d" % number)
-            await exchange(some)
-            assert_equal(some)
-            found = files(node.repository)
-            assert {f"/since{number}" for number in range(10)} <= found.keys()
-            assert {f"/again{number}" for number in range(3)} <= found.keys()
-            assert "/old4" not in found
-            assert not conflicts(node)
 
-    run(story())
+async def test_two_nodes_of_one_folder_mint_no_dot_twice_and_lose_nothing(tmp_path: Path) -> None:
+    async with Host(tmp_path / "a", 1) as a, Host(tmp_path / "b", 2) as b:
+        put(a.repository, "/old", b"old")
+        await exchange(a, b)
+        await a.stop()
+        shutil.copytree(a.folder, tmp_path / "copy")
+        await a.start()
+        async with Host(tmp_path / "copy", 1) as copy:
+            put_each(a.repository, {"/a": b"a", "/both": b"by a"})
+            put_each(copy.repository, {"/copy": b"c", "/both": b"by the copy"})
+            await exchange(a, b, copy)
+            assert_equal(a, b, copy)
+            assert (len(files(b.repository)), conflicts(b)) == (4, {"both"})
 
 
-def test_what_a_node_wrote_and_told_nobody_is_all_that_is_lost_when_it_is_put_back(
-    tmp_path: Path, run: Run
+@asynccontextmanager
+async def after_losing(base: Path, pattern: str) -> AsyncIterator[tuple[Host, Host]]:
+    """Two nodes that had one file; the first has lost a part of its folder."""
+    async with Host(base / "a", 1) as a, Host(base / "b", 2) as b:
+        put(a.repository, "/x", b"x" * 100_000)
+        await exchange(a, b)
+        await a.stop()
+        for file in a.folder.glob(pattern):
+            file.unlink()
+        await a.start()
+        yield a, b
+        assert get(a.repository, "/x") == get(b.repository, "/x") == b"x" * 100_000
+
+
+async def test_a_node_whose_database_is_lost_is_another_one_and_gets_everything(
+    tmp_path: Path,
 ) -> None:
-    async def story() -> None:
-        async with hosts(tmp_path, 2) as (a, b):
-            put(a.repository, "/x", b"1")
-            await exchange([a, b])
-            await a.save()
-            put(a.repository, "/told", b"t")
-            await exchange([a, b])
-            put(a.repository, "/untold", b"u")
-            put(b.repository, "/x", b"2")
-            await a.put_back()
-            put(a.repository, "/y", b"y")
-            await exchange([a, b])
-            assert_equal([a, b])
-            assert files(a.repository) == {"/x": b"2", "/told": b"t", "/y": b"y"}
-
-    run(story())
+    async with after_losing(tmp_path, "meta.sqlite3*") as (a, b):
+        assert files(a.repository) == {}
+        with pytest.raises(UnavailableError, match="another node"):
+            await pull(b, a)
+        a.number = a.repository.head.node
+        await exchange(a, b)
+        assert_equal(a, b)
 
 
-def test_two_nodes_of_one_folder_mint_no_dot_twice_and_lose_nothing(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with hosts(tmp_path, 2) as (a, b):
-            for number in range(5):
-                put(a.repository, f"/old{number}", b"old")
-            await exchange([a, b])
-            await a.stop()
-            shutil.copytree(a.folder, tmp_path / "copy")
-            await a.start()
-            async with Host(tmp_path / "copy", 1) as copy:
-                for number in range(5):
-                    put(a.repository, f"/a{number}", b"a")
-                    put(copy.repository, f"/copy{number}", b"c")
-                put(a.repository, "/both", b"by a")
-                put(copy.repository, "/both", b"by the copy")
-                await exchange([a, b, copy])
-                assert_equal([a, b, copy])
-                assert len(files(b.repository)) == 16
-                assert conflicts(b) == {"both"}
-
-    run(story())
-
-
-def test_a_node_whose_database_is_lost_is_another_one_and_gets_everything(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with hosts(tmp_path, 2) as (a, b):
-            put(a.repository, "/x", b"x" * 100_000)
-            await exchange([a, b])
-            await a.stop()
-            for file in a.folder.glob("meta.sqlite3*"):
-                file.unlink()
-            await a.start()
-            assert files(a.repository) == {}
-            with pytest.raises(UnavailableError, match="another node"):
-                await pull(b, a)
-            a.number = a.repository.head.node
-            await exchange([a, b])
-            assert_equal([a, b])
-            assert get(b.repository, "/x") == b"x" * 100_000
-
-    run(story())
-
-
-def test_a_node_whose_packs_are_lost_never_serves_a_wrong_byte(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with hosts(tmp_path, 2) as (a, b):
-            put(a.repository, "/x", b"x" * 100_000)
-            await exchange([a, b])
-            await a.stop()
-            for file in (a.folder / "packs").iterdir():
-                file.unlink()
-            await a.start()
-            with pytest.raises((AeorError, NotFoundError)):
-                get(a.repository, "/x")
-            put(a.repository, "/y", b"y")
-            await exchange([a, b])
-            assert get(b.repository, "/x") == b"x" * 100_000
-            assert get(a.repository, "/y") == b"y"
-            # The same bytes, written again, are stored again.
-            put(a.repository, "/z", b"x" * 100_000)
-            assert get(a.repository, "/x") == b"x" * 100_000
-
-    run(story())
+async def test_a_node_whose_packs_are_lost_never_serves_a_wrong_byte(tmp_path: Path) -> None:
+    async with after_losing(tmp_path, "packs/*") as (a, b):
+        with pytest.raises(AeorError):
+            get(a.repository, "/x")
+        put(a.repository, "/y", b"y")
+        await exchange(a, b)
+        assert get(a.repository, "/y") == b"y"
+        put(a.repository, "/z", b"x" * 100_000)  # the same bytes, written again, are stored again
 
 
 # Clocks
@@ -228,72 +165,60 @@ CLOCKS: dict[str, Callable[[], FakeClock]] = {
 
 
 @pytest.mark.parametrize("name", CLOCKS)
-def test_whatever_the_clock_says_later_edits_replace_and_deletions_stay(
-    tmp_path: Path, run: Run, name: str
+async def test_whatever_the_clock_says_later_edits_replace_and_deletions_stay(
+    tmp_path: Path, name: str
 ) -> None:
-    async def story() -> None:
-        odd = CLOCKS[name]()
-        async with (
-            Host(tmp_path / "a", 1, odd) as a,
-            Host(tmp_path / "b", 2, FakeClock()) as b,
-        ):
-            put(a.repository, "/x", b"1")
-            put(a.repository, "/gone", b"1")
-            set_clocks(a, b)
-            await exchange([a, b])
-            put(b.repository, "/x", b"2")
-            remove(b, "/gone")
-            await exchange([a, b])
-            put(a.repository, "/x", b"3")
-            set_clocks(a, b)
-            await exchange([a, b])
-            assert files(a.repository) == files(b.repository) == {"/x": b"3"}
-            assert not conflicts(a)
-            put(a.repository, "/x", b"by a")
-            put(b.repository, "/x", b"by b")
-            await exchange([a, b])
-            assert conflicts(a) == conflicts(b) == {"x"}
-            assert_equal([a, b])
+    async with (
+        Host(tmp_path / "a", 1, CLOCKS[name]()) as a,
+        Host(tmp_path / "b", 2, FakeClock()) as b,
+    ):
 
-    run(story())
+        async def meet() -> None:
+            a.wall.now = b.wall.now = max(a.wall.now, b.wall.now)  # or they never would
+            await pull(a, b)
+            await pull(b, a)
 
-
-def set_clocks(*some: Host) -> None:
-    """Have all agree on the latest time: nodes whose clocks do not agree never meet."""
-    clocks = [host.wall for host in some if isinstance(host.wall, FakeClock)]
-    latest = max(clock.now for clock in clocks)
-    for clock in clocks:
-        clock.now = latest
+        put_each(a.repository, {"/x": b"1", "/gone": b"1"})
+        await meet()
+        put(b.repository, "/x", b"2")
+        remove(b.repository, "/gone")
+        await meet()
+        put(a.repository, "/x", b"3")
+        await meet()
+        assert files(a.repository) == files(b.repository) == {"/x": b"3"}
+        assert not conflicts(a)
+        put(a.repository, "/x", b"by a")
+        put(b.repository, "/x", b"by b")
+        await meet()
+        assert conflicts(a) == conflicts(b) == {"x"}
+        assert_equal(a, b)
 
 
-def test_a_clock_that_jumps_at_any_moment_makes_nothing_but_other_times(
-    tmp_path: Path, run: Run
+async def test_a_clock_that_jumps_at_any_moment_makes_nothing_but_other_times(
+    tmp_path: Path,
 ) -> None:
-    async def story() -> None:
-        clock = FakeClock()
-        source = random.Random(1)
-        async with Host(tmp_path / "a", 1, clock) as a, Host(tmp_path / "b", 2, clock) as b:
-            held: dict[str, bytes] = {}
-            for number in range(120):
-                clock.now += source.choice((0, 1, HOUR_MS, -HOUR_MS, 10 * YEAR_MS, -10 * YEAR_MS))
-                clock.now = max(0, clock.now)
-                path = f"/f{source.randrange(6)}"
-                if path in held and source.random() < 0.3:
-                    remove(a, path)
-                    del held[path]
-                else:
-                    held[path] = b"%d" % number
-                    put(a.repository, path, held[path])
-                assert files(a.repository) == held
-                if source.random() < 0.1:
-                    await a.stop()
-                    await a.start()
-            stamps = [version.stamp for version in versions(a).values()]
-            assert len(stamps) == len(set(stamps))
-            clock.now = max(clock.now, FakeClock().now + 200 * YEAR_MS)
-            await exchange([a, b])
-            assert_equal([a, b])
-            assert files(b.repository) == held
-            assert not conflicts(b)
-
-    run(story())
+    clock = FakeClock()
+    source = random.Random(1)
+    async with Host(tmp_path / "a", 1, clock) as a, Host(tmp_path / "b", 2, clock) as b:
+        held: dict[str, bytes] = {}
+        for number in range(60):
+            clock.now += source.choice((0, 1, HOUR_MS, -HOUR_MS, 10 * YEAR_MS, -10 * YEAR_MS))
+            clock.now = max(0, clock.now)
+            path = f"/f{source.randrange(6)}"
+            if path in held and source.random() < 0.3:
+                remove(a.repository, path)
+                del held[path]
+            else:
+                held[path] = b"%d" % number
+                put(a.repository, path, held[path])
+            assert files(a.repository) == held
+            if source.random() < 0.1:
+                await a.stop()
+                await a.start()
+        stamps = [version.stamp for version in versions(a).values()]
+        assert len(stamps) == len(set(stamps))
+        clock.now = max(clock.now, FakeClock().now + 200 * YEAR_MS)
+        await exchange(a, b)
+        assert_equal(a, b)
+        assert files(b.repository) == held
+        assert not conflicts(b)

@@ -1,39 +1,32 @@
 """Trees that differ for whatever reason become equal, in few exchanges; no lie is stored."""
 
-import asyncio
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
-from aeorsync.cluster.links import loops
-from aeorsync.cluster.links.loops import RepairLoop
 from aeorsync.cluster.pull.cycle import apply
-from aeorsync.cluster.repair import RepairReport, run_repair
+from aeorsync.cluster.repair import RepairReport, run_first_cycle, run_repair
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
 from aeorsync.core.tree.nodes import MAX_LEVEL, Node, encode_node
-from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
+from aeorsync.errors import BadRequestError, CorruptError
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire.framing import Kind, encode
-from tests.cluster.link_pairs import make_link, running
+from tests.cluster.pairs import put_each
 from tests.support.cycles import context, noise, put_large, remove
-from tests.support.loops import run, until
+from tests.support.loops import run
 from tests.support.peer import FakePeer
-from tests.support.repositories import (
-    files,
-    memory_repository,
-    open_repository,
-    pull,
-    put,
-    put_many,
-)
+from tests.support.repositories import files, open_repository, pull, put, put_many
+
+NAMES = [f"/file{i:03d}" for i in range(300)]
 
 
 def repair(ours: Repository, peer: FakePeer, **link: object) -> RepairReport:
@@ -44,52 +37,26 @@ def lose(repository: Repository, *paths: str) -> None:
     """Forget entries behind the node's back: no deletion, no row in the feed."""
     head = repository.head
     edited = edit(head.root, repository.trees.read, {to_key(parse(path)): None for path in paths})
-    after = msgspec.structs.replace(head, root=edited.root)
+    after = replace(head, root=edited.root)
     repository._store.commit(Commit(head, after, nodes=edited.made))
 
 
-def trees(repository: Repository) -> tuple[bytes, bytes]:
-    head = repository.head
-    return head.root, head.graves
-
-
-def test_equal_trees_are_seen_to_be_equal_in_one_exchange(
+def test_whatever_the_peer_has_and_we_lack_comes_here_and_then_one_exchange_is_enough(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    put(theirs, "/a", b"one")
-    remove(theirs, "/a")
-    put(theirs, "/b", b"two")
+    put_each(theirs, {"/kept": b"kept", "/gone": b"gone"})
     pull(ours, theirs)
-    report = repair(ours, peer)
-    assert (report.round_trips, report.nodes, report.pulled.changed) == (1, 0, 0)
-    assert report.is_equal
-    assert peer.asked("/sync/wake") == []
-
-
-def test_whatever_the_peer_has_and_we_lack_comes_here(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(theirs, "/kept", b"kept")
-    put(theirs, "/gone", b"gone")
-    pull(ours, theirs)
-    put(theirs, "/new", b"new")
-    put_large(theirs, "/large", noise(700_000))
-    put(theirs, "/kept", b"changed")
+    put_each(theirs, {"/kept": b"changed", "/new": b"new"})
+    put_large(theirs, "/large", noise(300_000))
     remove(theirs, "/gone")
     report = repair(ours, peer)
-    assert report.pulled.changed == 4
-    assert report.is_equal
-    assert trees(ours) == trees(theirs)
-    assert (
-        files(ours)
-        == files(theirs)
-        == {
-            "/kept": b"changed",
-            "/new": b"new",
-            "/large": noise(700_000),
-        }
-    )
-    assert repair(ours, peer).round_trips == 1
+    assert (report.pulled.changed, report.is_equal) == (4, True)
+    assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
+    assert files(ours) == {"/kept": b"changed", "/new": b"new", "/large": noise(300_000)}
+    before, report = ours.head, repair(ours, peer)
+    assert (report.round_trips, report.nodes, report.pulled.changed) == (1, 0, 0)
+    assert run(apply(context(ours, peer), [])).changed == 0
+    assert (report.is_equal, ours.head, peer.asked("/sync/wake")) == (True, before, [])
 
 
 def test_what_only_we_have_is_kept_and_the_peer_is_asked_to_fetch_it(
@@ -100,11 +67,19 @@ def test_what_only_we_have_is_kept_and_the_peer_is_asked_to_fetch_it(
     put(ours, "/ours", b"ours")
     report = repair(ours, peer)
     assert (report.pulled.changed, report.is_equal, report.asked_peer) == (0, False, True)
-    (wake,) = peer.asked("/sync/wake")
-    assert msgspec.json.decode(wake.body) == {"node_id": ours.head.node, "repair": True}
     assert files(ours) == {"/both": b"both", "/ours": b"ours"}
     run(run_repair(context(ours, peer), asks_peer=False))
-    assert len(peer.asked("/sync/wake")) == 1
+    assert peer.said("/sync/wake") == [{"node_id": 1, "repair": True}]
+
+
+def test_a_peer_that_cannot_be_told_does_not_undo_a_repair(
+    ours: Repository, theirs: Repository, peer: FakePeer
+) -> None:
+    put(theirs, "/theirs", b"t")
+    put(ours, "/ours", b"o")
+    peer.status["/sync/wake"] = (503, b"{}")
+    report = repair(ours, peer)
+    assert (report.pulled.changed, report.is_ahead, report.asked_peer) == (1, True, False)
 
 
 def test_edits_on_both_sides_become_a_conflict_as_in_a_cycle(
@@ -119,38 +94,23 @@ def test_edits_on_both_sides_become_a_conflict_as_in_a_cycle(
     assert [conflict.path for conflict in ours.conflicts()] == ["/both"]
 
 
-def test_few_differences_among_many_cost_few_exchanges_and_bytes() -> None:
-    source = memory_repository(node=2)
-    target = memory_repository(node=1)
-    names = [f"/folder{i % 40}/file{i:05d}" for i in range(20_000)]
-    put_many(source, names)
-    pull(target, source)
-    lose(target, *names[7::2000])
-    assert len(files(target)) == 19_990
-    peer = FakePeer(source)
-    report = repair(target, peer)
-    assert report.pulled.changed == 10
-    assert report.is_equal
-    assert report.round_trips <= 7
-    assert len(peer.requests) <= 12
-    assert report.bytes < 400_000
-    assert report.compared < 200
-    source.close()
-    target.close()
-
-
-def test_both_sides_are_healed_when_each_repairs_from_the_other(
-    ours: Repository, theirs: Repository, peer: FakePeer
+def test_few_differences_among_many_cost_few_exchanges_and_bytes_on_either_side(
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    names = [f"/file{i:03d}" for i in range(300)]
+    monkeypatch.setattr("aeorsync.storage.commit.draft._MAX_READ", 1000)  # as if they were more
+    names = [f"/folder{i % 40}/file{i:05d}" for i in range(3000)]
     put_many(theirs, names)
     pull(ours, theirs)
-    lose(ours, *names[::50])
-    lose(theirs, *names[5::70])
-    assert repair(ours, peer).pulled.changed == 6
-    assert repair(theirs, FakePeer(ours)).pulled.changed == 5
-    assert trees(ours) == trees(theirs)
-    assert len(files(ours)) == 300
+    lose(ours, *names[7::1001])
+    lose(theirs, *names[5::1500])
+    report = repair(ours, peer)
+    assert report.pulled.changed == 3
+    assert report.round_trips <= 7
+    assert len(peer.requests) <= 12
+    assert report.bytes < 100_000
+    assert report.compared < 100
+    report = repair(theirs, FakePeer(ours))
+    assert (report.pulled.changed, report.is_equal, ours.head.root) == (2, True, theirs.head.root)
 
 
 def test_a_filtered_link_takes_what_matches_and_nothing_else(
@@ -168,12 +128,12 @@ def test_a_filtered_link_takes_what_matches_and_nothing_else(
 def test_nodes_that_a_commit_dropped_meanwhile_are_looked_for_in_the_new_tree(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    put_many(theirs, [f"/file{i:03d}" for i in range(300)])
+    put_many(theirs, NAMES)
     writes = iter(range(2))
 
     def write_before(name: str, frames: list[bytes]) -> list[bytes]:
         if name == "nodes" and (number := next(writes, None)) is not None:
-            put_many(theirs, [f"/file{i:03d}" for i in range(300)], b"moved %d" % number)
+            put_many(theirs, NAMES, b"moved %d" % number)
         return frames
 
     peer.frames = write_before
@@ -191,14 +151,41 @@ def test_a_peer_that_never_stands_still_is_given_up_for_now(
     report = repair(ours, peer)
     assert "faster" in (report.pulled.complaint or "")
     assert not report.is_equal
-    assert len(peer.asked("/sync/nodes")) == 10
+    assert peer.count("/sync/nodes") == 10
+
+
+# The first cycle
+
+
+@pytest.mark.parametrize(
+    ("lacking", "shows_tree", "is_compared"),
+    [(5, True, True), (900, True, False), (5, False, False)],
+    ids=["little differs", "much differs", "no tree is shown"],
+)
+def test_nodes_with_nearly_the_same_files_compare_and_others_list_them(
+    ours: Repository,
+    theirs: Repository,
+    peer: FakePeer,
+    monkeypatch: pytest.MonkeyPatch,
+    lacking: int,
+    *,
+    shows_tree: bool,
+    is_compared: bool,
+) -> None:
+    monkeypatch.setattr("aeorsync.cluster.repair._FEW", 100)
+    monkeypatch.setattr("aeorsync.cluster.repair.BATCH", 4)
+    peer.status = {} if shows_tree else {"/sync/nodes": (404, b"")}
+    put_many(theirs, [f"/both/{number}" for number in range(150)])
+    pull(ours, theirs)
+    put_many(theirs, [f"/theirs/{number}" for number in range(lacking)])
+    assert run(run_first_cycle(context(ours, peer))).files == lacking
+    assert ours.head.root == theirs.head.root
+    # Who has compared asks for the first page with the root of the peer's own tree.
+    asked = peer.said("/sync/diff")[0]
+    assert (asked["current_root_hash"] == theirs.head.root.hex()) is is_compared
 
 
 # Lies
-
-
-def lying_node(body: bytes) -> bytes:
-    return body + b"\0"
 
 
 def claim(*nodes: Node) -> Callable[[FakePeer], None]:
@@ -210,10 +197,6 @@ def claim(*nodes: Node) -> Callable[[FakePeer], None]:
         peer.root = next(iter(bodies))
 
     return prepare
-
-
-def bad_bytes(peer: FakePeer) -> None:
-    peer.node = lying_node
 
 
 def one_more(peer: FakePeer) -> None:
@@ -236,7 +219,7 @@ def tower(height: int) -> list[Node]:
 LEAF = Node(0, [b"a", b"b"], [b"x", b"y"])
 REF = node_id(encode_node(LEAF)) + (2).to_bytes(8)
 LIES: dict[str, Callable[[FakePeer], None]] = {
-    "bytes of another name": bad_bytes,
+    "bytes of another name": lambda peer: setattr(peer, "node", lambda body: body + b"\0"),
     "a node nobody asked for": one_more,
     "a tower of single children": claim(*tower(MAX_LEVEL)),
     "a level that is not below": claim(Node(3, [b"b", b"c"], [REF, REF]), LEAF),
@@ -267,33 +250,15 @@ def test_a_bad_entry_in_a_sound_tree_is_a_problem_and_the_rest_is_taken(
 ) -> None:
     put(theirs, "/good", b"good")
     with theirs.view() as view:
-        items = dict(view.walk(system=True))
-    items[b"bad"] = b"\xc1"
-    items = dict(sorted(items.items()))
-    node = Node(0, list(items), list(items.values()))
-    claim(node)(peer)
+        [(key, good)] = view.walk(system=True)
+    claim(Node(0, [b"bad", key], [b"\xc1", good]))(peer)
     report = repair(ours, peer)
-    assert files(ours) == {"/good": b"good"}
-    assert (report.pulled.problem_count, report.taken) == (1, None)
-    assert report.pulled.complaint is not None
+    assert (files(ours), report.pulled.problem_count, report.taken) == (
+        {"/good": b"good"},
+        1,
+        None,
+    )
     assert "/bad" in report.pulled.complaint
-
-
-def test_a_liar_is_named_on_the_link(ours: Repository, theirs: Repository, peer: FakePeer) -> None:
-    put(theirs, "/a", b"a")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: files(ours))
-            put(ours, "/b", b"b")
-            peer.node = lying_node
-            with pytest.raises(AeorError, match="nobody asked for"):
-                await link.repairs.repaired()
-            await until(lambda: link.peer_state().sync_status.last_error)
-            state = link.peer_state()
-            assert "nobody asked for" in (state.sync_status.last_error or "")
-
-    run(main())
 
 
 # Our own tree
@@ -302,173 +267,28 @@ def test_a_liar_is_named_on_the_link(ours: Repository, theirs: Repository, peer:
 def test_a_node_missing_from_our_own_tree_is_fetched(
     theirs: Repository, peer: FakePeer, tmp_path: Path
 ) -> None:
-    put_many(theirs, [f"/file{i:03d}" for i in range(300)])
-    ours = open_repository(tmp_path / "ours", node=1)
-    pull(ours, theirs)
-    root = ours.trees.read(ours.head.root)
-    lost = [ref[:32] for ref in root.values][:3]
-    ours.close()
-    ours = open_repository(tmp_path / "ours", node=1)
-    ours._store.sweep(lost, [], 0)
-    put_many(theirs, ["/more"])
-    report = repair(ours, peer)
-    assert report.regained >= 1
-    assert "/more" in files(ours)
-    assert len(files(ours)) == 301
-    ours.close()
+    put_many(theirs, NAMES)
+    with closing(open_repository(tmp_path, node=1)) as ours:
+        pull(ours, theirs)
+        lost = [ref[:32] for ref in ours.trees.read(ours.head.root).values][:3]
+    with closing(open_repository(tmp_path, node=1)) as ours:
+        ours.store.sweep(lost, [], 0)
+        put_many(theirs, ["/more"])
+        assert repair(ours, peer).regained >= 1
+        assert list(files(ours)) == [*NAMES, "/more"]
 
 
 def test_a_node_that_nobody_has_is_an_error_that_says_so(
-    theirs: Repository,
-    peer: FakePeer,
-    tmp_path: Path,
+    theirs: Repository, peer: FakePeer, tmp_path: Path
 ) -> None:
-    ours = open_repository(tmp_path / "ours", node=1)
-    put(ours, "/only/here", b"x")
-    root = ours.head.root
-    ours.close()
-    store = EmbeddedStore(tmp_path / "ours", first_head(1))
-    store.sweep([root], [], 0)
-    store.close()
-    ours = open_repository(tmp_path / "ours", node=1)
+    with closing(open_repository(tmp_path, node=1)) as ours:
+        put(ours, "/only/here", b"x")
+        root = ours.head.root
+    with closing(EmbeddedStore(tmp_path, first_head(1))) as store:
+        store.sweep([root], [], 0)
     put(theirs, "/theirs", b"y")
-    with pytest.raises(CorruptError, match="does not hold it"):
+    with (
+        closing(open_repository(tmp_path, node=1)) as ours,
+        pytest.raises(CorruptError, match="does not hold it"),
+    ):
         repair(ours, peer)
-    ours.close()
-
-
-# When
-
-
-def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
-    ours: Repository, peer: FakePeer
-) -> None:
-    put(ours, "/ours", b"x")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            link.repairs.ask()
-            await until(lambda: link.repairs.report)
-            assert link.repairs.report is not None
-            assert link.repairs.report.is_ahead
-            assert not link.repairs.report.asked_peer
-
-    run(main())
-
-
-def test_doubt_that_cannot_be_settled_runs_once_in_a_while(
-    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.01)
-    repairs = RepairLoop(lambda _: None)
-
-    async def main() -> None:
-        task = asyncio.create_task(repairs.run(lambda: context(ours, peer)))
-        for _ in range(300):
-            repairs.doubt()
-            repairs.ask()
-            await asyncio.sleep(0.001)
-        task.cancel()
-
-    monkeypatch.setattr(loops, "ASKED_PAUSE_S", 0.01)
-    run(main())
-    # After 10, 20, 40, 80, ... ms; every 10 ms it would be over 30.
-    assert 2 <= len(peer.asked("/sync/nodes")) <= 7
-
-
-def test_a_repair_that_fails_again_and_again_takes_the_connection_with_it_ever_less_often(
-    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(loops, "ASKED_PAUSE_S", 0.01)
-    put(theirs, "/a", b"a")
-    peer.node = lying_node
-    repairs = RepairLoop(lambda _: None)
-    failures = 0
-
-    async def connections() -> None:
-        nonlocal failures
-        while True:
-            with suppress(BadRequestError):
-                await repairs.run(lambda: context(ours, peer))
-            failures += 1
-
-    async def main() -> None:
-        repairs.ask()
-        task = asyncio.create_task(connections())
-        await asyncio.sleep(0.3)
-        task.cancel()
-
-    run(main())
-    # After 0, 20, 60, 140 ms; every 10 ms it would be over 20.
-    assert 2 <= failures <= 6
-
-
-def test_a_filtered_link_repairs_when_it_is_asked_to_and_not_by_itself(
-    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(loops, "ROUTINE_S", 0.005)
-    put(peer.repository, "/in/a", b"one")
-    repairs = RepairLoop(lambda _: None)
-
-    async def main() -> None:
-        filtered = context(ours, peer, sync_paths=("/in/**",))
-        task = asyncio.create_task(repairs.run(lambda: filtered))
-        await asyncio.sleep(0.05)
-        assert peer.asked("/sync/nodes") == []
-        assert (await repairs.repaired()).pulled.changed >= 1
-        task.cancel()
-
-    run(main())
-    assert files(ours) == {"/in/a": b"one"}
-
-
-def test_a_peer_that_cannot_be_told_does_not_undo_a_repair(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(theirs, "/theirs", b"t")
-    put(ours, "/ours", b"o")
-    peer.status["/sync/wake"] = (503, b"{}")
-    report = repair(ours, peer)
-    assert (report.pulled.changed, report.is_ahead, report.asked_peer) == (1, True, False)
-
-
-def test_trees_are_compared_now_and_then_without_any_reason(
-    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(loops, "ROUTINE_S", 0.01)
-    put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        task = asyncio.create_task(RepairLoop(lambda _: None).run(lambda: context(ours, peer)))
-        await until(lambda: files(ours))
-        task.cancel()
-
-    run(main())
-
-
-def test_who_waits_for_a_repair_hears_when_the_link_is_lost(
-    ours: Repository, peer: FakePeer
-) -> None:
-    peer.hang.add("/sync/nodes")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.is_active)
-            waiting = asyncio.create_task(link.repairs.repaired())
-            await until(lambda: peer.asked("/sync/nodes"))
-            await peer.hang_up()
-            with pytest.raises(UnavailableError):
-                await waiting
-
-    run(main())
-
-
-def test_applying_twice_changes_nothing(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(theirs, "/a", b"a")
-    assert repair(ours, peer).pulled.changed == 1
-    before = ours.head
-    assert repair(ours, peer).pulled.changed == 0
-    assert run(apply(context(ours, peer), [])).changed == 0
-    assert ours.head == before

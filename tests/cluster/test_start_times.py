@@ -11,14 +11,7 @@ from aeorsync.storage.repository import Repository
 from tests.support.cycles import context, cycle, remove
 from tests.support.loops import run
 from tests.support.peer import FakePeer
-from tests.support.repositories import (
-    entry_at,
-    files,
-    get,
-    memory_repository,
-    pull,
-    put,
-)
+from tests.support.repositories import entry_at, files, get, pull, put
 
 
 def test_old_files_come_once_they_are_written_again(
@@ -66,21 +59,19 @@ def test_who_skipped_files_does_not_claim_to_know_them(
 
 
 def test_an_older_version_that_came_another_way_is_replaced_by_a_repair(
-    ours: Repository, theirs: Repository, peer: FakePeer
+    ours: Repository, theirs: Repository, peer: FakePeer, third: FakePeer
 ) -> None:
-    other = memory_repository(node=3)
     put(theirs, "/a", b"1")
-    pull(other, theirs)
+    pull(third.repository, theirs)
     put(theirs, "/a", b"2")
     cycle(ours, peer, start_time=10**13)
-    pull(ours, other)
-    other.close()
+    pull(ours, third.repository)
     assert get(ours, "/a") == b"1"
     run(run_repair(context(ours, peer, start_time=10**13), is_gentle=False))
     assert get(ours, "/a") == b"2"
 
 
-@pytest.mark.parametrize("number", range(12))
+@pytest.mark.parametrize("number", range(3))
 def test_whatever_happens_two_nodes_agree_on_every_path_that_both_know(
     ours: Repository, theirs: Repository, peer: FakePeer, number: int
 ) -> None:

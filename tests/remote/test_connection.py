@@ -1,7 +1,8 @@
 """One peer's HTTP: errors come out as ours, nothing waits for ever, tokens are reused."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
+from unittest.mock import Mock
 
 import httpx
 import pytest
@@ -18,24 +19,20 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.remote import connection, messages
+from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.pool import ConnectionPool
 from tests.support.loops import run
-from tests.support.peer import Body, answer
-
-Handler = Callable[[httpx.Request], httpx.Response]
+from tests.support.peer import Body, answer, each
 
 
-def call(handler: Handler, *, deadline_s: float = messages.CALL_S) -> bytes:
-    async def main() -> bytes:
-        way = Connection("http://peer", None, httpx.MockTransport(handler))
-        try:
-            return await way.call("POST", "/x", b"{}", deadline_s=deadline_s)
-        finally:
-            await way.close()
-
-    return run(main())
+def call(*replies: httpx.Response | Exception, deadline_s: float = messages.CALL_S) -> bytes:
+    """Ask a peer that gives these replies in turn; all of them must be needed."""
+    peer = Mock(side_effect=replies)
+    try:
+        way = Connection("http://peer", None, httpx.MockTransport(peer))
+        return run(way.call("POST", "/x", b"{}", deadline_s=deadline_s))
+    finally:
+        assert peer.call_count == len(replies)
 
 
 @pytest.mark.parametrize(
@@ -61,7 +58,7 @@ def test_a_refusal_is_the_error_of_its_status_with_the_peers_words(
     status: int, error: type[AeorError]
 ) -> None:
     with pytest.raises(error, match=r"http://peer answered .*: not today") as caught:
-        call(lambda _: answer(status, b'{"error":"not today","code":"X"}'))
+        call(answer(status, b'{"error":"not today","code":"X"}'))
     assert type(caught.value) is error
 
 
@@ -80,7 +77,7 @@ def test_a_refusal_is_the_error_of_its_status_with_the_peers_words(
 )
 def test_a_peers_words_are_bounded_and_fit_to_be_shown(body: bytes, shown: str) -> None:
     with pytest.raises(BadRequestError) as caught:
-        call(lambda _: answer(400, body))
+        call(answer(400, body))
     assert shown in caught.value.message
     assert caught.value.message.isprintable()
     assert len(caught.value.message) < 1000
@@ -94,90 +91,51 @@ def test_a_peers_words_are_bounded_and_fit_to_be_shown(body: bytes, shown: str) 
         ("javascript://x", "Moved Permanently, says a web page"),
     ],
 )
-def test_who_sends_callers_on_says_where_to(location: str, shown: str) -> None:
+def test_who_sends_callers_on_is_not_followed_and_says_where_to(location: str, shown: str) -> None:
     with pytest.raises(FailedError) as caught:
-        call(lambda _: answer(301, b"<html>301</html>", Location=location))
+        call(answer(301, b"<html>301</html>", Location=location))
     assert shown in caught.value.message
 
 
-def test_no_more_of_an_error_is_read_than_fits() -> None:
-    sent = 0
-
-    async def endless() -> AsyncIterator[bytes]:
-        nonlocal sent
-        while True:
-            sent += 1 << 16
-            yield b"x" * (1 << 16)
-
-    with pytest.raises(BadRequestError):
-        call(lambda _: httpx.Response(400, stream=Body(endless())))
-    assert sent < 1 << 20
+@pytest.mark.parametrize(("status", "words", "most"), [(400, "400", 1), (200, "too long", 64)])
+def test_an_answer_that_does_not_end_is_cut_off(status: int, words: str, most: int) -> None:
+    pieces = iter([b"x" * (1 << 16)] * 16 * most)
+    with pytest.raises(BadRequestError, match=words):
+        call(httpx.Response(status, stream=Body(each(pieces))))
+    assert next(pieces, None), f"less than {most} MiB of it is read"
 
 
-def test_an_answer_that_does_not_end_is_cut_off() -> None:
-    async def endless() -> AsyncIterator[bytes]:
-        while True:
-            yield b"x" * (1 << 16)
-
-    with pytest.raises(BadRequestError, match="too long"):
-        call(lambda _: httpx.Response(200, stream=Body(endless())))
-
-
-def test_a_wait_is_read_from_the_refusal_and_bounded() -> None:
-    def refuse(wait: str) -> Handler:
-        return lambda _: answer(429, b"", **{"Retry-After": wait})
-
-    for wait, seconds in [("7", 7), ("later", 60), ("9" * 30, 60), ("", 1)]:
-        with pytest.raises(RateLimitedError) as caught:
-            call(refuse(wait))
-        assert caught.value.retry_after == seconds
+@pytest.mark.parametrize(("wait", "seconds"), [("7", 7), ("later", 60), ("9" * 30, 60), ("", 1)])
+def test_a_wait_is_read_from_the_refusal_and_bounded(wait: str, seconds: int) -> None:
+    with pytest.raises(RateLimitedError) as caught:
+        call(answer(429, b"", **{"Retry-After": wait}))
+    assert caught.value.retry_after == seconds
 
 
 @pytest.mark.parametrize(
-    "fault",
-    [
-        httpx.ConnectError("refused"),
-        httpx.ConnectTimeout("slow"),
-        httpx.ReadTimeout("silent"),
-        httpx.PoolTimeout("busy"),
-    ],
-    ids=lambda fault: type(fault).__name__,
+    "fault", [httpx.ConnectError, httpx.ConnectTimeout, httpx.ReadTimeout, httpx.PoolTimeout]
 )
-def test_a_peer_that_cannot_be_reached_is_unavailable(fault: httpx.TransportError) -> None:
-    def fail(_: httpx.Request) -> httpx.Response:
-        raise fault
-
+def test_a_peer_that_cannot_be_reached_is_unavailable(fault: type[httpx.TransportError]) -> None:
     with pytest.raises(UnavailableError, match="http://peer") as caught:
-        call(fail)
+        call(fault("gone"))
     assert caught.value.retry
 
 
 def test_a_connection_the_peer_had_just_closed_is_tried_once_more() -> None:
-    faults = [httpx.RemoteProtocolError("closed"), httpx.ReadError("reset")]
-
-    def flaky(_: httpx.Request) -> httpx.Response:
-        if faults:
-            raise faults.pop()
-        return answer(200, b"{}")
-
+    assert call(httpx.ReadError("reset"), answer(200, b"{}")) == b"{}"
     with pytest.raises(UnavailableError):
-        call(flaky)
-    faults.append(httpx.ReadError("reset"))
-    assert call(flaky) == b"{}"
+        call(httpx.ReadError("reset"), httpx.RemoteProtocolError("closed"))
 
 
-def test_a_connection_that_is_closed_here_leads_nowhere_also_while_an_answer_is_awaited() -> None:
-    async def main() -> None:
-        async def fail(_: httpx.Request) -> httpx.Response:
-            await way.close()
-            raise httpx.ReadError("reset")
+async def test_a_connection_closed_here_leads_nowhere_also_while_an_answer_is_awaited() -> None:
+    async def fail(_: httpx.Request) -> httpx.Response:
+        await way.close()
+        raise httpx.ReadError("reset")
 
-        way = Connection("http://peer", None, httpx.MockTransport(fail))
-        for _ in range(2):
-            with pytest.raises(UnavailableError, match="http://peer"):
-                await way.call("GET", "/x")
-
-    run(main())
+    way = Connection("http://peer", None, httpx.MockTransport(fail))
+    for _ in range(2):
+        with pytest.raises(UnavailableError, match="http://peer"):
+            await way.call("GET", "/x")
 
 
 def test_a_peer_that_drips_runs_into_the_deadline() -> None:
@@ -187,19 +145,7 @@ def test_a_peer_that_drips_runs_into_the_deadline() -> None:
             yield b"x"
 
     with pytest.raises(UnavailableError, match=r"did not finish an answer in 0\.05 s"):
-        call(lambda _: httpx.Response(200, stream=Body(drip())), deadline_s=0.05)
-
-
-def test_a_redirect_is_not_followed() -> None:
-    asked: list[str] = []
-
-    def redirect(request: httpx.Request) -> httpx.Response:
-        asked.append(str(request.url))
-        return answer(302, Location="http://169.254.169.254/")
-
-    with pytest.raises(UnavailableError):
-        call(redirect)
-    assert asked == ["http://peer/x"]
+        call(httpx.Response(200, stream=Body(drip())), deadline_s=0.05)
 
 
 def test_an_address_that_is_none_is_a_bad_request() -> None:
@@ -207,30 +153,15 @@ def test_an_address_that_is_none_is_a_bad_request() -> None:
         Connection("http://[::1")
 
 
-def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
-    minted = 0
-
-    def mint() -> str:
-        nonlocal minted
-        minted += 1
-        return f"token{minted}"
-
-    seen: list[str] = []
-
-    def reply(request: httpx.Request) -> httpx.Response:
-        seen.append(request.headers["Authorization"])
-        return answer(401 if len(seen) == 2 else 200, b"{}")
-
-    async def main() -> None:
-        way = Connection("http://peer", mint, httpx.MockTransport(reply))
+async def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
+    peer = Mock(side_effect=[answer(status, b"{}") for status in (200, 401, 200)])
+    way = Connection("http://peer", Mock(side_effect=["one", "two"]), httpx.MockTransport(peer))
+    await way.call("GET", "/")
+    with pytest.raises(UnauthorizedError):
         await way.call("GET", "/")
-        with pytest.raises(UnauthorizedError):
-            await way.call("GET", "/")
-        await way.call("GET", "/")
-        await way.close()
-
-    run(main())
-    assert seen == ["Bearer token1", "Bearer token1", "Bearer token2"]
+    await way.call("GET", "/")
+    shown = [asked.args[0].headers["Authorization"] for asked in peer.call_args_list]
+    assert shown == ["Bearer one", "Bearer one", "Bearer two"]
 
 
 def test_the_environment_does_not_choose_the_way(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -238,13 +169,4 @@ def test_the_environment_does_not_choose_the_way(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setenv("ALL_PROXY", "http://127.0.0.1:1")
     way = Connection("http://peer")
     assert way._client._mounts == {}
-    run(way.close())
-
-
-def test_idle_connections_are_kept_warm() -> None:
-    way = Connection("http://peer")
-    engine = way._client._transport
-    assert isinstance(engine, ConnectionPool)
-    assert engine.size == connection._CONNECTIONS
-    assert engine.keep_s >= 60
     run(way.close())

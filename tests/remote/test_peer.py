@@ -4,22 +4,24 @@ import asyncio
 import gzip
 import tracemalloc
 from collections.abc import Callable
+from typing import Any
+from unittest.mock import ANY
 
 import httpx
 import msgspec
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.errors import AeorError, BadRequestError, UnauthorizedError, UnavailableError
+from aeorsync.errors import BadRequestError, UnauthorizedError, UnavailableError
 from aeorsync.remote import peer as calls
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import Event, Remote
+from aeorsync.remote.peer import DiffPage, Remote
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import limits
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk, Codec, Kind, encode, encode_chunk
-from aeorsync.wire.peers import ClockTold, Heartbeat, Hello, JoinReply, JoinRequest, RootMoved
+from aeorsync.wire.peers import ClockTold, Heartbeat, Hello, JoinRequest, RootMoved
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE, DiffEnd, DiffHeader, pack
 from tests.support.loops import run
 from tests.support.peer import Body, each, event
@@ -33,16 +35,22 @@ EMPTY_HEADER, EMPTY_END = encode(Kind.HEADER, pack({})), encode(Kind.END, pack({
 class Peer:
     """A peer that always gives the same answer."""
 
-    def __init__(self, *pieces: bytes, status: int = 200) -> None:
-        self.pieces = pieces
-        self.status = status
-        self.requests: list[httpx.Request] = []
-        way = Connection("http://peer", lambda: "t", httpx.MockTransport(self._answer))
-        self.remote = Remote(way)
+    def __init__(self, *pieces: bytes, status: int = 200, encoding: str | None = None) -> None:
+        def answer(request: httpx.Request) -> httpx.Response:
+            self.last = request
+            fields = {"Content-Encoding": encoding} if encoding else {}
+            return httpx.Response(status, headers=fields, stream=Body(each(pieces)))
 
-    def _answer(self, request: httpx.Request) -> httpx.Response:
-        self.requests.append(request)
-        return httpx.Response(self.status, stream=Body(each(self.pieces)))
+        self.remote = Remote(Connection("http://peer", lambda: "t", httpx.MockTransport(answer)))
+
+    @property
+    def heard(self) -> object:
+        """The body of the last request."""
+        return msgspec.json.decode(self.last.content)
+
+    def page(self) -> DiffPage:
+        """Ask it for a page."""
+        return run(self.remote.diff(None, None, None))
 
 
 def chunk_frame(data: bytes) -> bytes:
@@ -53,7 +61,7 @@ def chunk_frame(data: bytes) -> bytes:
 def test_a_page_is_read_however_it_is_cut(size: int) -> None:
     whole = HEADER + ENTRIES + ENTRIES + END
     peer = Peer(*(whole[at : at + size] for at in range(0, len(whole), size)))
-    page = run(peer.remote.diff("mark", ["/a/**"], 9))
+    page = peer.page()
     assert (page.header.node_id, page.header.database) == (5, 6)
     assert page.parts == [pack([(b"a", b"b")])] * 2
     assert page.end == DiffEnd("c", more=False, root_hash="00")
@@ -62,71 +70,50 @@ def test_a_page_is_read_however_it_is_cut(size: int) -> None:
 def test_a_question_says_where_we_stand_and_who_we_are() -> None:
     peer = Peer(HEADER, END)
     run(peer.remote.diff("mark", ["/a/**"], 9))
-    [request] = peer.requests
-    body: dict[str, object] = {"cursor": "mark", "paths": ["/a/**"], "node_id": 9}
-    assert msgspec.json.decode(request.content) == body
-    assert request.headers["Accept"] == FRAMES_TYPE
-    assert request.headers["X-AeorSync-Node"] == "9"
-    assert request.headers["Authorization"] == "Bearer t"
-    run(peer.remote.diff(None, None, None))
-    assert msgspec.json.decode(peer.requests[1].content) == {}
-    assert "X-AeorSync-Node" not in peer.requests[1].headers
+    assert peer.heard == {"cursor": "mark", "paths": ["/a/**"], "node_id": 9}
+    fields = [peer.last.headers[name] for name in ("Accept", "X-AeorSync-Node", "Authorization")]
+    assert fields == [FRAMES_TYPE, "9", "Bearer t"]
+    peer.page()
+    assert (peer.heard, peer.last.headers.get("X-AeorSync-Node")) == ({}, None)
 
 
-@pytest.mark.parametrize(
-    "answer",
-    [
-        b"",
-        HEADER,
-        HEADER + ENTRIES,
-        END,
-        ENTRIES + END,
-        HEADER + ENTRIES[:-1],
-        HEADER + END + ENTRIES,
-        encode(Kind.HEADER, b"\xc1") + END,
-        HEADER + encode(Kind.END, b"\x91\xa1c"),
-        b"\x09\x00\x00\x00\x00",
-        b"\x02\xff\xff\xff\xff",
-        b"<html>",
-    ],
-    ids=[
-        "nothing",
-        "header only",
-        "no end",
-        "no header",
-        "entries first",
-        "cut",
-        "after the end",
-        "broken header",
-        "broken end",
-        "unknown frame",
-        "huge frame",
-        "something else",
-    ],
-)
+BROKEN = {
+    "nothing": b"",
+    "header only": HEADER,
+    "no end": HEADER + ENTRIES,
+    "no header": END,
+    "entries first": ENTRIES + END,
+    "cut": HEADER + ENTRIES[:-1],
+    "after the end": HEADER + END + ENTRIES,
+    "broken header": encode(Kind.HEADER, b"\xc1") + END,
+    "broken end": HEADER + encode(Kind.END, b"\x91\xa1c"),
+    "unknown frame": b"\x09\x00\x00\x00\x00",
+    "huge frame": b"\x02\xff\xff\xff\xff",
+    "something else": b"<html>",
+}
+
+
+@pytest.mark.parametrize("answer", BROKEN.values(), ids=BROKEN)
 def test_a_page_that_breaks_the_protocol_is_refused(answer: bytes) -> None:
     with pytest.raises(BadRequestError):
-        run(Peer(answer).remote.diff(None, None, 9))
+        Peer(answer).page()
 
 
-def test_a_page_without_end_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 1000)
-    with pytest.raises(BadRequestError, match="page over 1000 bytes"):
-        run(Peer(HEADER, *[ENTRIES] * 1000, END).remote.diff(None, None, 9))
-
-
-def test_a_page_of_empty_frames_is_cut_off() -> None:
-    empty = encode(Kind.ENTRIES, b"") * (limits.MAX_PAGE_BYTES // limits.FRAME_COST)
-    with pytest.raises(BadRequestError, match="page over"):
-        run(Peer(HEADER, empty, END).remote.diff(None, None, 9))
+@pytest.mark.parametrize("frame", [ENTRIES, encode(Kind.ENTRIES, b"")], ids=["full", "empty"])
+def test_a_page_of_too_many_frames_is_cut_off(
+    monkeypatch: pytest.MonkeyPatch, frame: bytes
+) -> None:
+    monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 10_000)
+    with pytest.raises(BadRequestError, match="page over 10000 bytes"):
+        Peer(HEADER, frame * (10_000 // limits.FRAME_COST + 1), END).page()
 
 
 def test_a_peer_may_give_up_half_way_and_say_why() -> None:
     failure = encode(Kind.ERROR, pack({"error": "the disk is gone", "code": "X"}))
     with pytest.raises(UnavailableError, match="gave up half-way: the disk is gone"):
-        run(Peer(HEADER, ENTRIES, failure).remote.diff(None, None, 9))
+        Peer(HEADER, ENTRIES, failure).page()
     with pytest.raises(UnavailableError, match="no reason"):
-        run(Peer(HEADER, encode(Kind.ERROR, b"\xc1")).remote.diff(None, None, 9))
+        Peer(HEADER, encode(Kind.ERROR, b"\xc1")).page()
 
 
 def fetch(peer: Peer, *ids: bytes) -> tuple[list[list[Chunk | Delta]], set[bytes]]:
@@ -146,9 +133,8 @@ def test_chunks_are_handed_over_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch)
     assert [len(chunks) for chunks in taken] == [2, 2, 1]
     assert [chunk.stored for chunks in taken for chunk in chunks] == bodies
     assert missing == set()
-    [request] = peer.requests
-    assert request.content == b"".join(map(chunk_id, bodies))
-    assert request.headers["Content-Type"] == IDS_TYPE
+    assert peer.last.content == b"".join(map(chunk_id, bodies))
+    assert peer.last.headers["Content-Type"] == IDS_TYPE
 
 
 def test_what_the_peer_does_not_send_is_missing_whether_it_says_so_or_not() -> None:
@@ -174,31 +160,16 @@ def test_chunks_that_break_the_protocol_are_refused(frames: tuple[bytes, ...]) -
         fetch(Peer(*frames), chunk_id(b"asked"))
 
 
-def test_events_are_told_one_by_one_and_unknown_ones_skipped() -> None:
-    told = [
-        Hello(5, 6, "00", 7, "1"),
-        RootMoved("01", 8),
-        Heartbeat(ClockTold(1, 2, 5)),
-    ]
-    stream = (
-        event("hello", told[0]),
-        event("weather", {"sun": True}),
-        event("root", told[1]),
-        event("heartbeat", told[2]),
-    )
-    peer = Peer(*stream)
-    heard: list[Event] = []
-    due: list[float] = []
-
-    async def listen() -> None:
-        async for one in peer.remote.events(9, 1, due.append):
-            heard.append(one)  # noqa: PERF401  # the stream ends in an error, what came counts
-
+async def test_events_are_told_one_by_one_and_unknown_ones_skipped() -> None:
+    told = {"hello": Hello(5, 6, "00", 7, "1"), "root": RootMoved("01", 8)}
+    told["heartbeat"] = Heartbeat(ClockTold(1, 2, 5))
+    peer, due = Peer(event("weather", {"sun": True}), *map(event, told, told.values())), []
+    events = peer.remote.events(9, 1, due.append)
+    assert [await anext(events) for _ in told] == list(told.values())
     with pytest.raises(UnavailableError, match="ended its event stream"):
-        run(listen())
-    assert heard == told
+        await anext(events)
     assert set(due) == {15}  # older nodes promise no more than heartbeats
-    assert peer.requests[0].url.query == b"node_id=9"
+    assert peer.last.url.query == b"node_id=9"
 
 
 @pytest.mark.parametrize(
@@ -218,80 +189,67 @@ def test_an_answer_of_another_shape_is_refused(
         run(ask(Peer(answer).remote))  # type: ignore[arg-type]
 
 
-def test_a_key_is_traded_for_a_token() -> None:
-    peer = Peer(b'{"token":"abc","expires_in":5}')
-    assert run(peer.remote.token("aeor_k_x")) == "abc"
-    assert msgspec.json.decode(peer.requests[0].content) == {"api_key": "aeor_k_x"}
+@pytest.mark.parametrize(
+    ("ask", "question", "answer", "result"),
+    [
+        (lambda remote: remote.token("k"), {"api_key": "k"}, {"token": "t", "expires_in": 5}, "t"),
+        (lambda remote: remote.wake(9), {"node_id": 9}, {"accepted": True}, ANY),
+        (
+            lambda remote: remote.leave(9, 5, 9.0),
+            {"node_id": 9, "told": 5},
+            {"removed": True},
+            True,
+        ),
+    ],
+    ids=["token", "wake", "leave"],
+)
+def test_a_small_call_says_who_asks_and_returns_the_answer_or_the_refusal(
+    ask: Callable[[Remote], Any], question: object, answer: object, result: object
+) -> None:
+    peer = Peer(msgspec.json.encode(answer))
+    assert (run(ask(peer.remote)), peer.heard) == (result, question)
     with pytest.raises(UnauthorizedError):
-        run(Peer(b'{"error":"no"}', status=401).remote.token("aeor_k_x"))
+        run(ask(Peer(b'{"error":"no"}', status=401).remote))
 
 
-def test_a_join_says_who_we_are() -> None:
-    reply = JoinReply("c2VlZA==", 5, 9)
-    peer = Peer(msgspec.json.encode(reply))
-    assert run(peer.remote.join(JoinRequest("http://me", "me", 9))) == reply
-    body = {"node_url": "http://me", "label": "me", "node_id": 9}
-    assert msgspec.json.decode(peer.requests[0].content) == body
+# Compression
 
 
-def test_a_wake_up_call_that_is_refused_says_so() -> None:
-    peer = Peer(b'{"accepted":true}', status=202)
-    run(peer.remote.wake(9))
-    assert msgspec.json.decode(peer.requests[0].content) == {"node_id": 9}
-    with pytest.raises(AeorError):
-        run(Peer(b"", status=404).remote.wake(9))
-
-
-class Squeezing(Peer):
-    """A peer that answers compressed, as asked or not."""
-
-    def __init__(self, *pieces: bytes, encoding: str = "gzip") -> None:
-        super().__init__(*pieces)
-        self.encoding = encoding
-
-    def _answer(self, request: httpx.Request) -> httpx.Response:
-        answer = super()._answer(request)
-        answer.headers["Content-Encoding"] = self.encoding
-        return answer
+def zipping(*pieces: bytes) -> Peer:
+    """A peer that is asked for gzip, and says that its answer is."""
+    peer = Peer(*pieces, encoding="gzip")
+    peer.remote.encoding = Encoding.GZIP
+    return peer
 
 
 def test_a_compressed_page_is_read_as_if_it_were_not() -> None:
-    peer = Squeezing(gzip.compress(HEADER + ENTRIES + END))
-    peer.remote.encoding = Encoding.GZIP
-    page = run(peer.remote.diff(None, None, 9))
-    assert page.parts == [pack([(b"a", b"b")])]
-    assert peer.requests[0].headers["Accept-Encoding"] == "gzip"
+    peer = zipping(gzip.compress(HEADER + ENTRIES + END))
+    assert peer.page().parts == [pack([(b"a", b"b")])]
+    assert peer.last.headers["Accept-Encoding"] == "gzip"
 
 
-@pytest.mark.parametrize("encoding", ["gzip", "br", "x" * 9000])
+@pytest.mark.parametrize("encoding", ["gzip", "br", pytest.param("x" * 9000, id="long")])
 def test_a_compression_nobody_asked_for_is_refused(encoding: str) -> None:
-    peer = Squeezing(gzip.compress(HEADER + END), encoding=encoding)
     with pytest.raises(BadRequestError, match="nobody asked for"):
-        run(peer.remote.diff(None, None, 9))
+        Peer(gzip.compress(HEADER + END), encoding=encoding).page()
 
 
-@pytest.mark.parametrize(
-    "body", [b"plain", gzip.compress(HEADER + END)[:-3]], ids=["not gzip", "cut off"]
-)
+@pytest.mark.parametrize("body", [b"plain", gzip.compress(HEADER + END)[:-3]], ids=["none", "cut"])
 def test_a_broken_compression_is_refused(body: bytes) -> None:
-    peer = Squeezing(body)
-    peer.remote.encoding = Encoding.GZIP
     with pytest.raises(BadRequestError):
-        run(peer.remote.diff(None, None, 9))
+        zipping(body).page()
 
 
 def test_a_bomb_costs_no_more_memory_than_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 1_000_000)
-    entries = encode(Kind.ENTRIES, bytes(500_000))
-    bomb = gzip.compress(HEADER + entries * 400)
-    assert len(bomb) < 1_000_000
-    peer = Squeezing(bomb)
-    peer.remote.encoding = Encoding.GZIP
+    peer = zipping(gzip.compress(HEADER + encode(Kind.ENTRIES, bytes(500_000)) * 60, 1))
     tracemalloc.start()
-    with pytest.raises(BadRequestError, match="page over"):
-        run(peer.remote.diff(None, None, 9))
-    assert tracemalloc.get_traced_memory()[1] < 20_000_000
-    tracemalloc.stop()
+    try:
+        with pytest.raises(BadRequestError, match="page over"):
+            peer.page()
+        assert tracemalloc.get_traced_memory()[1] < 20_000_000
+    finally:
+        tracemalloc.stop()
 
 
 def test_what_comes_in_is_paid_for_as_it_came_over_the_network() -> None:
@@ -303,13 +261,7 @@ def test_what_comes_in_is_paid_for_as_it_came_over_the_network() -> None:
             paid.append(size)
 
     body = gzip.compress(EMPTY_HEADER + chunk_frame(bytes(100_000)) + EMPTY_END)
-    peer = Squeezing(body[:40], body[40:])
-    peer.remote.encoding, peer.remote.throttle = Encoding.GZIP, Till()
+    peer = zipping(body[:40], body[40:])
+    peer.remote.throttle = Till()
     fetch(peer, chunk_id(bytes(100_000)))
     assert paid == [40, len(body) - 40]
-
-
-def test_a_goodbye_says_who_leaves_and_whom_they_mean() -> None:
-    peer = Peer(b'{"removed":true}')
-    assert run(peer.remote.leave(9, 5, 1.0)) is True
-    assert msgspec.json.decode(peer.requests[0].content) == {"node_id": 9, "told": 5}

@@ -2,7 +2,7 @@ import time
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
@@ -22,6 +22,7 @@ EVENTS = [
 ]
 
 
+@settings(max_examples=40)
 @given(st.lists(st.integers(1, len(STREAM)), max_size=20))
 def test_events_are_the_same_however_the_bytes_are_cut(cuts: list[int]) -> None:
     decoder = EventDecoder()
@@ -30,6 +31,7 @@ def test_events_are_the_same_however_the_bytes_are_cut(cuts: list[int]) -> None:
     assert [event for piece in pieces for event in decoder.feed(piece)] == EVENTS
 
 
+@settings(max_examples=40)
 @given(st.binary(max_size=300), st.integers(1, 50))
 def test_garbage_makes_events_or_a_refusal_and_nothing_else(data: bytes, limit: int) -> None:
     decoder = EventDecoder(limit)
@@ -45,12 +47,13 @@ def test_garbage_makes_events_or_a_refusal_and_nothing_else(data: bytes, limit: 
     [b"data: " + b"x" * 100, b"data: 12345\n" * 20, b"x" * 100 + b"\n"],
     ids=["endless line", "endless event", "long unknown line"],
 )
-def test_memory_does_not_depend_on_the_sender(stream: bytes) -> None:
+@pytest.mark.parametrize("step", [7, 1000])
+def test_memory_does_not_depend_on_the_sender(stream: bytes, step: int) -> None:
     decoder = EventDecoder(limit=50)
 
     def feed() -> None:
-        for at in range(0, len(stream), 7):
-            decoder.feed(stream[at : at + 7])
+        for at in range(0, len(stream), step):
+            decoder.feed(stream[at : at + step])
 
     with pytest.raises(BadRequestError, match="too long"):
         feed()

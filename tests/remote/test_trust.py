@@ -1,11 +1,132 @@
-"""What is said about a certificate that is not believed."""
+"""Whose certificates are believed, and what is said about one that is not."""
 
 import ssl
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
-from aeorsync.errors import UnavailableError, UntrustedError
-from aeorsync.remote.trust import distrust
+from aeorsync.core.auth.certificates import KEY_SIZE, Authority
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
+from aeorsync.remote.trust import MemberTrust, distrust, load_trust, system_trust
+from tests.remote.servers import OK, Server, serving
+from tests.support import certificates
+
+OURS, FOREIGN = (Authority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
+
+
+def strict(cafile: Path | None = None) -> ssl.SSLContext:
+    """As Python is by itself since 3.13."""
+    made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    made.load_verify_locations(cafile)
+    made.verify_flags |= ssl.VERIFY_X509_STRICT
+    return made
+
+
+def showing(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
+    """That of a server."""
+    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    made.load_cert_chain(cert, key)
+    return made
+
+
+def member(folder: Path, authority: Authority, name: str = "nas") -> ssl.SSLContext:
+    """That of a node of a cluster."""
+    file = folder / "node.pem"
+    file.write_bytes(authority.issue(b"s" * KEY_SIZE, 7, [name], datetime.now(UTC)).pem)
+    return showing(file)
+
+
+def shake_hands(server: ssl.SSLContext, trust: ssl.SSLContext, name: str) -> None:
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = trust.wrap_bio(back, there, server_hostname=name)
+    for side in (client, server.wrap_bio(there, back, server_side=True)) * 2:
+        with suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    assert client.version() == "TLSv1.3"
+
+
+@pytest.mark.parametrize("name", ["a.example", "127.0.0.1", "::1"])
+def test_strict_programs_believe_the_authority_of_a_cluster(tmp_path: Path, name: str) -> None:
+    node, file = member(tmp_path, OURS, name), tmp_path / "ca.pem"
+    file.write_text(OURS.certificate)
+    shake_hands(node, strict(file), name)
+    with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
+        shake_hands(node, strict(file), "b.example")
+    # Who trusts a cluster trusts each of its members, by whatever name they are reached.
+    shake_hands(node, load_trust(file), "b.example")
+
+
+def test_an_authority_that_does_not_say_what_its_key_is_for_still_works_here(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ours = certificates.Authority(tmp_path, "ours")
+    _, cert, _, key = ours.issue("a.example")
+    with pytest.raises(ssl.SSLCertVerificationError):
+        shake_hands(showing(cert, key), strict(ours.file), "a.example")
+    monkeypatch.setattr(ssl, "create_default_context", lambda cafile=ours.file: strict(cafile))
+    shake_hands(showing(cert, key), load_trust(ours.file), "a.example")
+    shake_hands(showing(cert, key), system_trust.__wrapped__(), "a.example")
+
+
+def test_a_file_with_only_the_certificate_of_a_server_trusts_it_by_its_name(
+    tmp_path: Path,
+) -> None:
+    _, cert, _, _ = certificates.Authority(tmp_path, "ours").issue("a.example")
+    assert load_trust(Path(cert)).check_hostname
+
+
+@pytest.mark.parametrize(
+    ("name", "written"),
+    [
+        ("straße.example", "xn--strae-oqa.example"),
+        ("Müller.example", "xn--mller-kva.example"),
+        ("my_nas", "my_nas"),
+        ("xn--strae-oqa.example", "xn--strae-oqa.example"),
+    ],
+)
+def test_a_host_is_certified_under_the_name_that_browsers_look_up(name: str, written: str) -> None:
+    made = OURS.issue(b"s" * KEY_SIZE, 7, [name, "a..b", "\u2028"], datetime.now(UTC))
+    assert made.names == {written}
+
+
+async def test_a_member_is_trusted_until_its_certificate_is_revoked_also_on_an_open_connection(
+    tmp_path: Path,
+) -> None:
+    seen, revoked = set[int](), set[int]()
+
+    def vet(serial: int) -> None:
+        seen.add(serial)
+        if serial in revoked:
+            raise RevokedError("revoked")
+
+    trust = MemberTrust(OURS.certificate, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), vet)
+    async with serving(Server(OK), member(tmp_path, OURS), trust=trust, is_node=True) as way:
+        assert await way.call("GET", "/") == b"{}"
+        revoked |= seen
+        with pytest.raises(RevokedError):
+            await way.call("GET", "/")
+
+
+async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
+    tmp_path: Path,
+) -> None:
+    other = certificates.Authority(tmp_path, "other")
+    trust = MemberTrust(OURS.certificate, load_trust(other.file), lambda _: None)
+
+    async def ask(shown: ssl.SSLContext) -> None:
+        async with serving(Server(OK), shown, trust=trust, is_node=True) as way:
+            assert [await way.call("GET", "/") for _ in range(2)] == [b"{}"] * 2
+
+    await ask(showing(*other.issue("127.0.0.1")[1::2]))
+    with pytest.raises(UntrustedError, match="for another host"):
+        await ask(showing(*other.issue("elsewhere.example")[1::2]))
+    with pytest.raises(UntrustedError, match="not trusted here") as caught:
+        await ask(member(tmp_path, FOREIGN))
+    assert caught.value.is_unknown
+    assert isinstance(caught.value, UnavailableError)
 
 
 def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerificationError:
@@ -30,22 +151,13 @@ def test_each_fault_of_a_certificate_has_its_own_words(code: int, words: str) ->
     error = OSError("connection failed")
     error.__cause__ = refusal(code)
     told = distrust("https://peer", error)
-    assert told is not None
     with pytest.raises(UntrustedError, match=f"^https://peer shows .*{words}"):
         raise told
 
 
-def test_an_untrusted_peer_is_one_that_cannot_be_used_now() -> None:
-    assert issubclass(UntrustedError, UnavailableError)
-
-
-def test_what_has_nothing_to_do_with_tls_is_left_to_others() -> None:
-    assert distrust("https://peer", OSError("connection refused")) is None
-
-
-def test_a_failed_handshake_names_what_the_library_says() -> None:
+def test_a_failed_handshake_names_what_the_library_says_and_other_errors_are_left_alone() -> None:
     error = ssl.SSLError(1, "[SSL: NO_SHARED_CIPHER] no shared cipher")
     error.reason = "NO_SHARED_CIPHER"
     told = distrust("https://peer", error)
-    assert told is not None
     assert told.message == "https://peer failed in the TLS handshake: NO_SHARED_CIPHER"
+    assert distrust("https://peer", OSError("connection refused")) is None

@@ -1,7 +1,9 @@
 """Running a test's coroutine."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
+import inspect
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager, suppress
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -21,3 +23,24 @@ async def until(condition: Callable[[], object]) -> None:
     """Let others work until something holds."""
     while not condition():  # noqa: ASYNC110  # what it is about has no event
         await asyncio.sleep(0.001)
+
+
+@asynccontextmanager
+async def beside(work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
+    """Have something run meanwhile, from the first ``await`` on; its failure is the test's."""
+    task = asyncio.create_task(work)
+    try:
+        yield
+    finally:
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+
+def call_test(test: Any, runner: Callable[[Any], object] = run) -> bool | None:
+    """Run a test that is a coroutine, for the hook ``pytest_pyfunc_call``; None for others."""
+    if not inspect.iscoroutinefunction(test.obj):
+        return None
+    names = inspect.signature(test.obj).parameters
+    runner(test.obj(**{name: test.funcargs[name] for name in names}))
+    return True

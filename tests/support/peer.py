@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
+from typing import Any
 
 import httpx
 import msgspec
@@ -35,6 +36,7 @@ class Request:
     path: str
     body: bytes
     headers: dict[str, str]
+    query: str
 
 
 class Body(httpx.AsyncByteStream):
@@ -72,6 +74,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         clock_ms: What its clock shows.
         down: Refuse connections.
         hang: Never answer these paths.
+        withheld: Say that these chunks are missing.
         items: Changes what a page tells.
         chunk: Changes a chunk frame; None leaves the chunk out, as missing.
         node: Changes the body of a tree node.
@@ -89,6 +92,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     clock_ms: Callable[[], int] = lambda: 1_700_000_000_000
     down: bool = False
     hang: set[str] = field(default_factory=set)
+    withheld: set[bytes] = field(default_factory=set)
     items: Callable[[list[Item]], list[Item]] = lambda items: items
     chunk: Callable[[StoredChunk], bytes | None] = lambda chunk: encode_chunk(
         chunk.id, Codec(chunk.codec), chunk.size, bytes(chunk.data)
@@ -115,10 +119,20 @@ class FakePeer(httpx.AsyncBaseTransport):
         """What was asked at a path."""
         return [request for request in self.requests if request.path == path]
 
+    def count(self, path: str) -> int:
+        """How often a path was asked for."""
+        return len(self.asked(path))
+
+    def said(self, path: str) -> list[dict[str, Any]]:
+        """The bodies of JSON that came to a path."""
+        return [msgspec.json.decode(request.body) for request in self.asked(path)]
+
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         body = b"".join([piece async for piece in request.stream])  # type: ignore[union-attr]
         path = request.url.path
-        self.requests.append(Request(path, body, dict(request.headers)))
+        self.requests.append(
+            Request(path, body, dict(request.headers), request.url.query.decode())
+        )
         if self.down:
             raise httpx.ConnectError("connection refused")
         if path in self.hang:
@@ -211,8 +225,9 @@ class FakePeer(httpx.AsyncBaseTransport):
     def _chunks(self, body: bytes) -> Frames:
         ids = [body[at : at + HASH_SIZE] for at in range(0, len(body), HASH_SIZE)]
         held = {chunk.id: chunk for chunk in self.repository.stored_chunks(ids)}
+        given = held.keys() - self.withheld
         return self._sent(
-            [(name, self.chunk(held[name]) if name in held else None) for name in ids]
+            [(name, self.chunk(held[name]) if name in given else None) for name in ids]
         )
 
     def _alike(self, wants: dict[bytes, tuple[bytes, ...]]) -> Frames:

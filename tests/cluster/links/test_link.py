@@ -1,488 +1,425 @@
-"""The running part of one link, against a peer that comes, goes, and tells the wrong time."""
+"""When a link pulls, what it does about what failed, and how long it waits before."""
 
 import asyncio
-from functools import partial
+import time
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
 
-import msgspec
+import httpx
 import pytest
 
+from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
-from aeorsync.cluster.links.session import BURST
-from aeorsync.cluster.peers.records import LinkBook
-from aeorsync.cluster.pull.cycle import run_cycle
-from aeorsync.core.replication.peer_state import LinkState
-from aeorsync.errors import AeorError, UnavailableError
-from aeorsync.remote import connection
-from aeorsync.server.open_data import PEER_TOKEN_SECONDS
+from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.peers.records import Direction, LinkBook
+from aeorsync.cluster.pull.cycle import Report, run_cycle
+from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import ClockTold, Heartbeat
-from tests.cluster.link_pairs import make_link, running
-from tests.support.cycles import context, remove
-from tests.support.loops import run, until
-from tests.support.peer import FakePeer
+from aeorsync.wire.compression import Encoding
+from tests.cluster.pairs import MIB, SORRY, arrived, linked, settled, status
+from tests.support.cycles import context, noise, put_large, remove
+from tests.support.loops import until
+from tests.support.peer import FakePeer, answer
 from tests.support.repositories import files, memory_repository, put
+from tests.support.small_disk import SmallRoom
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
-
-NOW = 1_700_000_000_000
-BEAT = Heartbeat(ClockTold(1, 2, 2))
+BAD = (b"bad", b"\xc1")
 
 
-def has_probed_since(peer: FakePeer, probes: int) -> bool:
-    return len(peer.asked("/sync/clock")) > probes
+async def cycles(link: Link, count: int) -> None:
+    """Wait for so many more cycles that go well."""
+    before = status(link).total_syncs
+    await until(lambda: status(link).total_syncs > before + count)
 
 
-def test_a_link_settles_and_pulls_at_once(ours: Repository, peer: FakePeer) -> None:
+def listings(peer: FakePeer) -> int:
+    """How often everything was asked for."""
+    return sum(body.get("cursor") is None for body in peer.said("/sync/diff"))
+
+
+async def test_a_link_pulls_at_once_and_remembers_whom_it_met_and_when(
+    ours: Repository, peer: FakePeer
+) -> None:
     put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: files(ours) == {"/a": b"one"})
-            await until(lambda: link.peer_state().last_sync_at)
-            state = link.peer_state()
-            assert state.state == "active"
-            assert state.reason is None
-            assert (state.node_id, state.samples) == (2, 5)
-            assert state.clock_offset_ms is not None
-            assert abs(state.clock_offset_ms) < 10_000
-            assert state.sync_status.total_syncs >= 1
-            assert state.sync_status.last_error is None
-
-    run(main())
+    async with linked(ours, peer) as link:
+        await until(lambda: link.peer_state().last_sync_at and peer.asked("/sync/wake"))
+        assert files(ours) == {"/a": b"one"}
+        told = link.peer_state()
+        assert (told.state, told.reason, told.forced) == ("active", None, False)
+        assert (told.node_id, told.samples, status(link).last_error) == (2, 5, None)
+        assert abs(told.clock_offset_ms) < 10_000
+        assert status(link).total_syncs >= 1
+    assert peer.said("/sync/wake") == [{"node_id": 1}]
     assert LinkBook(ours).links()[0].node_id == 2
+    peer.down = True
+    async with linked(ours, peer) as link:
+        await until(lambda: status(link).total_failures)
+        assert link.peer_state().last_sync_at is not None
 
 
-def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: FakePeer) -> None:
-    put(peer.repository, "/a", b"one")
-    peer.clock_ms = lambda: NOW + 45_000
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: len(peer.asked("/sync/clock")) > 12)
-            state = link.peer_state()
-            assert state.state == "honeymoon"
-            assert state.reason is not None
-            assert "ahead of ours" in state.reason
-            assert state.clock_offset_ms == pytest.approx(45_000, abs=1000)
-            assert peer.asked("/sync/diff") == []
-            peer.clock_ms = lambda: NOW
-            await until(lambda: files(ours))
-            assert link.is_active
-
-    run(main())
+# When it pulls
 
 
-def test_a_clock_that_goes_off_stops_the_data_and_one_that_comes_back_lets_it_flow(
+async def test_each_root_is_pulled_and_one_that_comes_during_a_cycle_is_not_lost(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.is_active and peer.listeners)
-            peer.clock_ms = lambda: NOW - 90_000
-            while link.is_active:
-                peer.tell("heartbeat", BEAT)
-                await asyncio.sleep(0.001)
-            assert link.status.state is LinkState.HONEYMOON
-            put(peer.repository, "/a", b"one")
-            await until(lambda: not peer.listeners)
-            assert files(ours) == {}
-            peer.clock_ms = lambda: NOW
-            await until(lambda: files(ours))
-
-    run(main())
-
-
-def test_heartbeats_compare_the_clocks_again(ours: Repository, peer: FakePeer) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: peer.listeners)
-            peer.tell("heartbeat", BEAT)
-            await until(lambda: link.peer_state().samples == 6)
-            # A probe that fails is no loss while the event stream lives.
-            peer.status["/sync/clock"] = (503, b"")
-            peer.tell("heartbeat", BEAT)
-            await until(lambda: len(peer.asked("/sync/clock")) == 7)
-            put(peer.repository, "/a", b"one")
+    async with linked(ours, peer) as link:
+        await until(lambda: link.peer_state().last_sync_at and peer.listeners)
+        for i in range(10):
+            put(peer.repository, f"/f{i}", bytes([i]))
             peer.tell()
-            await until(lambda: files(ours))
-            assert link.is_active
+            peer.tell()
+            await asyncio.sleep(0)
+        await until(lambda: len(files(ours)) == 10)
+        remove(peer.repository, "/f3")
+        peer.tell()
+        await until(lambda: len(files(ours)) == 9)
 
-    run(main())
 
-
-def test_each_root_is_pulled_and_one_that_comes_during_a_cycle_is_not_lost(
+async def test_a_peer_that_wakes_us_is_pulled_at_once_though_its_stream_is_silent(
     ours: Repository, peer: FakePeer
 ) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().last_sync_at and peer.listeners)
-            for i in range(10):
-                put(peer.repository, f"/f{i}", bytes([i]))
-                peer.tell()
-                peer.tell()
-                await asyncio.sleep(0)
-            await until(lambda: len(files(ours)) == 10)
-            remove(peer.repository, "/f3")
-            peer.tell()
-            await until(lambda: len(files(ours)) == 9)
-
-    run(main())
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        put(peer.repository, "/a", b"one")
+        link.wake()
+        await arrived(ours, "/a")
 
 
-def test_there_are_never_two_cycles_at_once(
+async def test_a_burst_of_news_is_few_cycles_one_at_a_time_and_the_first_waits_for_nothing(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cycles, most = 0, 0
+    at_once: list[int] = [0]
 
-    async def counted(*args: object) -> object:
-        nonlocal cycles, most
-        cycles += 1
-        most = max(most, cycles)
-        try:
-            await asyncio.sleep(0.002)
-            return await run_cycle(*args)  # type: ignore[arg-type]
-        finally:
-            cycles -= 1
+    async def counted(*args: Any) -> Report:
+        at_once.append(at_once[-1] + 1)
+        await asyncio.sleep(0.002)
+        report = await run_cycle(*args)
+        at_once.append(at_once[-1] - 1)
+        return report
 
     monkeypatch.setattr(session, "run_cycle", counted)
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: peer.listeners)
-            for _ in range(10):
-                peer.tell()
-                link.wake()
-                await asyncio.sleep(0.001)
-            await asyncio.gather(*(link.pulled() for _ in range(5)))
-
-    run(main())
-    assert most == 1
-
-
-def test_a_peer_that_tells_nothing_is_asked_now_and_then(ours: Repository, peer: FakePeer) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer, interval=0.01)) as link:
-            await until(lambda: link.peer_state().last_sync_at)
-            put(peer.repository, "/a", b"one")
-            await until(lambda: files(ours))
-
-    run(main())
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        monkeypatch.setattr(link_module, "DEBOUNCE_S", 1000)
+        put(peer.repository, "/a", b"1")
+        peer.tell()
+        await arrived(ours, "/a")
+        monkeypatch.setattr(link_module, "DEBOUNCE_S", 0.1)
+        began, before = time.monotonic(), status(link).total_syncs
+        for _ in range(200):
+            peer.tell()
+            link.wake()
+            await asyncio.sleep(0.001)
+        assert status(link).total_syncs - before <= 2 * (time.monotonic() - began) / 0.1 + 4
+        await asyncio.gather(*(link.pulled() for _ in range(5)))
+    assert max(at_once) == 1
 
 
-def test_a_peer_that_is_down_is_tried_again_and_the_reason_is_told(
+async def test_who_waits_for_a_cycle_hears_how_it_went_and_that_is_written_down(
+    ours: Repository, peer: FakePeer
+) -> None:
+    put(peer.repository, "/a", b"one")
+    async with linked(ours, peer) as link:
+        assert (await link.pulled()).changed == 1
+        put(peer.repository, "/b", b"two")
+        # Two who wait are served by one cycle, which began after both asked.
+        reports = await asyncio.gather(link.pulled(), link.pulled())
+        assert [report.changed for report in reports] == [1, 1]
+        peer.status["/sync/diff"] = SORRY
+        with pytest.raises(UnavailableError, match="sorry"):
+            await link.pulled()
+    newest, *_, oldest = link.context.stats.history.rows()
+    assert (oldest.status, oldest.files, oldest.peer) == ("success", 1, 2)
+    assert (newest.status, "sorry" in newest.error) == ("failed", True)
+
+
+async def test_who_waits_hears_when_the_peer_cannot_be_reached_or_the_link_is_stopped(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
+    async with linked(ours, peer) as link:
+        with pytest.raises(UnavailableError, match="refused"):
+            await link.pulled()
+        peer.down, peer.hang = False, {"/sync/diff"}
+        await until(lambda: peer.asked("/sync/diff"))
+        waiting = asyncio.create_task(link.pulled())
+        await asyncio.sleep(0)
+    with pytest.raises(AeorError):
+        await waiting
+
+
+# Its terms
+
+
+async def test_nothing_is_pulled_in_the_direction_push_and_who_waits_is_told(
+    ours: Repository, peer: FakePeer
+) -> None:
     put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().sync_status.total_failures >= 3)
-            state = link.peer_state()
-            assert state.state == "disconnected"
-            assert state.reason is not None
-            assert "connection refused" in state.reason
-            assert state.sync_status.last_error == state.reason
-            peer.down = False
-            await until(lambda: files(ours))
-            await until(lambda: link.peer_state().sync_status.consecutive_failures == 0)
-
-    run(main())
+    async with linked(ours, peer, interval=0.01, direction=Direction.PUSH) as link:
+        await until(lambda: link.is_active and peer.listeners)
+        peer.tell()
+        with pytest.raises(ConflictError, match="direction push"):
+            await link.pulled()
+        await asyncio.sleep(0.03)
+        assert peer.asked("/sync/diff") == []
+        await link.amend(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
+        assert LinkBook(ours).links() == [link.record]
+        await arrived(ours, "/a")
 
 
-def test_a_long_pause_ends_when_the_peer_wakes_us(
+@pytest.mark.parametrize(
+    ("compression", "asked"), [("zstd", "zstd"), ("gzip", "gzip"), ("none", "identity")]
+)
+async def test_a_peer_is_asked_for_the_compression_that_was_agreed(
+    ours: Repository, peer: FakePeer, compression: str, asked: str
+) -> None:
+    put(peer.repository, "/a", bytes(50_000))
+    async with linked(ours, peer, compression=Encoding(compression)):
+        await arrived(ours, "/a")
+    first = [peer.asked(f"/sync/{name}")[0] for name in ("diff", "chunks", "clock")]
+    assert [one.headers["accept-encoding"] for one in first] == [asked, asked, "identity"]
+
+
+async def test_a_limit_slows_chunks_down_and_probes_not_at_all(
+    ours: Repository, peer: FakePeer
+) -> None:
+    put(peer.repository, "/a", noise(150_000))
+    async with linked(ours, peer) as link:
+        began = time.monotonic()
+        await link.amend(bandwidth_limit=200)
+        await arrived(ours, "/a")
+        assert 0.3 < time.monotonic() - began < 10
+        await link.amend(bandwidth_limit=1)
+        put(peer.repository, "/b", noise(150_000, 2))  # minutes, at this rate
+        link.wake()
+        await until(lambda: peer.count("/sync/chunks") == 2)
+        for _ in range(3):
+            await link.remote.clock(1)
+        assert list(files(ours)) == ["/a"]
+
+
+# What a cycle leaves out
+
+
+async def test_a_partial_cycle_is_told_and_does_not_hold_up_what_comes_after(
+    ours: Repository, peer: FakePeer
+) -> None:
+    put(peer.repository, "/a", b"one")
+    peer.items = lambda items: [*items, BAD] if b"a" in dict(items) else items
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        assert "1 not taken, first /bad" in status(link).last_error
+        peer.requests.clear()
+        put(peer.repository, "/b", b"two")
+        peer.tell()
+        await arrived(ours, "/b")
+        assert [body["cursor"] for body in peer.said("/sync/diff")] == ["feed:1:0"]
+        assert (link.is_active, link.peer_state().last_sync_at) == (True, None)
+        # Whoever asks for a cycle gets one from the recorded cursor.
+        peer.items = lambda items: items
+        report = await link.pulled()
+        assert (report.told, report.problem_count, status(link).last_error) == (2, 0, None)
+        assert link.peer_state().last_sync_at is not None
+        # Our own writes are asked for, too, until one whole cycle has taken everything.
+        assert {body.get("node_id") for body in peer.said("/sync/diff")} == {None}
+        await link.pulled()
+        assert peer.said("/sync/diff")[-1]["node_id"] == 1
+
+
+async def test_another_filter_begins_anew_also_after_a_partial_cycle(
+    ours: Repository, peer: FakePeer
+) -> None:
+    put(peer.repository, "/a", b"one")
+    peer.items = lambda items: [*items, BAD]
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        await link.amend(sync_paths=("/a",))
+        peer.requests.clear()
+        peer.tell()
+        await until(lambda: peer.asked("/sync/diff"))
+    body = peer.said("/sync/diff")[0]
+    assert (body.get("cursor"), body["paths"]) == (None, ["/a"])
+
+
+async def test_what_failed_is_asked_for_again_also_while_the_peer_always_has_news(
+    ours: Repository, peer: FakePeer
+) -> None:
+    peer.withheld = {put(peer.repository, "/a", b"held back").content.refs[:32]}
+    async with linked(ours, peer, interval=0.1) as link:
+        await until(lambda: status(link).total_failures)
+        peer.withheld.clear()
+        while not files(ours):
+            peer.tell()
+            await asyncio.sleep(0.01)
+
+
+async def test_a_file_that_does_not_fit_comes_as_soon_as_there_is_room(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(link_module, "LOOK_S", 0.01)
+    put_large(peer.repository, "/big", noise(MIB))
+    room = ours.store.room = SmallRoom(MIB // 3)
+    async with linked(ours, peer) as link:
+        await until(lambda: link.peer_state().awaited_bytes == MIB)
+        assert "no room" in status(link).last_error
+        asked, room.free = peer.count("/sync/diff"), 10 * MIB
+        await until(lambda: link.peer_state().awaited_bytes == 0)
+        assert (list(files(ours)), status(link).last_error) == (["/big"], None)
+        assert peer.count("/sync/diff") <= asked + 2
+
+
+async def test_a_node_put_back_from_an_older_copy_gets_back_what_it_wrote_since(
+    ours: Repository, peer: FakePeer
+) -> None:
+    put(peer.repository, "/a", b"one")
+    async with linked(ours, peer) as link:
+        await link.pulled()
+    with closing(memory_repository(node=1)) as later:
+        put(later, "/written-since", b"two")
+        await run_cycle(context(peer.repository, FakePeer(later)))
+    async with linked(ours, peer, node_id=2):
+        await arrived(ours, "/written-since")
+
+
+# Pauses
+
+
+async def test_a_peer_that_is_down_is_tried_again_and_the_reason_is_told(
+    ours: Repository, peer: FakePeer
+) -> None:
+    peer.down = True
+    async with linked(ours, peer) as link:
+        await until(lambda: status(link).total_failures >= 3)
+        told = link.peer_state()
+        assert (told.state, status(link).last_error) == ("disconnected", told.reason)
+        assert "connection refused" in told.reason
+        peer.down = False
+        await until(lambda: status(link).consecutive_failures == 0)
+
+
+class Calling(FakePeer):
+    """A peer whose owner hears when it is woken."""
+
+    def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
+        def wake(_: bytes) -> httpx.Response:
+            self.woken()
+            return answer(202, b"{}")
+
+        return {**super()._routes(), "/sync/wake": wake}
+
+    woken: Callable[[], None] = staticmethod(lambda: None)
+
+
+async def test_two_nodes_that_both_fail_do_not_talk_each_other_out_of_waiting(
+    ours: Repository, theirs: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
+    sides = [Calling(one, status={"/sync/diff": SORRY}) for one in (ours, theirs)]
+    began = time.monotonic()
+    async with linked(ours, sides[1]) as here, linked(theirs, sides[0]) as there:
+        sides[0].woken, sides[1].woken = here.wake, there.wake
+        await asyncio.sleep(0.5)
+        await until(lambda: all(side.count("/sync/diff") >= 3 for side in sides))
+    # Pauses of 50, 100, 200, 400 ms; a greeting of each cuts one of the other's.
+    assert [side.count("/sync/wake") for side in sides] == [1, 1]
+    assert all(side.count("/sync/diff") <= 6 + time.monotonic() - began for side in sides)
+
+
+async def test_calls_of_the_peer_shorten_a_pause_to_its_floor_and_not_the_next(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(session, "BACK_OFF_CAP_S", 1000)
-    peer.down = True
-    put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().sync_status.total_failures == 1)
-            peer.down = False
-            await asyncio.sleep(0.02)
-            assert files(ours) == {}
+    monkeypatch.setattr(link_module, "FLOOR_S", 0.05)
+    peer.down, began = True, time.monotonic()
+    async with linked(ours, peer) as link:
+        while status(link).total_failures < 4:
             link.wake()
-            await until(lambda: files(ours))
-
-    run(main())
-
-
-def test_a_peer_that_wakes_us_is_pulled_at_once_though_its_stream_is_silent(
-    ours: Repository, peer: FakePeer
-) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer, interval=3600)) as link:
-            await until(lambda: link.peer_state().last_sync_at)
-            # Nobody tells of it: `FakePeer.tell` is not called.
-            put(peer.repository, "/a", b"one")
-            link.wake()
-            await until(lambda: files(ours) == {"/a": b"one"})
-
-    run(main())
+            await asyncio.sleep(0.005)
+        failures = status(link).total_failures
+        assert failures <= 2 + (time.monotonic() - began) / 0.05
+        await asyncio.sleep(0.15)
+        assert status(link).total_failures <= failures + 1
 
 
-@pytest.mark.parametrize("fault", ["stream ends", "other node", "other database", "refused"])
-def test_a_link_that_breaks_begins_again(ours: Repository, peer: FakePeer, fault: str) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.is_active and peer.listeners)
-            probes = len(peer.asked("/sync/clock"))
-            if fault == "stream ends":
-                await peer.hang_up()
-            if fault == "other node":
-                peer.node_id = 33
-                peer.tell()
-            if fault == "other database":
-                peer.repository.database_id += 1
-                peer.tell()
-            if fault == "refused":
-                peer.status["/sync/diff"] = (401, b"")
-                peer.tell()
-                await until(lambda: not link.is_active)
-                peer.status.clear()
-            await until(lambda: len(peer.asked("/sync/clock")) >= probes + 5)
-            await until(lambda: link.is_active)
-            put(peer.repository, "/a", b"one")
-            await until(lambda: peer.listeners)
-            peer.tell()
-            await until(lambda: files(ours))
-            assert link.record.peer_id == peer.node_id
-
-    run(main())
-
-
-def test_a_peer_is_told_that_we_are_there(ours: Repository, peer: FakePeer) -> None:
-    async def main() -> None:
-        async with running(make_link(ours, peer)):
-            await until(lambda: peer.asked("/sync/wake"))
-
-    run(main())
-    assert msgspec.json.decode(peer.asked("/sync/wake")[0].body) == {"node_id": 1}
-
-
-def test_talking_to_ourselves_is_refused_with_a_reason(ours: Repository, peer: FakePeer) -> None:
-    peer.node_id = ours.head.node
-
-    async def main() -> None:
-        async with running(make_link(ours, peer, node_id=ours.head.node)) as link:
-            await until(lambda: link.peer_state().sync_status.total_failures)
-            state = link.peer_state()
-            assert state.state == "disconnected"
-            assert state.reason is not None
-            assert "this node itself" in state.reason
-
-    run(main())
-    assert peer.asked("/sync/diff") == []
-
-
-def test_an_impossible_node_id_is_refused(ours: Repository, peer: FakePeer) -> None:
-    peer.node_id = -5
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().sync_status.total_failures)
-            assert "impossible node id" in (link.peer_state().reason or "")
-
-    run(main())
-
-
-@pytest.mark.parametrize("database", [0, -1, 1 << 63, 10**30])
-def test_an_impossible_database_is_refused(
-    ours: Repository, peer: FakePeer, database: int
-) -> None:
-    peer.repository.database_id = database
-    with_reason(ours, peer, "impossible node id or database")
-
-
-@pytest.mark.parametrize("now", [0, -1, 10**400])
-def test_an_impossible_time_is_refused(ours: Repository, peer: FakePeer, now: int) -> None:
-    body = b'{"t0":1,"t1":%d,"t2":%d,"node_id":2,"database":1}' % (now, now)
-    peer.status["/sync/clock"] = (200, body)
-    with_reason(ours, peer, "")
-
-
-def with_reason(ours: Repository, peer: FakePeer, reason: str) -> None:
-    """The link fails for this reason, and tries again."""
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().sync_status.total_failures > 1)
-            assert reason in (link.peer_state().reason or "")
-
-    run(main())
-    assert peer.asked("/sync/diff") == []
-
-
-def test_force_overrules_the_clock_until_the_link_breaks(ours: Repository, peer: FakePeer) -> None:
-    peer.clock_ms = lambda: NOW + 3_600_000
-    put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.status.state is LinkState.HONEYMOON)
-            link.force()
-            await until(lambda: files(ours) and peer.listeners)
-            for _ in range(2):
-                probes = len(peer.asked("/sync/clock"))
-                peer.tell("heartbeat", BEAT)
-                await until(partial(has_probed_since, peer, probes))
-            assert link.is_active
-            await peer.hang_up()
-            await until(lambda: link.status.state is LinkState.HONEYMOON)
-
-    run(main())
-
-
-def test_who_waits_for_a_cycle_hears_how_it_went(ours: Repository, peer: FakePeer) -> None:
-    put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            report = await link.pulled()
-            assert report.changed == 1
-            put(peer.repository, "/b", b"two")
-            # Two who wait are served by one cycle, which began after both asked.
-            reports = await asyncio.gather(link.pulled(), link.pulled())
-            assert [report.changed for report in reports] == [1, 1]
-            peer.status["/sync/diff"] = (500, b'{"error":"sorry"}')
-            with pytest.raises(UnavailableError, match="sorry"):
-                await link.pulled()
-
-    run(main())
-
-
-def test_who_waits_hears_when_the_peer_cannot_be_reached_or_the_link_is_stopped(
-    ours: Repository, peer: FakePeer
-) -> None:
-    peer.down = True
-
-    async def main() -> None:
-        link = make_link(ours, peer)
-        waiting = asyncio.create_task(link.pulled())
-        await asyncio.sleep(0)
-        async with running(link):
-            with pytest.raises(UnavailableError, match="refused"):
-                await waiting
-        peer.down = False
-        peer.hang.add("/sync/diff")
-        waiting = asyncio.create_task(link.pulled())
-        async with running(link):
-            await until(lambda: peer.asked("/sync/diff"))
-        with pytest.raises(AeorError):
-            await waiting
-
-    run(main())
-
-
-def test_a_partial_cycle_is_told_and_does_not_hold_up_what_comes_after(
-    ours: Repository, peer: FakePeer
-) -> None:
-    put(peer.repository, "/a", b"one")
-    bad = (b"bad", b"\xc1")
-    peer.items = lambda items: [*items, bad] if any(key == b"a" for key, _ in items) else items
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: files(ours))
-            await until(lambda: link.peer_state().sync_status.last_error)
-            state = link.peer_state()
-            assert state.state == "active"
-            assert "1 not taken, first /bad" in (state.sync_status.last_error or "")
-            assert state.last_sync_at is None
-            await until(lambda: peer.listeners)
-            before = len(peer.asked("/sync/diff"))
-            put(peer.repository, "/b", b"two")
-            peer.tell()
-            await until(lambda: len(files(ours)) == 2)
-            cursors = [msgspec.json.decode(r.body).get("cursor") for r in peer.asked("/sync/diff")]
-            assert cursors[before:] == ["feed:1:0"]
-            assert link.peer_state().last_sync_at is None
-            # Whoever asks for a cycle gets one from the recorded cursor.
-            peer.items = lambda items: items
-            report = await link.pulled()
-            assert (report.told, report.problem_count) == (2, 0)
-            assert link.peer_state().last_sync_at is not None
-            assert link.peer_state().sync_status.last_error is None
-
-    run(main())
-
-
-def test_another_filter_begins_anew_also_after_a_partial_cycle(
-    ours: Repository, peer: FakePeer
-) -> None:
-    put(peer.repository, "/a", b"one")
-    bad = (b"bad", b"\xc1")
-    peer.items = lambda items: [*items, bad]
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().sync_status.last_error and peer.listeners)
-            await link.amend(sync_paths=("/a",))
-            asked = len(peer.asked("/sync/diff"))
-            peer.tell()
-            await until(lambda: len(peer.asked("/sync/diff")) > asked)
-            body = msgspec.json.decode(peer.asked("/sync/diff")[asked].body)
-            assert (body.get("cursor"), body["paths"]) == (None, ["/a"])
-
-    run(main())
-
-
-def test_a_node_put_back_from_an_older_copy_gets_back_what_it_wrote_since(
-    ours: Repository, peer: FakePeer
-) -> None:
-    put(peer.repository, "/a", b"one")
-    before = memory_repository(node=1)
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().last_sync_at)
-        put(before, "/written-since", b"two")
-        await run_cycle(context(peer.repository, FakePeer(before)))
-        async with running(make_link(ours, peer, node_id=2)) as link:
-            await until(lambda: "/written-since" in files(ours))
-            # From the second cycle on echoes are left out.
-            await link.pulled()
-            body = msgspec.json.decode(peer.asked("/sync/diff")[-1].body)
-            assert body["node_id"] == 1
-
-    run(main())
-    before.close()
-
-
-def test_when_it_was_last_up_to_date_is_remembered_over_restarts(
-    ours: Repository, peer: FakePeer
-) -> None:
-    put(peer.repository, "/a", b"one")
-
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().last_sync_at)
-        peer.down = True
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: link.peer_state().sync_status.total_failures)
-            assert link.peer_state().last_sync_at is not None
-
-    run(main())
-
-
-def test_a_link_stays_up_while_its_event_stream_is_replaced(
+async def test_only_a_person_or_a_good_cycle_makes_pauses_short_again(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "STREAM_S", 0.05)
+    pauses: list[int] = []
+    monkeypatch.setattr(session, "backoff", lambda failures, *_: pauses.append(failures) or 0.002)
+    peer.down = True
+    async with linked(ours, peer) as link:
+        while len(pauses) < 5:
+            link.wake()
+            await asyncio.sleep(0.001)
+        assert pauses[:5] == [1, 2, 3, 4, 5]
+        link.hasten()
+        await until(lambda: 1 in pauses[5:] and pauses[-1] > 1)
+        peer.down = False
+        await settled(link, peer)
+        pauses.clear()
+        await peer.hang_up()
+        await until(lambda: pauses)
+        assert pauses[0] == 1
 
-    async def main() -> None:
-        async with running(make_link(ours, peer)) as link:
-            await until(lambda: len(peer.asked("/sync/events")) > 3)
-            put(peer.repository, "/a", b"one")  # told by no event
-            await until(lambda: files(ours) == {"/a": b"one"})
-            assert len(peer.asked("/sync/clock")) == BURST
-            assert link.peer_state().sync_status.total_failures == 0
 
-    run(main())
+async def test_after_a_failure_the_peer_is_greeted_once_a_cycle_went_well(
+    ours: Repository, peer: FakePeer
+) -> None:
+    peer.status["/sync/diff"] = (500, b"{}")
+    async with linked(ours, peer) as link:
+        await until(lambda: status(link).total_failures >= 4)
+        assert peer.count("/sync/wake") <= 1
+        greeted = peer.count("/sync/wake")
+        del peer.status["/sync/diff"]
+        await until(lambda: peer.count("/sync/wake") == greeted + 1)
+        assert status(link).consecutive_failures == 0
 
 
-def test_an_event_stream_is_replaced_before_the_token_that_opened_it_ends() -> None:
-    assert session.STREAM_S + connection.TOKEN_S < PEER_TOKEN_SECONDS
+# Doubt about the cursor
+
+
+@pytest.mark.parametrize("shows_tree", [True, False], ids=["in the trees", "in a listing"])
+async def test_what_a_feed_hides_is_found_once_nothing_moves(
+    ours: Repository, peer: FakePeer, *, shows_tree: bool
+) -> None:
+    put(peer.repository, "/hidden", b"one")
+    peer.items = lambda _: []
+    peer.status = {} if shows_tree else {"/sync/nodes": (404, b"{}")}
+    async with linked(ours, peer, interval=0.01) as link:
+        await until(lambda: peer.asked("/sync/diff"))
+        peer.items = lambda items: items
+        await arrived(ours, "/hidden")
+        await cycles(link, 4)
+    assert listings(peer) == (1 if shows_tree else 2)
+    assert not shows_tree or 2 <= peer.count("/sync/nodes") <= 3
+
+
+async def test_a_peer_that_does_not_take_from_us_is_asked_to_and_then_left_alone(
+    ours: Repository, peer: FakePeer
+) -> None:
+    put(peer.repository, "/theirs", b"one")
+    put(ours, "/ours", b"two")
+    async with linked(ours, peer, interval=0.002) as link:
+        await until(lambda: link.repairs.report)
+        await cycles(link, 10)
+    assert [wake.get("repair", False) for wake in peer.said("/sync/wake")] == [False, True]
+    assert (listings(peer), peer.count("/sync/nodes") <= 3) == (1, True)
+
+
+@pytest.mark.parametrize("reason", ["same", "filter", "problem"])
+async def test_a_cursor_is_kept_where_there_is_nothing_to_doubt(
+    ours: Repository, peer: FakePeer, reason: str
+) -> None:
+    put(peer.repository, "/a", b"one")
+    filters = ("/a",) if reason == "filter" else None
+    await run_cycle(context(ours, peer, sync_paths=filters))
+    if reason != "same":
+        put(ours, "/ours", b"two")
+    if reason == "problem":
+        peer.items = lambda items: [*items, BAD]
+    async with linked(ours, peer, interval=0.002, node_id=2, sync_paths=filters) as link:
+        await cycles(link, 8)
+    assert (listings(peer), peer.asked("/sync/nodes")) == (1, [])

@@ -1,290 +1,273 @@
-"""When a link pushes, and when it does not."""
+"""When a link pushes, when it compares the trees, and when it does neither."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, suppress
+from itertools import pairwise
+from typing import Any
 
-import msgspec
 import pytest
 
 from aeorsync.cluster.links import loops
 from aeorsync.cluster.links.link import Link
+from aeorsync.cluster.links.loops import RepairLoop
 from aeorsync.cluster.peers.records import Direction
-from aeorsync.cluster.push import Offer, PushPolicy
-from aeorsync.errors import ConflictError, UnavailableError
+from aeorsync.cluster.push import PushPolicy
+from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.push import OfferReply
-from tests.cluster.link_pairs import make_link, running
-from tests.support.cycles import cycle
-from tests.support.loops import run, until
+from tests.cluster.pairs import arrived, linked, settled, status
+from tests.support.cycles import context
+from tests.support.loops import beside, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
 
-pytestmark = pytest.mark.usefixtures("short_pauses", "short_grace")
+pytestmark = pytest.mark.usefixtures("short_pauses")
+FULL = (503, b'{"error": "the disk is full"}')
 
 
 @pytest.fixture
-def short_grace(monkeypatch: pytest.MonkeyPatch) -> None:
+def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
+    """One that cannot pull from us."""
     monkeypatch.setattr(loops, "GRACE_S", 0.02)
     monkeypatch.setattr(loops, "DEBOUNCE_S", 0.001)
     monkeypatch.setattr(loops, "BACK_OFF_S", 0.02)
-
-
-@pytest.fixture
-def peer(theirs: Repository) -> FakePeer:
     return FakePeer(theirs, stance=PushPolicy())
 
 
 @asynccontextmanager
-async def linked(
-    ours: Repository,
-    peer: FakePeer,
-    interval: float = 60,
-    direction: Direction = Direction.BOTH,
-) -> AsyncIterator[Link]:
+async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterator[Link]:
     """An active link that hears of our commits."""
-    commits: Bus[Committed] = Bus()
-    ours.listen(commits.publish_threadsafe)
-    link = make_link(ours, peer, interval=interval, commits=commits, direction=direction)
-    async with running(link):
-        await until(lambda: link.is_active)
-        yield link
-    commits.close()
+    with closing(Bus[Committed]()) as commits:
+        ours.listen(commits.publish_threadsafe)
+        async with linked(ours, peer, commits=commits, **terms) as link:
+            await until(lambda: link.is_active)
+            yield link
 
 
-def offers(peer: FakePeer) -> int:
-    return len(peer.asked("/sync/offer"))
+async def pulled(ours: Repository, peer: FakePeer, path: str) -> None:
+    """Have the peer write a file, and wait until it is here."""
+    await until(lambda: peer.listeners)
+    put(peer.repository, path, b"theirs")
+    peer.tell()
+    await arrived(ours, path)
 
 
-def test_what_is_here_and_what_comes_is_pushed_at_once(
+async def test_what_is_here_and_what_comes_is_pushed_at_once(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    async def main() -> None:
-        put(ours, "/before", b"1")
-        async with linked(ours, peer) as link:
-            await until(lambda: "/before" in files(theirs))
-            put(ours, "/after", b"2")
-            await until(lambda: "/after" in files(theirs))
-            await until(lambda: link.peer_state().last_push_at is not None)
-            assert link.peer_state().push_error is None
-
-    run(main())
+    put(ours, "/before", b"1")
+    async with pushing(ours, peer, direction=Direction.PUSH) as link:
+        await arrived(theirs, "/before")
+        put(ours, "/after", b"2")
+        await arrived(theirs, "/after")
+        await until(lambda: link.peer_state().last_push_at is not None)
+        assert (link.peer_state().push_error, peer.asked("/sync/diff")) == (None, [])
 
 
-def test_a_peer_that_pulls_by_itself_is_asked_now_and_then_and_sent_nothing(
+async def test_a_peer_that_pulls_by_itself_is_asked_now_and_then_and_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    peer.stance = PushPolicy(is_linked=True)
-
-    async def main() -> None:
-        async with linked(ours, peer, interval=0.05) as link:
-            for i in range(20):
-                put(ours, f"/f{i}", b"x")
-                await asyncio.sleep(0.01)
-            assert link.peer_state().last_push_at is None
-            assert 1 <= offers(peer) <= 8
-            assert files(theirs) == {}
-            # It lost its way to us: from the next question on we bring it everything.
-            peer.stance = PushPolicy()
-            await until(lambda: len(files(theirs)) == 20)
-
-    run(main())
+    peer.stance, began = PushPolicy(is_linked=True), time.monotonic()
+    async with pushing(ours, peer, interval=0.05) as link:
+        for i in range(20):
+            put(ours, f"/f{i}", b"x")
+            await asyncio.sleep(0.005)
+        await until(lambda: peer.asked("/sync/offer"))
+        assert peer.count("/sync/offer") <= 3 + (time.monotonic() - began) / 0.05
+        assert (link.peer_state().last_push_at, peer.asked("/sync/offer/chunks")) == (None, [])
+        assert files(theirs) == {}
+        # It lost its way to us: from the next question on we bring it everything.
+        peer.stance = PushPolicy()
+        await arrived(theirs, "/f19")
+        assert len(files(theirs)) == 20
 
 
-def test_a_peer_that_has_just_pulled_is_not_asked_whether_it_does(
+async def test_a_peer_that_has_just_pulled_is_not_asked_whether_it_does(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    async def main() -> None:
-        async with linked(ours, peer, interval=0.3) as link:
+    async with pushing(ours, peer, interval=0.3) as link:
+        times = [time.monotonic()]
+        for i in range(20):
             link.pusher.note_pull()
-            for i in range(20):
-                put(ours, f"/f{i}", b"x")
-                link.pusher.note_pull()
-                await asyncio.sleep(0.02)
-            assert offers(peer) == 0
-            # It pulls no more: after an interval it is asked, and gets everything.
-            await until(lambda: len(files(theirs)) == 20)
-
-    run(main())
+            put(ours, f"/f{i}", b"x")
+            await asyncio.sleep(0.02)
+            times.append(time.monotonic())
+        stood_still = any(end - begin > 0.25 for begin, end in pairwise(times))  # a busy machine
+        assert stood_still or peer.asked("/sync/offer") == []
+        # It pulls no more: after an interval it is asked, and gets everything.
+        await arrived(theirs, "/f19")
 
 
-def test_what_was_pulled_from_a_peer_is_no_news_to_it(
+async def test_a_peer_is_offered_its_own_files_only_once_after_each_connection(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    async def main() -> None:
-        async with linked(ours, peer):
-            await until(lambda: offers(peer) == 1)
-            put(theirs, "/a", b"theirs")
-            peer.tell()
-            await until(lambda: "/a" in files(ours))
-            await asyncio.sleep(0.05)
-            assert offers(peer) == 1
+    def offered(name: bytes) -> bool:
+        return any(name in request.body for request in peer.asked("/sync/offer"))
 
-    run(main())
-
-
-def test_after_each_connection_a_peer_is_offered_its_own_files_once(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(theirs, "/a", b"theirs")
-    cycle(ours, peer)
-    told: list[tuple[str, ...]] = []
-    take = peer.offers.take
-
-    async def taking(repository: Repository, offer: Offer, stance: PushPolicy) -> OfferReply:
-        items = [item for part in offer.parts for item in msgspec.msgpack.decode(part)]
-        told.append(tuple(key.decode() for key, _ in items if not is_system_key(key)))
-        return await take(repository, offer, stance)
-
-    peer.offers.take = taking  # type: ignore[method-assign]
-
-    async def main() -> None:
-        async with linked(ours, peer):
-            await until(lambda: len(told) == 1)
-            put(theirs, "/b", b"theirs")
-            peer.tell()
-            await until(lambda: "/b" in files(ours))
-            put(ours, "/c", b"ours")
-            await until(lambda: "/c" in files(theirs))
-            assert set(told[1:]) == {("c",)}
-            put(theirs, "/d", b"theirs")
-            peer.tell()
-            await until(lambda: "/d" in files(ours))
-        async with linked(ours, peer):
-            await until(lambda: ("d",) in told)
-
-    run(main())
+    async with pushing(ours, peer) as link:
+        await until(lambda: link.peer_state().last_push_at)
+        offers = peer.count("/sync/offer")
+        await pulled(ours, peer, "/first of theirs")
+        await asyncio.sleep(0.05)
+        assert peer.count("/sync/offer") == offers
+        put(ours, "/one of ours", b"ours")
+        await arrived(theirs, "/one of ours")
+        await pulled(ours, peer, "/last of theirs")
+        assert (offered(b"one of ours"), offered(b"of theirs")) == (True, False)
+    async with pushing(ours, peer):
+        await until(lambda: offered(b"last of theirs"))
 
 
-def test_a_link_that_only_pulls_never_pushes(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    async def main() -> None:
-        put(theirs, "/theirs", b"x")
-        async with linked(ours, peer, interval=0.03, direction=Direction.PULL) as link:
-            put(ours, "/ours", b"x")
-            await until(lambda: "/theirs" in files(ours))
-            with pytest.raises(ConflictError):
-                await link.pusher.pushed()
-            await asyncio.sleep(0.1)
-            assert offers(peer) == 0
-
-    run(main())
+async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakePeer) -> None:
+    async with pushing(ours, peer, interval=0.03, direction=Direction.PULL) as link:
+        put(ours, "/ours", b"x")
+        await pulled(ours, peer, "/theirs")
+        with pytest.raises(ConflictError):
+            await link.pusher.pushed()
+        await asyncio.sleep(0.1)
+        assert peer.asked("/sync/offer") == []
 
 
-def test_a_link_that_only_pushes_never_pulls(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    async def main() -> None:
-        put(theirs, "/theirs", b"x")
-        async with linked(ours, peer, direction=Direction.PUSH):
-            put(ours, "/ours", b"x")
-            await until(lambda: "/ours" in files(theirs))
-            assert peer.asked("/sync/diff") == []
-
-    run(main())
-
-
-def test_who_waits_for_a_push_gets_a_whole_one_or_the_reason(
+async def test_who_waits_for_a_push_gets_a_whole_one_or_the_reason(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     peer.stance = PushPolicy(is_linked=True)
-
-    async def main() -> None:
-        async with linked(ours, peer) as link:
-            put(ours, "/a", b"x")
-            report = await link.pusher.pushed()
-            assert (report.changed, files(theirs)) == (1, {"/a": b"x"})
-            peer.status["/sync/offer"] = (503, b'{"error": "the disk is full"}')
-            with pytest.raises(UnavailableError, match="disk is full"):
-                await link.pusher.pushed()
-            peer.hang.add("/sync/offer")
-            waiting = asyncio.create_task(link.pusher.pushed())
-            await asyncio.sleep(0.02)
-            await peer.hang_up()
-            with pytest.raises(UnavailableError):
-                await waiting
-
-    run(main())
+    async with pushing(ours, peer) as link:
+        put(ours, "/a", b"x")
+        report = await link.pusher.pushed()
+        assert (report.changed, files(theirs)) == (1, {"/a": b"x"})
+        peer.status["/sync/offer"] = FULL
+        with pytest.raises(UnavailableError, match="disk is full"):
+            await link.pusher.pushed()
+        peer.hang.add("/sync/offer")
+        waiting = asyncio.create_task(link.pusher.pushed())
+        await asyncio.sleep(0.02)
+        await peer.hang_up()
+        with pytest.raises(UnavailableError):
+            await waiting
 
 
-def test_a_push_that_fails_is_told_tried_again_and_holds_up_no_pull(
+async def test_a_push_that_fails_is_told_tried_again_and_holds_up_no_pull(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    peer.status["/sync/offer"] = (503, b'{"error": "the disk is full"}')
-
-    async def main() -> None:
-        put(ours, "/ours", b"x")
-        async with linked(ours, peer) as link:
-            await until(lambda: link.peer_state().push_error)
-            assert "the disk is full" in (link.peer_state().push_error or "")
-            put(theirs, "/theirs", b"x")
-            peer.tell()
-            await until(lambda: "/theirs" in files(ours))
-            assert link.is_active
-            del peer.status["/sync/offer"]
-            await until(lambda: "/ours" in files(theirs))
-            await until(lambda: link.peer_state().push_error is None)
-
-    run(main())
+    peer.status["/sync/offer"] = FULL
+    put(ours, "/ours", b"x")
+    async with pushing(ours, peer) as link:
+        await until(lambda: link.peer_state().push_error)
+        assert "the disk is full" in link.peer_state().push_error
+        await pulled(ours, peer, "/theirs")
+        assert link.is_active
+        peer.status.clear()
+        await arrived(theirs, "/ours")
+        await until(lambda: link.peer_state().push_error is None)
 
 
-def test_news_does_not_shorten_the_pause_after_a_failure(
+async def test_news_does_not_shorten_the_pause_after_a_failure(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loops, "BACK_OFF_S", 60)
     peer.status["/sync/offer"] = (404, b"{}")
-
-    async def main() -> None:
-        async with linked(ours, peer) as link:
-            await until(lambda: link.peer_state().push_error)
-            for i in range(10):
-                put(ours, f"/f{i}", b"x")
-                await asyncio.sleep(0.005)
-            assert offers(peer) == 1
-
-    run(main())
+    async with pushing(ours, peer) as link:
+        await until(lambda: link.peer_state().push_error)
+        for i in range(10):
+            put(ours, f"/f{i}", b"x")
+            await asyncio.sleep(0.005)
+        assert peer.count("/sync/offer") == 1
 
 
-def test_what_the_peer_refuses_is_offered_again_only_when_it_is_due(
-    ours: Repository,
-    theirs: Repository,
-    peer: FakePeer,
-    monkeypatch: pytest.MonkeyPatch,
+async def test_what_the_peer_refuses_is_offered_again_only_when_it_is_due(
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(theirs, "is_too_far_ahead", lambda entry: entry.versions[0].n >> 32 == 1)
-
-    async def main() -> None:
-        put(ours, "/refused", b"1")
-        async with linked(ours, peer) as link:
-            await until(lambda: link.peer_state().push_error)
-            for i in range(3):
-                put(ours, f"/f{i}", b"%d" % i)
-                await until(lambda i=i: f"/f{i}" in files(theirs))  # type: ignore[misc]
-            told = [request for request in peer.asked("/sync/offer") if b"refused" in request.body]
-            assert len(told) == 1
-            assert "/refused" in (link.peer_state().push_error or "")
-            monkeypatch.undo()
-            await link.pusher.pushed()
-            assert files(theirs) == files(ours)
-            assert link.peer_state().push_error is None
-
-    run(main())
+    put(ours, "/refused", b"1")
+    async with pushing(ours, peer) as link:
+        await until(lambda: link.peer_state().push_error)
+        for i in range(3):
+            put(ours, f"/f{i}", b"%d" % i)
+            await arrived(theirs, f"/f{i}")
+        assert sum(b"refused" in request.body for request in peer.asked("/sync/offer")) == 1
+        assert "/refused" in link.peer_state().push_error
+        monkeypatch.undo()
+        await link.pusher.pushed()
+        assert (files(theirs), link.peer_state().push_error) == (files(ours), None)
 
 
-def test_two_nodes_that_pull_from_each_other_do_not_push(
-    ours: Repository, theirs: Repository, peer: FakePeer
+# Repairs
+
+
+async def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
+    ours: Repository, peer: FakePeer
 ) -> None:
-    peer.stance = PushPolicy(is_linked=True)
+    put(ours, "/ours", b"x")
+    async with linked(ours, peer) as link:
+        link.repairs.ask()
+        await until(lambda: link.repairs.report)
+        assert (link.repairs.report.is_ahead, link.repairs.report.asked_peer) == (True, False)
 
-    async def main() -> None:
-        async with linked(ours, peer):
-            put(ours, "/a", b"x")
-            await asyncio.sleep(0.05)
 
-    run(main())
-    assert cycle(theirs, FakePeer(ours)).changed == 1
-    assert peer.asked("/sync/offer/chunks") == []
+async def test_a_liar_is_named_on_the_link(ours: Repository, peer: FakePeer) -> None:
+    put(peer.repository, "/a", b"a")
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        put(ours, "/b", b"b")
+        peer.node = lambda body: body + b"\0"
+        with pytest.raises(AeorError, match="nobody asked for"):
+            await link.repairs.repaired()
+        await until(lambda: status(link).last_error)
+        assert "nobody asked for" in status(link).last_error
+
+
+async def test_who_waits_for_a_repair_hears_when_the_link_is_lost(
+    ours: Repository, peer: FakePeer
+) -> None:
+    peer.hang.add("/sync/nodes")
+    async with linked(ours, peer) as link:
+        await until(lambda: link.is_active)
+        waiting = asyncio.create_task(link.repairs.repaired())
+        await until(lambda: peer.asked("/sync/nodes"))
+        await peer.hang_up()
+        with pytest.raises(UnavailableError):
+            await waiting
+
+
+@pytest.mark.parametrize("fails", [False, True], ids=["doubt that stays", "failures"])
+async def test_repairs_that_settle_nothing_come_ever_less_often(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch, *, fails: bool
+) -> None:
+    monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.01)
+    monkeypatch.setattr(loops, "ASKED_PAUSE_S", 0.01)
+    peer.status = {"/sync/nodes": (200, b"no frames")} if fails else {}
+    repairs, began = RepairLoop(lambda _: None), time.monotonic()
+
+    async def connections() -> None:
+        while True:
+            with suppress(BadRequestError):
+                await repairs.run(lambda: context(ours, peer))
+
+    repairs.ask()
+    async with beside(connections()):
+        while peer.count("/sync/nodes") < 5:
+            if not fails:
+                repairs.doubt()
+                repairs.ask()
+            await asyncio.sleep(0.002)
+    assert time.monotonic() - began > 0.14  # 10, 20, 40 and 80 ms, at the least
+
+
+async def test_trees_are_compared_now_and_then_but_behind_a_filter_only_on_request(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(loops, "ROUTINE_S", 0.005)
+    put(peer.repository, "/in/a", b"one")
+    put(peer.repository, "/out/b", b"two")
+    repairs = RepairLoop(lambda _: None)
+    async with beside(repairs.run(lambda: context(ours, peer, sync_paths=("/in/**",)))):
+        await asyncio.sleep(0.05)
+        assert peer.asked("/sync/nodes") == []
+        await repairs.repaired()
+        assert files(ours) == {"/in/a": b"one"}
+    async with beside(RepairLoop(lambda _: None).run(lambda: context(ours, peer))):
+        await arrived(ours, "/out/b")

@@ -1,11 +1,34 @@
-"""Whether a node is in step, where the peer has to come to it."""
+"""Since when a node is behind, and what it takes for a sign of life."""
 
-from aeorsync.cluster.links.status import OFFER_MS, LinkStatus
+import asyncio
+from collections.abc import Coroutine
+from dataclasses import dataclass, field
+from typing import Any
+
+import pytest
+
+from aeorsync.cluster.links.registry import PresenceWatch
+from aeorsync.cluster.links.status import OFFER_MS, LinkStatus, PeerPresence
 from aeorsync.cluster.peers.records import LinkRecord
+from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import LinkEvent
+from aeorsync.storage.repository import Repository
+from tests.cluster.pairs import SORRY, linked, settled, status
 from tests.support.clock import FakeClock
+from tests.support.loops import until
+from tests.support.peer import FakePeer
+from tests.tools.simulation.loop import Loop
 
 RECORD = LinkRecord(id=1, address="http://127.0.0.1:1")
+
+
+def active() -> LinkStatus:
+    """Of a link over which the peer had pushed before it became active."""
+    status = LinkStatus(FakeClock(), is_paused=False)
+    status.note_offer()
+    status.step(RECORD, LinkEvent.CONNECTED)
+    status.step(RECORD, LinkEvent.CLOCK_SETTLED)
+    return status
 
 
 def test_a_peer_that_pushes_keeps_us_in_step_until_it_falls_silent() -> None:
@@ -22,24 +45,126 @@ def test_a_peer_that_pushes_keeps_us_in_step_until_it_falls_silent() -> None:
     assert status.tell(RECORD).behind_since == taken_at
 
 
-def test_pushes_excuse_no_lag_of_a_link_that_is_active() -> None:
-    status = LinkStatus(FakeClock(), is_paused=False)
-    status.note_offer()
-    status.step(RECORD, LinkEvent.CONNECTED)
-    status.step(RECORD, LinkEvent.CLOCK_SETTLED)
+def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke() -> None:
+    status = active()
     status.note_news()
     assert status.tell(RECORD).behind_since is not None
-
-
-def test_what_was_pushed_before_a_link_broke_does_not_hide_that_it_is_broken() -> None:
-    wall = FakeClock()
-    status = LinkStatus(wall, is_paused=False)
-    status.note_offer()
-    status.step(RECORD, LinkEvent.CONNECTED)
-    status.step(RECORD, LinkEvent.CLOCK_SETTLED)
+    status.note_attempt()
     status.note_success()
     assert status.tell(RECORD).behind_since is None
     status.step(RECORD, LinkEvent.LOST)
     assert status.tell(RECORD).behind_since is not None
     status.note_offer()
     assert status.tell(RECORD).behind_since is None
+
+
+def test_news_that_comes_during_a_cycle_is_not_forgotten_when_it_ends() -> None:
+    status = active()
+    status.note_attempt()
+    status.note_news()
+    came = status.behind_since
+    status.note_news()
+    status.note_success()
+    assert status.behind_since >= came
+    status.note_attempt()
+    status.note_success()
+    assert status.behind_since is None
+    status.step(RECORD, LinkEvent.CLOCK_OFF)
+    assert status.behind_since is not None
+
+
+@pytest.mark.usefixtures("short_pauses")
+async def test_a_link_knows_since_when_it_is_behind(ours: Repository, peer: FakePeer) -> None:
+    async with linked(ours, peer) as link:
+        assert link.peer_state().behind_since is not None
+        await settled(link, peer)
+        assert link.peer_state().behind_since is None
+        # Behind from the news on, not only from the end of the cycle it causes.
+        peer.hang.add("/sync/diff")
+        peer.tell()
+        await until(lambda: link.peer_state().behind_since)
+        since = link.peer_state().behind_since
+        assert status(link).last_error is None
+        # News that cannot be had: behind since it came, however often it is tried.
+        peer.hang, peer.status = set(), {"/sync/diff": SORRY}
+        await peer.hang_up()
+        await until(lambda: status(link).total_failures > 3)
+        assert link.peer_state().behind_since == since
+        peer.status.clear()
+        await until(lambda: link.peer_state().behind_since is None)
+        # Nobody would tell of news now.
+        peer.down = True
+        await peer.hang_up()
+        await until(lambda: not link.is_active)
+        assert link.peer_state().behind_since is not None
+
+
+@dataclass
+class Watched:
+    """A link of which only the presence is looked at, and what was told of that."""
+
+    is_active: bool = True
+    told: list[Presence] = field(default_factory=list)
+    wall: FakeClock = field(default_factory=FakeClock)
+
+    def __post_init__(self) -> None:
+        self.presence = PeerPresence(
+            DetectorSettings(), lambda: self.told.append(self.presence.state)
+        )
+        watch = PresenceWatch(lambda: [self], self.wall, 1)  # type: ignore[list-item]
+        self.task = asyncio.create_task(watch.run())
+
+    async def hear(self, seconds: int) -> None:
+        """Hear the peer every second."""
+        for _ in range(seconds):
+            await asyncio.sleep(1)
+            self.presence.hear(1)
+
+
+def run(loop: Loop, work: Coroutine[Any, Any, None]) -> None:
+    try:
+        loop.run_until_complete(work)
+    finally:
+        loop.close()
+
+
+@pytest.mark.parametrize("stops_monotonic_clock", [False, True])
+def test_who_was_suspended_suspects_nobody(stops_monotonic_clock: bool) -> None:  # noqa: FBT001
+    loop = Loop()
+
+    async def main() -> None:
+        link = Watched()
+        await link.hear(30)
+        if stops_monotonic_clock:
+            await asyncio.sleep(3)
+            link.wall.now += 3_600_000
+        else:
+            loop.jump(3600)
+        await asyncio.sleep(1.5)
+        assert link.told == [Presence.ACTIVE]
+        await asyncio.sleep(6)
+        assert link.told == [Presence.ACTIVE, Presence.SUSPECTED]
+        link.task.cancel()
+
+    run(loop, main())
+
+
+def test_a_peer_that_cannot_be_reached_is_there_while_it_calls() -> None:
+    async def main() -> None:
+        link = Watched()
+        await link.hear(20)
+        link.presence.note_call()
+        await asyncio.sleep(0.1)
+        link.presence.lose()
+        link.is_active = False
+        await asyncio.sleep(7)
+        for _ in range(5):
+            link.presence.note_call()
+            await asyncio.sleep(15)
+        was_heard = [Presence.ACTIVE, Presence.SUSPECTED, Presence.ACTIVE]
+        assert link.told == was_heard
+        await asyncio.sleep(20)
+        assert link.told == [*was_heard, Presence.SUSPECTED, Presence.FAILED]
+        link.task.cancel()
+
+    run(Loop(), main())

@@ -2,8 +2,9 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import closing
 from types import SimpleNamespace
-from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -13,248 +14,164 @@ from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import AwayError, ConflictError
-from aeorsync.remote.peer import Remote
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.repository import Repository
-from tests.support.clock import FakeClock, SetClock
-from tests.support.loops import run
+from tests.support.clock import SetClock
 from tests.support.nodes import wait_until
-from tests.support.repositories import files, memory_repository, put
+from tests.support.repositories import entry_at, files, memory_repository, put
 
 DAY_S = 86_400
 SURE, UNSURE = Found(), Found(is_sure=False)
 
 
-@pytest.fixture
-def clock() -> SetClock:
-    return SetClock()
+class Returning:
+    """Node 7, which has two companions and the file /x."""
+
+    def __init__(self) -> None:
+        self.clock = SetClock()
+        self.repository = memory_repository(7, self.clock)
+        self.answers: list[Found] = []
+        Members(self.repository).write([7, 8, 9])
+        LinkBook(self.repository).save(LinkRecord(id=8, address="http://8"))
+        put(self.repository, "/x", b"x")
+
+    async def start(self, after_days: int = 40) -> Absence:
+        self.clock.now += after_days * DAY_S * 1000
+        self.absence = Absence(self.repository, self.clock, 30 * DAY_S)
+        await self.absence.begin()
+        return self.absence
+
+    async def hear(self, peer: int, answer: Found) -> None:
+        """Look at a peer, with this outcome."""
+        self.answers.append(answer)
+        connection = SimpleNamespace(look_only=lambda: None)
+        await self.absence.look(
+            peer, lambda: SimpleNamespace(connection=connection, close=AsyncMock())
+        )
+
+    def forgotten(self, path: str = "/x") -> Found:
+        """The answer of a peer that has deleted a file, and forgotten that."""
+        key = to_key(parse(path, allow_system=True))
+        with self.repository.view() as view:
+            return Found({key: tuple(version.dot for version in view.entry(key).versions)})
 
 
 @pytest.fixture
-def repository(clock: FakeClock) -> Iterator[Repository]:
-    """Of node 7, which has two companions."""
-    made = memory_repository(7, clock)
-    Members(made).write([7, 8, 9])
-    LinkBook(made).save(LinkRecord(id=8, address="http://8"))
-    put(made, "/x", b"x")
-    yield made
-    made.close()
+def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
+    made = Returning()
+    monkeypatch.setattr(
+        absence, "find_deleted", AsyncMock(side_effect=lambda *_, **__: made.answers.pop(0))
+    )
+    with closing(made.repository):
+        yield made
 
 
-def found(repository: Repository, *paths: str) -> Found:
-    with repository.view() as view:
-        entries = {to_key(parse(path, allow_system=True)): None for path in paths}
-        known = {key: view.entry(key) for key in entries}
-    return Found({key: tuple(v.dot for v in e.versions) for key, e in known.items() if e})
+async def test_who_ran_within_the_retention_or_is_alone_asks_nobody(node: Returning) -> None:
+    assert (await node.start(after_days=29)).is_over
+    book = LinkBook(node.repository)
+    book.remove(book.links()[0])
+    assert (await node.start()).is_over
 
 
-async def away(repository: Repository, clock: FakeClock, days: int = 40) -> Absence:
-    clock.now += days * DAY_S * 1000
-    made = Absence(repository, clock, 30 * DAY_S)
-    await made.begin()
-    return made
-
-
-def dial() -> Remote:
-    async def close() -> None:
-        pass
-
-    connection = SimpleNamespace(look_only=lambda: None)
-    return cast("Remote", SimpleNamespace(connection=connection, close=close))
-
-
-@pytest.fixture
-def answers(monkeypatch: pytest.MonkeyPatch) -> list[Found]:
-    """What looks come to, one after the other."""
-    told: list[Found] = []
-
-    async def look(*_: Any, **__: Any) -> Found:
-        return told.pop(0)
-
-    monkeypatch.setattr(absence, "find_deleted", look)
-    return told
-
-
-def test_who_ran_within_the_retention_asks_nobody(
-    repository: Repository, clock: FakeClock
+async def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
+    node: Returning,
 ) -> None:
-    assert run(away(repository, clock, days=29)).is_over
+    node.clock.ahead = -3 * 365 * DAY_S * 1000
+    away = await node.start(after_days=0)
+    with pytest.raises(AwayError):
+        await away.require_over()
+    node.clock.ahead = 0
+    await away.require_over()
+    assert away.tell() is None
 
 
-def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
-    repository: Repository, clock: SetClock
+async def test_who_began_with_the_clock_of_long_ago_asks_when_it_is_set(node: Returning) -> None:
+    node.clock.ahead = then = -40 * DAY_S * 1000
+    away = await node.start()
+    await away.require_over()
+    node.clock.ahead = 0
+    with pytest.raises(AwayError):
+        await away.require_over()
+    with pytest.raises(AwayError, match="/x"):
+        await node.hear(8, node.forgotten())
+    # What is known to be forgotten elsewhere stays so, whatever the clock says.
+    node.clock.ahead = then
+    with pytest.raises(AwayError):
+        await away.require_over()
+
+
+async def test_one_that_would_know_is_believed(node: Returning) -> None:
+    away = await node.start()
+    with pytest.raises(AwayError):
+        await away.require_over()
+    await node.hear(8, SURE)
+    await away.require_over()
+    assert (await node.start(after_days=1)).is_over, "that it runs was noted"
+
+
+@pytest.mark.parametrize(("second", "later_s"), [(9, 0), (8, PATIENCE_S)], ids=["all", "patience"])
+async def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
+    node: Returning, second: int, later_s: float
 ) -> None:
-    async def main() -> None:
-        clock.ahead = -3 * 365 * DAY_S * 1000
-        node = await away(repository, clock, days=0)
-        with pytest.raises(AwayError):
-            await node.require_over()
-        clock.ahead = 0
-        await node.require_over()
-        assert node.tell() is None
-
-    run(main())
+    away = await node.start()
+    with pytest.raises(AwayError, match="another node"):
+        await node.hear(8, UNSURE)
+    node.clock.now += int(later_s * 1000)
+    await node.hear(second, UNSURE)
+    assert away.is_over
 
 
-def test_who_was_away_for_long_and_began_with_the_clock_of_then_asks_when_it_is_set(
-    repository: Repository, clock: SetClock, answers: list[Found]
-) -> None:
-    async def main() -> None:
-        clock.ahead = -40 * DAY_S * 1000
-        node = await away(repository, clock, days=40)
-        await node.require_over()
-        clock.ahead = 0
-        with pytest.raises(AwayError):
-            await node.require_over()
-        answers.append(found(repository, "/x"))
-        with pytest.raises(AwayError, match="/x"):
-            await node.look(8, dial)
-        # What is known to be forgotten elsewhere stays so, whatever the clock says.
-        clock.ahead = -40 * DAY_S * 1000
-        with pytest.raises(AwayError):
-            await node.require_over()
-
-    run(main())
+async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
+    away = await node.start()
+    with pytest.raises(AwayError):
+        await node.hear(8, UNSURE)
+    with pytest.raises(AwayError, match="/x"):
+        await node.hear(9, node.forgotten())
+    with pytest.raises(AwayError) as caught:
+        await away.require_over()
+    assert "/x" not in caught.value.message  # whoever asks may not see it
+    assert (await away.decide(deletes=True, author=7), files(node.repository)) == (1, {})
+    assert dots.author(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
+    with pytest.raises(ConflictError):
+        await away.decide(deletes=True)
 
 
-def test_who_is_alone_asks_nobody(repository: Repository, clock: FakeClock) -> None:
-    LinkBook(repository).remove(LinkBook(repository).links()[0])
-    assert run(away(repository, clock)).is_over
+async def test_what_one_peer_has_forgotten_counts_when_two_answer_at_once(node: Returning) -> None:
+    def delete(_: object) -> int:
+        wait_until(lambda: away._found)  # the first is still at work when the second answers
+        return 0
+
+    away = await node.start()
+    away._delete = delete
+    looks = node.hear(8, SURE), node.hear(9, node.forgotten())
+    ends = await asyncio.gather(*looks, return_exceptions=True)
+    assert ([type(end) for end in ends], away.is_over) == ([AwayError, AwayError], False)
 
 
-def test_one_that_would_know_is_believed(
-    repository: Repository, clock: FakeClock, answers: list[Found]
-) -> None:
-    async def main() -> None:
-        node = await away(repository, clock)
-        with pytest.raises(AwayError):
-            await node.require_over()
-        answers.append(SURE)
-        await node.look(8, dial)
-        await node.require_over()
-        # That it runs was noted: the next start asks nobody.
-        assert (await away(repository, clock, days=1)).is_over
-
-    run(main())
+async def test_another_start_settles_nothing(node: Returning) -> None:
+    await node.start()
+    with pytest.raises(AwayError, match="/x"):
+        await node.hear(8, node.forgotten())
+    again = await node.start(after_days=0)
+    with pytest.raises(AwayError, match="/x"):
+        await node.hear(9, SURE)
+    assert await again.decide(deletes=True) == 1
+    assert (await node.start(after_days=0)).is_over
 
 
-def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
-    repository: Repository, clock: FakeClock, answers: list[Found]
-) -> None:
-    async def main() -> None:
-        node = await away(repository, clock)
-        answers.extend([UNSURE, UNSURE])
-        with pytest.raises(AwayError, match="another node"):
-            await node.look(8, dial)
-        await node.look(9, dial)
-        assert node.is_over
-        node = await away(repository, clock)
-        answers.extend([UNSURE, UNSURE])
-        with pytest.raises(AwayError):
-            await node.look(8, dial)
-        clock.now += int(PATIENCE_S * 1000)
-        await node.look(8, dial)
-        assert node.is_over
-
-    run(main())
+async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Returning) -> None:
+    away = await node.start()
+    with pytest.raises(ConflictError, match="no other node"):
+        await away.decide(deletes=True)
+    assert (await away.decide(deletes=False), away.is_over) == (0, True)
 
 
-def test_a_better_one_that_comes_second_is_heard(
-    repository: Repository, clock: FakeClock, answers: list[Found]
-) -> None:
-    async def main() -> None:
-        node = await away(repository, clock)
-        answers.extend([UNSURE, found(repository, "/x")])
-        with pytest.raises(AwayError):
-            await node.look(8, dial)
-        with pytest.raises(AwayError, match="/x"):
-            await node.look(9, dial)
-        with pytest.raises(AwayError) as caught:
-            await node.require_over()
-        assert "/x" not in caught.value.message  # whoever asks may not see it
-        assert await node.decide(deletes=True, author=7) == 1
-        assert files(repository) == {}
-        with repository.view() as view:
-            entry = view.entry(to_key(parse("/x")))
-            assert entry is not None
-            assert dots.author(entry.versions[0].dot[1]) == 7
-        with pytest.raises(ConflictError):
-            await node.decide(deletes=True)
-
-    run(main())
-
-
-def test_what_one_peer_has_forgotten_counts_when_two_answer_at_once(
-    repository: Repository,
-    clock: FakeClock,
-    answers: list[Found],
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    async def main() -> None:
-        node = await away(repository, clock)
-
-        def delete(_: object) -> int:
-            wait_until(lambda: node._found)  # the first is still at work when the second answers
-            return 0
-
-        monkeypatch.setattr(node, "_delete", delete)
-        answers.extend([SURE, found(repository, "/x")])
-        looks = node.look(8, dial), node.look(9, dial)
-        ends = await asyncio.gather(*looks, return_exceptions=True)
-        assert [type(end) for end in ends] == [AwayError, AwayError]
-        assert not node.is_over
-
-    run(main())
-
-
-def test_another_start_settles_nothing(
-    repository: Repository, clock: FakeClock, answers: list[Found]
-) -> None:
-    async def test() -> None:
-        here = await away(repository, clock)
-        answers.extend((found(repository, "/x"), SURE))
-        with pytest.raises(AwayError, match="/x"):
-            await here.look(8, dial)
-        again = Absence(repository, clock, 30 * DAY_S)
-        await again.begin()
-        with pytest.raises(AwayError, match="/x"):
-            await again.look(9, dial)
-        assert await again.decide(deletes=True) == 1
-        last = Absence(repository, clock, 30 * DAY_S)
-        await last.begin()
-        assert last.is_over
-
-    run(test())
-
-
-def test_while_nobody_has_answered_there_is_nothing_to_delete(
-    repository: Repository, clock: FakeClock
-) -> None:
-    async def main() -> None:
-        node = await away(repository, clock)
-        with pytest.raises(ConflictError, match="no other node"):
-            await node.decide(deletes=True)
-        assert await node.decide(deletes=False) == 0
-        assert node.is_over
-
-    run(main())
-
-
-def test_records_of_the_system_stay_deleted_and_nobody_is_asked(
-    repository: Repository, clock: FakeClock, answers: list[Found]
-) -> None:
-    async def main() -> None:
-        path = join(join(SYSTEM, "api-keys"), "old.json")
-        content = repository.store_small(b"{}")
-        state = FileState(content, "application/json")
-        repository.commit(lambda draft: put_file(draft, path, state)).result()
-        node = await away(repository, clock)
-        answers.append(found(repository, path))
-        await node.look(8, dial)
-        assert node.is_over
-        with repository.view() as view:
-            assert view.live_data(to_key(path)) is None
-        assert files(repository) == {"/x": b"x"}
-
-    run(main())
+async def test_records_of_the_system_stay_deleted_and_nobody_is_asked(node: Returning) -> None:
+    path = join(join(SYSTEM, "api-keys"), "old.json")
+    record = FileState(node.repository.store_small(b"{}"), "application/json")
+    node.repository.commit(lambda draft: put_file(draft, path, record)).result()
+    away = await node.start()
+    await node.hear(8, node.forgotten(path))
+    assert (away.is_over, files(node.repository)) == (True, {"/x": b"x"})
+    with node.repository.view() as view:
+        assert view.live_data(to_key(path)) is None

@@ -55,16 +55,11 @@ def test_a_key_is_traded_for_a_token_and_the_token_for_the_clusters_key() -> Non
     assert msgspec.json.decode(asked.content) == body
 
 
-def test_one_that_knows_no_clock_probe_is_an_aeordb_node() -> None:
-    theirs = Cluster(join=welcome(), clock=answer(404))
+def test_a_token_is_used_as_it_is_and_who_knows_no_clock_probe_is_an_aeordb_node() -> None:
+    ours, theirs = Cluster(join=welcome()), Cluster(join=welcome(), clock=answer(404))
+    assert not run(join("http://a", "e.y.J", US, ours.dial)).is_foreign
+    assert ours.requests[0].headers["Authorization"] == "Bearer e.y.J"
     assert run(join("http://a", "e.y.J", US, theirs.dial)).is_foreign
-    assert not run(join("http://a", "e.y.J", US, Cluster(join=welcome()).dial)).is_foreign
-
-
-def test_a_token_is_used_as_it_is() -> None:
-    cluster = Cluster(join=welcome())
-    run(join("http://a", "e.y.J", US, cluster.dial))
-    assert cluster.requests[0].headers["Authorization"] == "Bearer e.y.J"
 
 
 @pytest.mark.parametrize("secret", ["pässword", "a\r\nb: c", "\ud800"])
@@ -76,35 +71,28 @@ def test_a_password_that_can_be_no_key_is_not_sent(secret: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("cluster", "code", "text"),
+    ("step", "reply", "code", "text"),
     [
-        (Cluster(token=answer(401, b'{"error":"Invalid API key"}')), REFUSED, "Invalid API key"),
-        (Cluster(token=answer(429)), REFUSED, "429"),
-        (Cluster(token=httpx.ConnectError("refused")), UNREACHABLE, "refused"),
-        (Cluster(token=httpx.ReadTimeout("slow")), UNREACHABLE, "in time"),
-        (Cluster(token=answer(503, b'{"status":"starting"}')), UNREACHABLE, "503"),
-        (Cluster(token=answer(200, b"<html>")), REFUSED, "broken answer"),
-        (
-            Cluster(token=answer(200, b'{"token":"t"}'), join=answer(403, b'{"error":"no root"}')),
-            REFUSED,
-            "no root",
-        ),
-        (Cluster(token=answer(200, b'{"token":"t"}'), join=welcome("???")), REFUSED, "key"),
-        (Cluster(token=answer(200, b'{"token":"t"}'), join=welcome("c2hvcnQ=")), REFUSED, "key"),
-        (
-            Cluster(token=answer(200, b'{"token":"t"}'), join=welcome(node_id=7)),
-            REFUSED,
-            "this node itself",
-        ),
+        ("token", answer(401, b'{"error":"Invalid API key"}'), REFUSED, "Invalid API key"),
+        ("token", answer(429), REFUSED, "429"),
+        ("token", httpx.ConnectError("refused"), UNREACHABLE, "refused"),
+        ("token", httpx.ReadTimeout("slow"), UNREACHABLE, "in time"),
+        ("token", answer(503, b'{"status":"starting"}'), UNREACHABLE, "503"),
+        ("token", answer(200, b"<html>"), REFUSED, "broken answer"),
+        ("join", answer(403, b'{"error":"no root"}'), REFUSED, "no root"),
+        ("join", welcome("???"), REFUSED, "key"),
+        ("join", welcome("c2hvcnQ="), REFUSED, "key"),
+        ("join", welcome(node_id=7), REFUSED, "this node itself"),
     ],
 )
-def test_a_join_that_fails_says_why_in_one_line(cluster: Cluster, code: int, text: str) -> None:
-    with pytest.raises(StartupError) as caught:
+def test_a_join_that_fails_says_why_in_one_line(
+    step: str, reply: httpx.Response | Exception, code: int, text: str
+) -> None:
+    cluster = Cluster(**{"token": answer(200, b'{"token":"t"}'), step: reply})
+    with pytest.raises(StartupError, match=text) as caught:
         run(join("http://a:6830", API_KEY, US, cluster.dial))
-    assert caught.value.exit_code == code
-    assert text in caught.value.message
+    assert (caught.value.exit_code, caught.value.message.isprintable()) == (code, True)
     assert "http://a:6830" in caught.value.message
-    assert caught.value.message.isprintable()
     assert API_KEY not in caught.value.message
 
 

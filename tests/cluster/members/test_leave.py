@@ -1,67 +1,93 @@
-"""A node that has left its cluster owes nothing to it."""
+"""What a node would leave behind, and that it owes nothing to a cluster that it has left."""
 
-import asyncio
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from aeorsync.cluster.members.absence import APART, Absence
-from aeorsync.cluster.members.leave import go_alone
+from aeorsync.cluster.members.leave import Orphans, find_orphans, go_alone, told
 from aeorsync.core.paths import parse
+from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.records.members import JOINING, Members
+from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
+from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock
-from tests.support.repositories import files, put
+from tests.support.repositories import exchange, files, memory_repository, put, put_many
 
 
-def test_a_node_that_left_before_it_voted_votes_alone(tmp_path: Path) -> None:
-    folder = DataFolder(tmp_path / "data")
-    folder.make()
-    repository = open_repository(folder, 7)
-    JOINING.write(repository, b"1")
-    go_alone(folder, repository)
-    assert JOINING.read(repository) is None
-    repository.close()
+@pytest.fixture
+def folder(tmp_path: Path) -> DataFolder:
+    made = DataFolder(tmp_path / "data")
+    made.make()
+    return made
 
 
-def test_a_node_that_left_before_somebody_decided_has_nothing_to_decide(tmp_path: Path) -> None:
-    async def story() -> None:
-        folder = DataFolder(tmp_path / "data")
-        folder.make()
-        repository = open_repository(folder, 7)
+async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: DataFolder) -> None:
+    with closing(open_repository(folder, 7)) as repository:
         put(repository, "/a", b"one")
+        JOINING.write(repository, b"1")
         APART.write(repository, value=True)
-        absence = Absence(repository, FakeClock(), None)
-        await absence.begin()
-        assert absence.tell() is not None, "it waits for the cluster that it joins"
+        joined = Absence(repository, FakeClock(), None)
+        await joined.begin()
+        assert joined.tell() is not None, "it waits for the cluster that it joins"
         go_alone(folder, repository)
         alone = Absence(repository, FakeClock(), None)
         await alone.begin()
-        assert alone.tell() is None
         await alone.require_over()
-        repository.close()
-
-    asyncio.run(story())
+        assert (alone.tell(), JOINING.read(repository)) == (None, None)
 
 
-def test_who_leaves_is_another_node_that_may_write_where_it_could(tmp_path: Path) -> None:
-    folder = DataFolder(tmp_path / "data")
-    folder.make()
-    repository = open_repository(folder, 7)
-    put(repository, "/photos/a", b"one")
+def test_who_leaves_is_another_node_that_may_write_where_it_could(folder: DataFolder) -> None:
+    with closing(open_repository(folder, 7)) as repository:
+        put(repository, "/photos/a", b"one")
+        repository.policies.change(parse("/photos"), {"writers": (7,)}).result()
+        repository.policies.change(parse("/films"), {"writers": (8,)}).result()
+        Members(repository).write((7, 8))
+        Members(repository).remove(7)
+        go_alone(folder, repository)
+    with closing(open_repository(folder, 9)) as repository:
+        own, members = repository.head.node, Members(repository)
+        assert own not in {7, 8, 9}
+        assert (files(repository), members.all()) == ({"/photos/a": b"one"}, {})
+        members.write((own, 10))
+        assert (members.all().keys(), members.gone()) == ({own, 10}, {7, 8})
+        assert repository.policies.at(parse("/photos/a")).writers == tuple(sorted((7, own)))
+        assert repository.policies.at(parse("/films/a")).writers == (8,)
+
+
+@pytest.fixture
+def repository() -> Iterator[Repository]:
+    """Of node 7, which has one companion."""
+    nodes = [memory_repository(node) for node in (7, 8)]
+    for one in nodes:
+        Members(one).write((7, 8))
+        NodeFactsBook(one, NodeFacts("x", topology=Topology.MESH)).tell()
+    exchange(*nodes)
+    yield nodes[0]
+    for one in nodes:
+        one.close()
+
+
+def test_the_last_writer_leaves_a_folder_that_nobody_may_change(repository: Repository) -> None:
     policies = repository.policies
-    policies.change(parse("/photos"), {"writers": (7,)}).result()
-    policies.change(parse("/films"), {"writers": (8,)}).result()
-    Members(repository).write((7, 8))
-    Members(repository).remove(7)
-    go_alone(folder, repository)
-    repository.close()
-    repository = open_repository(folder, 9)
-    own = repository.head.node
-    assert own not in {7, 8, 9}
-    assert files(repository) == {"/photos/a": b"one"}
-    assert Members(repository).all() == {}
-    Members(repository).write((own, 10))
-    assert Members(repository).all().keys() == {own, 10}, "whom it left does not come back"
-    assert Members(repository).gone() == {7, 8}
-    assert repository.policies.at(parse("/photos/a")).writers == tuple(sorted((7, own)))
-    assert repository.policies.at(parse("/films/a")).writers == (8,)
-    repository.close()
+    policies.change(parse("/open"), {"writers": ()}).result()
+    policies.change(parse("/shared"), {"writers": (7, 8)}).result()
+    policies.change(parse("/photos"), {"writers": (8,)}).result()
+    assert find_orphans(repository, 7) == Orphans()
+    assert find_orphans(repository, 8).unwritten == ("/photos/**",)
+    Members(repository).remove(8)
+    assert find_orphans(repository, 7).unwritten == ("/shared/**",)
+
+
+def test_files_with_one_copy_are_named_with_the_node_that_has_it(repository: Repository) -> None:
+    repository.policies.change(parse("/films"), {"copies": 1}).result()
+    put_many(repository, [f"/films/{number}" for number in range(40)], b"film")
+    put(repository, "/everywhere", b"x")
+    found = [find_orphans(repository, node) for node in (7, 8)]
+    assert sum(one.files for one in found) == 40
+    assert all(0 < one.files == one.bytes / 4 for one in found)
+    [line] = told(found[0], "nas")
+    assert "on nas alone" in line

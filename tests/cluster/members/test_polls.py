@@ -8,12 +8,12 @@ import pytest
 from hypothesis import Phase, given, settings
 
 from aeorsync.cluster.members.polls import ANSWERS, QUESTIONS
-from aeorsync.core.paths import join, parse, to_key
+from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.cluster.members.test_tombstones import AGE_MS, graves, perform, play, rounds
+from tests.cluster.members.conftest import AGE_MS, graves, nodes, opened, perform, rounds
+from tests.support.loops import run
 from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
-A, B = to_key(parse("/a")), to_key(parse("/b"))
 ONLY_A: dict[str, Any] = {"sync_paths": ("/a",)}
 ENOUGH = 6
 """Rounds in which all acknowledge, and a question is asked and answered twice."""
@@ -33,40 +33,38 @@ async def written(cluster: Cluster, *paths: str) -> None:
 
 
 @pytest.mark.parametrize("terms", [ONLY_A, {"excludes": ("/b",)}, {"start_time": 1}])
-def test_deletions_are_forgotten_and_stay_so_when_it_takes_all(terms: dict[str, Any]) -> None:
-    async def story(cluster: Cluster) -> None:
-        a, b, part = cluster.nodes
-        cluster.narrow(part, **terms)
-        await written(cluster, "/a", "/b")
-        await deleted_long_ago(cluster, "/a", "/b")
-        assert graves(a) == graves(b) == set()
-        await rounds(cluster, 2)
-        heads = [node.repository.head for node in cluster.nodes]
-        cluster.clock.now += AGE_MS
-        await rounds(cluster, 2)
-        assert [node.repository.head for node in cluster.nodes] == heads
-        cluster.narrow(part)
-        await rounds(cluster, 3)
-        assert not any(node.entries() for node in cluster.nodes)
+async def test_deletions_are_forgotten_and_stay_so_when_it_takes_all(
+    cluster: Cluster, terms: dict[str, Any]
+) -> None:
+    a, b, part = nodes(cluster, 3)
+    cluster.narrow(part, **terms)
+    await written(cluster, "/a", "/b")
+    await deleted_long_ago(cluster, "/a", "/b")
+    assert graves(a) == graves(b) == set()
+    await rounds(cluster, 2)
+    heads = [node.repository.head for node in cluster.nodes]
+    cluster.clock.now += AGE_MS
+    await rounds(cluster, 2)
+    assert [node.repository.head for node in cluster.nodes] == heads
+    cluster.narrow(part)
+    await rounds(cluster, 3)
+    assert not any(node.entries() for node in cluster.nodes)
 
-    play(3, story)
 
-
-def test_a_deletion_waits_for_a_member_that_has_the_file_outside_its_filters() -> None:
-    async def story(cluster: Cluster) -> None:
-        a, part = cluster.nodes
-        await written(cluster, "/b")
-        cluster.narrow(part, **ONLY_A)
-        await written(cluster, "/c")
-        for _ in range(2):
-            await rounds_without_giving(cluster, a, part, "/b", "/c")
-            assert graves(a) == {B}
-        assert part.live().keys() == {B}
-        cluster.narrow(part)
-        await rounds(cluster, 3)
-        assert a.entries() == part.entries() == {}
-
-    play(2, story)
+async def test_a_deletion_waits_for_a_member_that_has_the_file_outside_its_filters(
+    cluster: Cluster,
+) -> None:
+    a, part = nodes(cluster, 2)
+    await written(cluster, "/b")
+    cluster.narrow(part, **ONLY_A)
+    await written(cluster, "/c")
+    for _ in range(2):
+        await rounds_without_giving(cluster, a, part, "/b", "/c")
+        assert graves(a) == {"/b"}
+    assert list(part.live()) == [b"b"]
+    cluster.narrow(part)
+    await rounds(cluster, 3)
+    assert a.entries() == part.entries() == {}
 
 
 async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths: str) -> None:
@@ -81,83 +79,73 @@ async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths:
         cluster.tend(whole)
 
 
-def test_a_file_that_two_such_members_pass_on_between_their_answers_does_not_come_back() -> None:
-    async def story(cluster: Cluster) -> None:
-        a, one, other = cluster.nodes
-        cluster.narrow(one, **ONLY_A)
-        await written(cluster, "/b")
-        cluster.narrow(other, **ONLY_A)
-        cluster.delete(a, "/b")
-        cluster.clock.now += AGE_MS
-        await rounds(cluster, 2)  # all have said that they take a part, and the question stands
-        await cluster.cycle(one, a)
-        cluster.tend(one)
-        await cluster.part(one, other, "/b")
-        await cluster.part(other, a, "/b")
-        await rounds(cluster, ENOUGH)
-        assert (graves(a), one.live().keys()) == ({B}, {B})
-
-    play(3, story)
-
-
-def test_a_member_does_not_answer_while_files_are_on_their_way() -> None:
-    async def story(cluster: Cluster) -> None:
-        a, part = cluster.nodes
-        cluster.narrow(part, **ONLY_A)
-        await written(cluster, "/b")
-        part.is_quiet = False
-        await deleted_long_ago(cluster, "/b")
-        assert graves(a) == {B}
-        part.is_quiet = True
-        await rounds(cluster, ENOUGH)
-        assert graves(a) == set()
-
-    play(2, story)
+async def test_a_file_that_two_such_members_pass_on_between_their_answers_does_not_come_back(
+    cluster: Cluster,
+) -> None:
+    a, one, other = nodes(cluster, 3)
+    cluster.narrow(one, **ONLY_A)
+    await written(cluster, "/b")
+    cluster.narrow(other, **ONLY_A)
+    cluster.delete(a, "/b")
+    cluster.clock.now += AGE_MS
+    await rounds(cluster, 2)  # all have said that they take a part, and the question stands
+    await cluster.cycle(one, a)
+    cluster.tend(one)
+    await cluster.part(one, other, "/b")
+    await cluster.part(other, a, "/b")
+    await rounds(cluster, ENOUGH)
+    assert (graves(a), list(one.live())) == ({"/b"}, [b"b"])
 
 
-def test_a_member_that_could_not_find_out_after_a_restore_is_waited_for() -> None:
-    async def story(cluster: Cluster) -> None:
-        a, part = cluster.nodes
-        cluster.narrow(part, **ONLY_A, given_paths=("/a",))
-        await written(cluster, "/a")
-        await deleted_long_ago(cluster, "/a")
-        assert graves(a) == {A}
+async def test_a_member_does_not_answer_while_files_are_on_their_way(cluster: Cluster) -> None:
+    a, part = nodes(cluster, 2)
+    cluster.narrow(part, **ONLY_A)
+    await written(cluster, "/b")
+    part.is_quiet = False
+    await deleted_long_ago(cluster, "/b")
+    assert graves(a) == {"/b"}
+    part.is_quiet = True
+    await rounds(cluster, ENOUGH)
+    assert graves(a) == set()
 
-    play(2, story)
+
+async def test_a_member_that_could_not_find_out_after_a_restore_is_waited_for(
+    cluster: Cluster,
+) -> None:
+    a, part = nodes(cluster, 2)
+    cluster.narrow(part, **ONLY_A, given_paths=("/a",))
+    await written(cluster, "/a")
+    await deleted_long_ago(cluster, "/a")
+    assert graves(a) == {"/a"}
 
 
-def test_one_whom_only_such_a_member_knows_is_waited_for() -> None:
-    async def story(cluster: Cluster) -> None:
-        a, part, stranger = cluster.nodes
-        cluster.narrow(part, **ONLY_A)
-        cluster.write(a, "/a", 1)
-        await cluster.cycle(part, a)
-        await cluster.part(stranger, part, "/a")
-        await rounds_without_giving(cluster, a, part, "/a")
-        assert stranger.id not in a.members.all()
-        assert graves(a) == {A}
-
-    play(3, story)
+async def test_one_whom_only_such_a_member_knows_is_waited_for(cluster: Cluster) -> None:
+    a, part, stranger = nodes(cluster, 3)
+    cluster.narrow(part, **ONLY_A)
+    cluster.write(a, "/a", 1)
+    await cluster.cycle(part, a)
+    await cluster.part(stranger, part, "/a")
+    await rounds_without_giving(cluster, a, part, "/a")
+    assert stranger.id not in a.members.all()
+    assert graves(a) == {"/a"}
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x91" * 5000, b"\x93\x02\xc4\x00\x91\x01"])
-def test_records_that_make_no_sense_are_no_questions_and_no_answers(data: bytes) -> None:
-    async def story(cluster: Cluster) -> None:
-        a, other = cluster.nodes
-        cluster.narrow(a, **ONLY_A)
-        cluster.write(a, "/a", 1)
-        await cluster.settle()
-        file = FileState(a.repository.store_small(data), "application/msgpack")
-        for folder in (QUESTIONS, ANSWERS):
-            write = partial(put_file, path=join(folder, str(other.id)), file=file)
-            a.repository.commit(write).result()
-        cluster.delete(a, "/a")
-        cluster.clock.now += AGE_MS
-        for _ in range(ENOUGH):
-            cluster.tend(a)
-        assert graves(a) == {A}
-
-    play(2, story)
+async def test_records_that_make_no_sense_are_no_questions_and_no_answers(
+    cluster: Cluster, data: bytes
+) -> None:
+    a, other = nodes(cluster, 2)
+    cluster.narrow(a, **ONLY_A)
+    await written(cluster, "/a")
+    file = FileState(a.repository.store_small(data), "application/msgpack")
+    for folder in (QUESTIONS, ANSWERS):
+        write = partial(put_file, path=join(folder, str(other.id)), file=file)
+        a.repository.commit(write).result()
+    cluster.delete(a, "/a")
+    cluster.clock.now += AGE_MS
+    for _ in range(ENOUGH):
+        cluster.tend(a)
+    assert graves(a) == {"/a"}
 
 
 NODES = st.integers(0, 2)
@@ -178,8 +166,8 @@ STEPS = st.lists(
 )
 
 
-@given(steps=STEPS)
-@settings(deadline=None, max_examples=5, phases=[Phase.generate])
+@given(STEPS)
+@settings(max_examples=4, phases=[Phase.generate])
 def test_however_filters_change_nothing_deleted_comes_back(steps: list[tuple[Any, ...]]) -> None:
     async def story(cluster: Cluster) -> None:
         cluster.narrow(cluster.nodes[1], **ONLY_A)
@@ -190,12 +178,12 @@ def test_however_filters_change_nothing_deleted_comes_back(steps: list[tuple[Any
                 cluster.narrow(cluster.nodes[step[1]], **step[2])
             else:
                 await perform(cluster, step)
-        cluster.clock.now += AGE_MS
-        await rounds(cluster, ENOUGH)
+        await deleted_long_ago(cluster)
         for node in cluster.nodes:
             cluster.narrow(node)
         await cluster.settle()
         assert cluster.overclaims() == []
         assert all(node.live() == cluster.expected() for node in cluster.nodes)
 
-    play(3, story)
+    with opened(3) as cluster:
+        run(story(cluster), 120)

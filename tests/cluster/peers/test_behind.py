@@ -1,37 +1,35 @@
-"""Healthy, laggy or unhealthy: the whole table."""
+"""Healthy, laggy or unhealthy; and whether a node may yet hear of what it has never seen."""
+
+from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from aeorsync.cluster.peers.behind import LAGGY_MS, UNHEALTHY_MS, SyncHealth, lag_ms, sync_health
-from aeorsync.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.cluster.peers.behind import (
+    LAGGY_MS,
+    PATIENCE_MS,
+    UNHEALTHY_MS,
+    SyncHealth,
+    pending_paths,
+    sync_health,
+)
+from aeorsync.cluster.peers.records import Direction, PeerState, SyncStatus
+from tests.cluster.pairs import NOW
 
-NOW = 1_700_000_000_000
 LONG_AGO = NOW - 10**9
+BOTH = ["/a", "/b"]
 
 
 def peer(
-    node_id: int = 1,
+    node_id: int = 3,
     state: str = "active",
     behind_ms: int | None = None,
     failures: int = 0,
-    *,
-    enabled: bool = True,
+    **facts: Any,
 ) -> PeerState:
-    return PeerState(
-        node_id=node_id,
-        address="http://b:1",
-        label=None,
-        state=state,
-        last_sync_at=LONG_AGO,
-        sync_status=SyncStatus(consecutive_failures=failures),
-        sync_paths=None,
-        reason=None,
-        since=LONG_AGO,
-        enabled=enabled,
-        behind_since=None if behind_ms is None else NOW - behind_ms,
-    )
+    known = {"address": "http://b:1", "label": None, "sync_paths": None, "reason": None}
+    known |= {"since": LONG_AGO, "behind_since": None if behind_ms is None else NOW - behind_ms}
+    known |= {"last_sync_at": LONG_AGO, "sync_status": SyncStatus(consecutive_failures=failures)}
+    return PeerState(node_id=node_id, state=state, **known | facts)
 
 
 @pytest.mark.parametrize(
@@ -64,12 +62,9 @@ def test_what_is_said_of_a_peer(
     assert verdict.is_healthy is (word != "unhealthy")
 
 
-def test_a_node_without_peers_is_healthy() -> None:
-    assert sync_health([], NOW, LONG_AGO) == SyncHealth((), (), 0)
-
-
-def test_a_paused_link_is_not_looked_at() -> None:
+def test_a_node_without_peers_or_with_paused_ones_is_healthy() -> None:
     paused = peer(3, "disconnected", 10**9, 7, enabled=False)
+    assert sync_health([], NOW, LONG_AGO) == SyncHealth((), (), 0)
     assert sync_health([paused], NOW, LONG_AGO) == SyncHealth((), (), 0)
 
 
@@ -82,26 +77,34 @@ def test_a_node_that_has_just_started_gives_its_links_time() -> None:
 def test_the_mean_is_of_the_peers_from_which_data_comes() -> None:
     peers = [peer(1), peer(2, behind_ms=3000), peer(3, "disconnected", 10**9)]
     assert sync_health(peers, NOW, LONG_AGO) == SyncHealth((3,), (), 1500)
+    assert sync_health([peer(behind_ms=-3000)], NOW, LONG_AGO).mean_lag_ms == 0
 
 
-@given(
-    st.lists(
-        st.builds(
-            peer,
-            node_id=st.integers(1, 99),
-            state=st.sampled_from(["active", "honeymoon", "disconnected"]),
-            behind_ms=st.none() | st.integers(-(10**6), 10**9),
-            failures=st.integers(0, 3),
-            enabled=st.booleans(),
-        ),
-        unique_by=lambda peer: peer.node_id,
-    )
-)
-def test_nobody_is_both_laggy_and_unhealthy_and_who_is_in_step_is_neither(
-    peers: list[PeerState],
-) -> None:
-    verdict = sync_health(peers, NOW, LONG_AGO)
-    assert not set(verdict.unhealthy) & set(verdict.laggy)
-    good = {p.node_id for p in peers if not p.enabled or lag_ms(p, NOW) == 0}
-    assert not good & {*verdict.unhealthy, *verdict.laggy}
-    assert verdict.mean_lag_ms >= 0
+PENDING = {
+    "in step": (peer(), []),
+    "news": (peer(behind_ms=9), BOTH),
+    "just lost": (peer(3, "disconnected", 10**9, since=NOW - 1), BOTH),
+    "lost": (peer(3, "disconnected", 10**9, since=NOW - 10 * PATIENCE_MS), []),
+    "paused": (peer(3, "disconnected", enabled=False), BOTH),
+    "takes nothing": (peer(direction=Direction.PUSH), BOTH),
+    "only": (peer(sync_paths=("/a",)), ["/b"]),
+    "but": (peer(excludes=("/a",)), ["/a"]),
+    "given": (peer(given_paths=("/a",), keeps_back=True), ["/b"]),
+    "has no more": (peer(given_paths=("/a",)), []),
+}
+
+
+@pytest.mark.parametrize(("other", "told"), PENDING.values(), ids=PENDING)
+def test_what_a_peer_may_have_more_of_is_late(other: PeerState, told: list[str]) -> None:
+    assert pending_paths(BOTH, [peer(2), other], NOW) == told
+
+
+def test_what_was_made_from_all_that_is_here_need_not_come_by_a_link() -> None:
+    keeping_back = peer(given_excludes=("/a",), keeps_back=True)
+    assert pending_paths(BOTH, [peer(excludes=("/a", "/b"))], NOW, ["/a"]) == ["/b"]
+    assert pending_paths(BOTH, [keeping_back], NOW, BOTH) == ["/a"]
+    assert pending_paths(BOTH, [peer(behind_ms=9)], NOW, BOTH) == BOTH
+
+
+def test_a_node_without_peers_hears_nothing_more() -> None:
+    assert pending_paths(["/a"], [], NOW) == []

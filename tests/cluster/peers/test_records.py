@@ -1,17 +1,25 @@
+"""What may be said of a link, and what is remembered of it."""
+
 import msgspec
 import pytest
 
 from aeorsync.cluster.peers.records import (
     CursorRecord,
+    Direction,
     LinkBook,
     LinkRecord,
     is_id,
+    news,
     parse_filters,
     parse_label,
+    parse_terms,
 )
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
+from aeorsync.wire.limits import MAX_BANDWIDTH
+from aeorsync.wire.peers import PeerPatch, PeerTerms
+from tests.cluster.pairs import NOW
 
 
 def test_labels_and_filters_are_bounded() -> None:
@@ -29,6 +37,62 @@ def test_labels_and_filters_are_bounded() -> None:
             parse_filters(globs)
 
 
+def test_what_is_left_out_is_not_touched_and_what_is_null_is_taken_back() -> None:
+    assert parse_terms(PeerTerms(), NOW) == {}
+    taken_back = parse_terms(PeerPatch(label=None, sync_paths=None, excludes=[]), NOW)
+    assert taken_back == {"label": None, "sync_paths": None, "excludes": None}
+
+
+def test_words_become_what_they_mean() -> None:
+    terms = PeerPatch(
+        address="HTTP://B:1/", direction="push", compression="none", bandwidth_limit=MAX_BANDWIDTH
+    )
+    assert parse_terms(terms, NOW) == {
+        "address": "http://b:1",
+        "direction": Direction.PUSH,
+        "compression": Encoding.NONE,
+        "bandwidth_limit": MAX_BANDWIDTH,
+    }
+
+
+@pytest.mark.parametrize(
+    ("terms", "told"),
+    [
+        (PeerTerms(direction="Both"), "both, pull, push"),
+        (PeerTerms(compression=""), "zstd, gzip, none"),
+        (PeerTerms(bandwidth_limit=MAX_BANDWIDTH + 1), str(MAX_BANDWIDTH)),
+        (PeerPatch(address="b:1"), "address"),
+    ],
+)
+def test_a_refusal_names_what_is_allowed(terms: PeerTerms, told: str) -> None:
+    with pytest.raises(BadRequestError, match=told):
+        parse_terms(terms, NOW)
+
+
+def test_only_what_differs_is_news() -> None:
+    record = LinkRecord(id=1, address="http://b:1", label="b")
+    assert news(record, {"label": "b", "enabled": True, "excludes": ("/a",)}) == {
+        "excludes": ("/a",)
+    }
+
+
+@pytest.mark.parametrize(
+    ("direction", "pulls", "pushes"),
+    [("both", True, True), ("pull", True, False), ("push", False, True)],
+)
+def test_a_direction_says_who_may_do_what(direction: str, *, pulls: bool, pushes: bool) -> None:
+    record = LinkRecord(id=1, address="http://b", direction=Direction(direction))
+    assert (record.pulls, record.pushes) == (pulls, pushes)
+
+
+@pytest.mark.parametrize(
+    ("number", "is_one"),
+    [(1, True), ((1 << 63) - 1, True), (0, False), (-1, False), (1 << 63, False)],
+)
+def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> None:
+    assert is_id(number) is is_one
+
+
 def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
     book = LinkBook(ours)
     first = LinkRecord(id=9, address="http://a", added_at=1)
@@ -40,29 +104,12 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
     book.save_cursor(second, cursor)
     assert book.cursor(second) == cursor
     assert book.cursor(first) is None
+    book.save_cursor(first, cursor)
+    book.drop_cursor(first)
+    assert book.cursor(first) is None
     book.remove(second)
     assert book.links() == [first]
     assert book.cursor(second) is None
-
-
-@pytest.mark.parametrize(
-    ("number", "is_one"),
-    [(1, True), ((1 << 63) - 1, True), (0, False), (-1, False), (1 << 63, False)],
-)
-def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> None:
-    assert is_id(number) is is_one
-
-
-def test_a_cursor_is_forgotten_and_the_link_is_not(ours: Repository) -> None:
-    book = LinkBook(ours)
-    link = LinkRecord(id=9, address="http://a", node_id=5)
-    book.save(link)
-    book.save_cursor(
-        link, CursorRecord(node_id=5, database=6, sync_paths=None, cursor="c", synced_at=7)
-    )
-    book.drop_cursor(link)
-    assert book.cursor(link) is None
-    assert book.links() == [link]
 
 
 def test_a_link_of_an_older_version_has_as_its_own_only_what_somebody_had_changed(

@@ -1,11 +1,16 @@
-"""What a node is given, by the links of who gives."""
+"""What a node is given: by the links of who gives, narrowed to where nodes may write."""
+
+from collections.abc import Mapping
 
 import pytest
 
-from aeorsync.cluster.peers.records import LinkRecord
-from aeorsync.cluster.peers.scope import ALL, PeerScope, scope_of_links
+from aeorsync.cluster.peers.records import CursorRecord, LinkRecord
+from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope, WriteRights, scope_of_links
 from aeorsync.core.auth.access import Op
+from aeorsync.core.paths import TreePath
+from aeorsync.core.policies import Policy, PolicyTable
 from aeorsync.core.write_rights import Filters
+from aeorsync.storage.records.roles import Role
 from aeorsync.wire.limits import MAX_FILTERS
 
 PUBLIC = ("/public/**",)
@@ -13,35 +18,20 @@ NOTHING = PeerScope(excludes=("/**",))
 
 
 def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | None) -> LinkRecord:
-    sync_paths, excludes = (*filters, None, None)[:2]
-    return LinkRecord(
-        id=9,
-        address="http://a",
-        node_id=node_id,
-        added_at=added_at,
-        sync_paths=sync_paths,
-        excludes=excludes,
-    )
+    terms = dict(zip(("sync_paths", "excludes"), filters, strict=False))
+    return LinkRecord(id=9, address="http://a", node_id=node_id, added_at=added_at, **terms)
 
 
 def test_a_node_is_given_what_the_link_to_it_lets_pass() -> None:
     links = [link(1, 0, PUBLIC), link(2, 0, None, ("/x",)), link(3)]
-    assert scope_of_links(1, links) == PeerScope(PUBLIC)
-    assert scope_of_links(2, links) == PeerScope(excludes=("/x",))
-    assert (
-        scope_of_links(3, links) == scope_of_links(4, links) == scope_of_links(None, links) == ALL
-    )
+    given = [scope_of_links(node, links) for node in (1, 2, 3, 4, None)]
+    assert given == [PeerScope(PUBLIC), PeerScope(excludes=("/x",)), ALL, ALL, ALL]
 
 
 def test_a_link_whose_node_never_answered_may_mean_who_came_later() -> None:
     links = [link(None, 5, PUBLIC), link(1, 4), link(2, 6)]
-    assert scope_of_links(1, links) == ALL
-    assert (
-        scope_of_links(2, links)
-        == scope_of_links(3, links)
-        == scope_of_links(None, links)
-        == PeerScope(PUBLIC)
-    )
+    given = [scope_of_links(node, links) for node in (1, 2, 3, None)]
+    assert given == [ALL, *[PeerScope(PUBLIC)] * 3]
 
 
 @pytest.mark.parametrize(
@@ -68,3 +58,53 @@ def test_what_is_given_is_the_same_as_a_filter_and_as_rules() -> None:
     assert (
         len({ALL.mark, given.mark, PeerScope(PUBLIC).mark, PeerScope(excludes=PUBLIC).mark}) == 4
     )
+
+
+# Rights
+
+OWN, WRITER, OTHER = 1, 2, 3
+TABLE = PolicyTable([Policy(folder=TreePath("/a"), writers=(WRITER,))])
+
+
+def rights(roles: Mapping[int, Role] | None = None) -> WriteRights:
+    """Where nodes may write, as node 1 knows it: in /a only node 2."""
+    return WriteRights(OWN, lambda: TABLE, lambda: roles or {})
+
+
+def passing(record: LinkRecord | PeerScope) -> list[str]:
+    return [path for path in ("/a/x", "/b/x", "/b/x.tmp", "/c") if record.filter.passes(path)]
+
+
+BUT_A = ["/b/x", "/b/x.tmp", "/c"]
+
+
+def test_what_a_peer_may_not_write_is_not_taken_from_it_and_filters_hold_as_well() -> None:
+    assert passing(rights().taking(link(WRITER))) == ["/a/x", *BUT_A]
+    assert passing(rights().taking(link(OTHER))) == BUT_A
+    assert passing(rights().taking(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == ["/b/x"]
+
+
+def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
+    for scope in (ALL, PeerScope(("/a/**", "/b/**", "/c"), None)):
+        given = rights().given(scope)
+        assert (passing(given), given.said_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
+    assert passing(rights().giving(link(WRITER))) == BUT_A
+
+
+def test_a_replica_gives_nothing_and_takes_everything() -> None:
+    known = rights({OTHER: Role(replica_only=True)})
+    assert (passing(known.taking(link(OTHER))), passing(known.giving(link(OTHER)))) == ([], BUT_A)
+
+
+def test_a_cursor_ends_when_the_rights_change() -> None:
+    narrow = rights().taking(link(OTHER))
+    filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.exceptions}
+    mark = CursorRecord(node_id=OTHER, database=5, cursor="c", synced_at=0, **filters)
+    assert (mark.fits(narrow, 5), mark.fits(link(OTHER), 5)) == (True, False)
+
+
+def test_trees_are_not_compared_while_either_may_not_write_everywhere() -> None:
+    assert rights().taking(link(WRITER)).is_filtered
+    assert not rights().taking(link(WRITER)).leaves_out
+    assert WRITES_ALL.taking(link(WRITER)) == link(WRITER)
+    assert not link(WRITER).is_filtered

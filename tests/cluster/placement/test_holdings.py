@@ -1,17 +1,15 @@
 """A node drops a file only when all who keep it have it, whatever happens between their words."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 
 import pytest
 
 from aeorsync.cluster.placement.holdings import PROMISE_S, RELEASE_S
-from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
-from aeorsync.storage.maintenance.released import Released
-from aeorsync.storage.store.base import PERMIT, StoredChunk
-from aeorsync.wire.holding import HeldFile
+from aeorsync.storage.store.base import StoredChunk
+from tests.cluster.placement.conftest import Story
 from tests.support.repositories import put
 from tests.tools.simulation.placed import FOLDER, PLACED, ZONES, Placed, PlacedNode
 from tests.tools.simulation.running import act
@@ -19,71 +17,9 @@ from tests.tools.simulation.small import Schedule
 from tests.tools.simulation.steps import STEPS
 
 
-class Story:
-    """Two of four nodes keep a file that another one has written.
-
-    Attributes:
-        run: The cluster.
-        writer: It has the file, too, and may drop it.
-        keepers: Where it belongs.
-    """
-
-    def __init__(self, run: Placed) -> None:
-        self.run = run
-        self.writer = run.placed(0)
-        self.path = self.key = self.content = None
-        self.keepers: list[PlacedNode] = []
-
-    async def begin(self) -> None:
-        await self.say(2)
-        names = (parse(f"/d/{number}") for number in range(1000))
-        self.path = next(one for one in names if not self.writer.placement.keeps(to_key(one)))
-        self.key = to_key(self.path)
-        put(self.writer.repository, self.path, b"a film")
-        await self.run.quiet()
-        self.content = visible_versions(self.writer.entry(self.key)).winner.content
-        self.keepers = [node for node in self.run.up() if node.placement.keeps(self.key)]
-        assert len(self.keepers) == 2
-        assert all(node.holds(self.content) for node in (self.writer, *self.keepers))
-
-    async def say(self, copies: int | str, zones: tuple[str, ...] = ()) -> None:
-        """Say who keeps the folder, and let all nodes hear it; nothing moves yet."""
-        said = {"copies": copies, "zones": zones}
-        self.run.placed(0).repository.policies.change(FOLDER, said).result(0)
-        await self.run.gather()
-
-    async def drops(self) -> bool:
-        """Whether the writer drops the file if it collects garbage now."""
-        await self.run.collect(self.writer)
-        return not self.writer.holds(self.content)
-
-    async def asks(self, node: PlacedNode) -> bool:
-        """Whether a node confirms the file."""
-        reply = await node.holdings.confirm([HeldFile(self.path, self.content.hash.hex())])
-        return reply.held == [0]
-
-    def has(self, released: Released) -> bool:
-        """Whether a release of the writer has the file, and is valid."""
-        is_valid = released.holds_for(self.writer.placement.digest)
-        is_permitted = PERMIT.read(self.writer.disk) == released.permit
-        return released.has(self.key, self.content.hash) and is_valid and is_permitted
-
-
-def told(story: Callable[[Story], Awaitable[None]]) -> None:
-    async def play(run: Placed) -> None:
-        told = Story(run)
-        await told.begin()
-        await story(told)
-
-    act(Schedule(7, 4, (), size="placed"), Placed, play)
-
-
-def test_a_file_goes_once_all_who_keep_it_have_read_it() -> None:
-    async def story(it: Story) -> None:
-        assert await it.drops()
-        assert all(node.holds(it.content) for node in it.keepers)
-
-    told(story)
+async def test_a_file_goes_once_all_who_keep_it_have_read_it(it: Story) -> None:
+    assert await it.drops()
+    assert all(node.holds(it.content) for node in it.keepers)
 
 
 def _lose(node: PlacedNode, content: Content) -> StoredChunk:
@@ -105,96 +41,72 @@ def _cut_off(node: PlacedNode, content: Content) -> None:
 
 
 @pytest.mark.parametrize("happens", [_lose, _damage, _borrow, _cut_off])
-def test_a_file_stays_if_one_of_two_has_not_got_it(
-    happens: Callable[[PlacedNode, Content], object],
+async def test_a_file_stays_if_one_of_two_has_not_got_it(
+    it: Story, happens: Callable[[PlacedNode, Content], object]
 ) -> None:
-    async def story(it: Story) -> None:
-        happens(it.keepers[1], it.content)
-        assert not await it.drops()
-
-    told(story)
+    happens(it.keepers[1], it.content)
+    assert not await it.drops()
 
 
-def test_a_file_stays_if_fewer_nodes_can_keep_it_than_the_folder_asks_for() -> None:
-    async def story(it: Story) -> None:
-        await it.say(3, ("attic" if it.writer.id % 2 else "cellar",))
-        await it.run.quiet()
-        assert not it.writer.placement.keeps(it.key)
-        assert not await it.drops()
-
-    told(story)
+async def test_a_file_stays_if_fewer_nodes_can_keep_it_than_the_folder_asks_for(it: Story) -> None:
+    await it.say(3, ("attic" if it.writer.id % 2 else "cellar",))
+    await it.run.quiet()
+    assert not it.writer.placement.keeps(it.key)
+    assert not await it.drops()
 
 
-def test_nobody_confirms_what_belongs_on_others() -> None:
-    async def story(it: Story) -> None:
-        assert not await it.asks(it.writer)
-        assert await it.asks(it.keepers[0])
-
-    told(story)
+async def test_nobody_confirms_what_belongs_on_others(it: Story) -> None:
+    assert not await it.asks(it.writer)
+    assert await it.asks(it.keepers[0])
 
 
-def test_who_confirmed_a_file_drops_none_there_for_a_while_whatever_is_said_of_the_folder() -> (
-    None
-):
-    async def story(it: Story) -> None:
-        node = it.keepers[0]
-        assert await it.asks(node)
-        await it.say(2, ("attic" if node.id % 2 else "cellar",))
-        assert not node.placement.keeps(it.key)
-        await it.run.quiet()
-        assert not (await node.holdings.release()).has(it.key, it.content.hash)
-        it.run.world.now += int(PROMISE_S * 1000) + 1
-        assert (await node.holdings.release()).has(it.key, it.content.hash)
-
-    told(story)
+async def test_who_confirmed_a_file_drops_none_there_for_a_while_whatever_is_said_of_the_folder(
+    it: Story,
+) -> None:
+    node = it.keepers[0]
+    assert await it.asks(node)
+    await it.say(2, ("attic" if node.id % 2 else "cellar",))
+    assert not node.placement.keeps(it.key)
+    await it.run.quiet()
+    assert not (await node.holdings.release()).has(it.key, it.content.hash)
+    it.run.world.now += int(PROMISE_S * 1000) + 1
+    assert (await node.holdings.release()).has(it.key, it.content.hash)
 
 
 @pytest.mark.parametrize("sleeps", [False, True])
-def test_what_others_said_is_not_relied_on_for_long(*, sleeps: bool) -> None:
-    async def story(it: Story) -> None:
-        released = await it.writer.holdings.release()
-        assert it.has(released)
-        if sleeps:  # then only the wall clock goes on
-            it.writer.clock.offset += int(RELEASE_S * 1000)
-        else:
-            it.run.world.now += int(RELEASE_S * 1000)
-        assert not it.has(released)
-
-    told(story)
+async def test_what_others_said_is_not_relied_on_for_long(it: Story, *, sleeps: bool) -> None:
+    released = await it.writer.holdings.release()
+    assert it.has(released)
+    if sleeps:  # then only the wall clock goes on
+        it.writer.clock.offset += int(RELEASE_S * 1000)
+    else:
+        it.run.world.now += int(RELEASE_S * 1000)
+    assert not it.has(released)
 
 
-def test_who_is_about_to_drop_a_file_confirms_it_only_if_it_stays() -> None:
-    async def story(it: Story) -> None:
-        released = await it.writer.holdings.release()
-        others = frozenset(node.id for node in it.run.up() if node is not it.writer)
-        it.writer.placement.failed = others
-        assert await it.asks(it.writer)
-        it.writer.placement.failed = frozenset()  # the placement is again what it was
-        assert not it.has(released)
-
-    told(story)
+async def test_who_is_about_to_drop_a_file_confirms_it_only_if_it_stays(it: Story) -> None:
+    released = await it.writer.holdings.release()
+    others = frozenset(node.id for node in it.run.up() if node is not it.writer)
+    it.writer.placement.failed = others
+    assert await it.asks(it.writer)
+    it.writer.placement.failed = frozenset()  # the placement is again what it was
+    assert not it.has(released)
 
 
-def test_a_second_collection_ends_what_was_confirmed_for_the_first() -> None:
-    async def story(it: Story) -> None:
-        first = await it.writer.holdings.release()
-        second = await it.writer.holdings.release()
-        assert (it.has(first), it.has(second)) == (False, True)
-
-    told(story)
+async def test_a_second_collection_ends_what_was_confirmed_for_the_first(it: Story) -> None:
+    first = await it.writer.holdings.release()
+    second = await it.writer.holdings.release()
+    assert (it.has(first), it.has(second)) == (False, True)
 
 
-def test_who_is_leaving_drops_nothing_and_is_relied_on_for_nothing() -> None:
-    async def story(it: Story) -> None:
-        for node in (it.writer, it.keepers[0]):
-            node.placement.roles.change(node.id, {"leaving": True}).result(0)
-            await it.run.gather()
-        await it.run.quiet()
-        assert not await it.drops()
-        assert not await it.asks(it.keepers[0])
-        assert await it.asks(it.keepers[1])
-
-    told(story)
+async def test_who_is_leaving_drops_nothing_and_is_relied_on_for_nothing(it: Story) -> None:
+    for node in (it.writer, it.keepers[0]):
+        node.placement.roles.change(node.id, {"leaving": True}).result(0)
+        await it.run.gather()
+    await it.run.quiet()
+    assert not await it.drops()
+    assert not await it.asks(it.keepers[0])
+    assert await it.asks(it.keepers[1])
 
 
 @pytest.mark.parametrize("first", range(3))

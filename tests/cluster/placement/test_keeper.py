@@ -1,94 +1,199 @@
-"""Whatever belongs on a node comes there, however it came to belong there."""
+"""Whatever belongs on a node comes there, also old versions and deleted files."""
 
-from aeorsync.core.paths import parse, to_key
+from collections.abc import Iterator
+
+import pytest
+
+from aeorsync.cluster.placement import keeper as fetching
+from aeorsync.cluster.placement.survey import lacking_past
+from aeorsync.cluster.source import Source
+from aeorsync.core.paths import from_key, parse, to_key
+from aeorsync.core.thinning import HOUR_MS
+from aeorsync.core.versions import Content
 from aeorsync.storage.changes.operations import copy, delete
-from tests.cluster.placement.test_holdings import Story, told
-from tests.tools.simulation.placed import FOLDER
+from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.repository import Repository
+from tests.cluster.placement.conftest import Story
+from tests.support.repositories import put
+from tests.tools.simulation.placed import FOLDER, PlacedNode
 
 
-def test_all_files_come_back_once_a_folder_has_no_limit_any_more() -> None:
-    async def story(it: Story) -> None:
-        assert await it.drops()
-        it.writer.repository.policies.remove(FOLDER).result(0)
-        assert it.writer.placement.owes
-        it.writer.restart()
-        assert await it.writer.keeper.look()
-        assert it.writer.holds(it.content)
-        assert not it.writer.placement.owes
-
-    told(story)
+async def test_all_files_come_back_once_a_folder_has_no_limit_any_more(it: Story) -> None:
+    assert await it.drops()
+    it.writer.repository.policies.remove(FOLDER).result(0)
+    assert it.writer.placement.owes
+    it.writer.restart()
+    assert await it.writer.keeper.look()
+    assert it.writer.holds(it.content)
+    assert not it.writer.placement.owes
 
 
-def test_a_copy_comes_to_where_it_belongs_from_a_node_that_has_no_bytes_itself() -> None:
-    async def story(it: Story) -> None:
-        assert await it.drops()
-        node = it.writer
-        node.repository.commit(lambda draft: copy(draft, it.path, parse("/all"))).result(0)
-        assert node.entry(to_key(parse(f"/all{it.path[2:]}")))
-        await it.run.quiet()
-        assert all(one.holds(it.content) for one in it.run.up())
-
-    told(story)
-
-
-def test_who_takes_an_entry_without_its_bytes_owes_them_until_they_are_here() -> None:
-    async def story(it: Story) -> None:
-        assert await it.drops()
-        taker = next(node for node in it.run.up() if node not in (it.writer, *it.keepers))
-        folders = (parse(f"/d/{number}") for number in range(1000, 2000))
-        name = it.path.rpartition("/")[2]
-        folder = next(one for one in folders if taker.placement.keeps(to_key(f"{one}/{name}")))
-        for node in it.keepers:
-            it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
-        it.writer.repository.commit(lambda draft: copy(draft, it.path, folder)).result(0)
-        await it.run.cycle(taker, it.writer)
-        assert taker.entry(to_key(f"{folder}/{name}"))
-        assert taker.placement.owes
-        assert not await taker.keeper.look()
-        it.run.apart.clear()
-        assert await taker.keeper.look()
-        assert taker.holds(it.content)
-        assert not taker.placement.owes
-
-    told(story)
+async def test_a_copy_comes_to_where_it_belongs_from_a_node_that_has_no_bytes_itself(
+    it: Story,
+) -> None:
+    assert await it.drops()
+    node = it.writer
+    node.repository.commit(lambda draft: copy(draft, it.path, parse("/all"))).result(0)
+    assert node.entry(to_key(parse(f"/all{it.path[2:]}")))
+    await it.run.quiet()
+    assert all(one.holds(it.content) for one in it.run.up())
 
 
-def test_what_was_fetched_is_there_after_a_crash_or_is_fetched_again() -> None:
-    async def story(it: Story) -> None:
-        assert await it.drops()
-        it.writer.repository.policies.remove(FOLDER).result(0)
-        assert await it.writer.keeper.look()
-        it.writer.restart()
-        assert it.writer.holds(it.content)
-
-    told(story)
-
-
-def test_what_was_dropped_while_the_folder_had_another_policy_for_a_moment_comes_back() -> None:
-    async def story(it: Story) -> None:
-        node = it.keepers[0]
-        await it.say(1, ("attic" if node.id % 2 else "cellar",))  # that is where it is not
-        for other in it.run.up():
-            assert other is node or await other.keeper.look()
-        await it.run.collect(node)
-        assert not node.holds(it.content)
-        await it.say(2)
-        assert await node.keeper.look()
-        assert node.holds(it.content)
-
-    told(story)
-
-
-def test_a_node_that_reaches_nobody_lacks_no_file_that_was_deleted_since() -> None:
-    async def story(it: Story) -> None:
-        assert await it.drops()
-        node = it.writer
+async def test_who_takes_an_entry_without_its_bytes_owes_them_until_they_are_here(
+    it: Story,
+) -> None:
+    assert await it.drops()
+    taker = next(node for node in it.run.up() if node not in (it.writer, *it.keepers))
+    folders = (parse(f"/d/{number}") for number in range(1000, 2000))
+    name = it.path.rpartition("/")[2]
+    folder = next(one for one in folders if taker.placement.keeps(to_key(f"{one}/{name}")))
+    for node in it.keepers:
         it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
-        node.repository.policies.remove(FOLDER).result(0)
-        assert not await node.keeper.look()
-        assert node.keeper.moves.paths == [it.path]
-        node.repository.commit(lambda draft: delete(draft, it.path)).result(0)
-        assert await node.keeper.look()
-        assert not node.placement.owes
+    it.writer.repository.commit(lambda draft: copy(draft, it.path, folder)).result(0)
+    await it.run.cycle(taker, it.writer)
+    assert taker.entry(to_key(f"{folder}/{name}"))
+    assert taker.placement.owes
+    assert not await taker.keeper.look()
+    it.run.apart.clear()
+    assert await taker.keeper.look()
+    assert taker.holds(it.content)
+    assert not taker.placement.owes
 
-    told(story)
+
+async def test_what_was_fetched_is_there_after_a_crash_or_is_fetched_again(it: Story) -> None:
+    assert await it.drops()
+    it.writer.repository.policies.remove(FOLDER).result(0)
+    assert await it.writer.keeper.look()
+    it.writer.restart()
+    assert it.writer.holds(it.content)
+
+
+async def test_what_was_dropped_while_the_folder_had_another_policy_for_a_moment_comes_back(
+    it: Story,
+) -> None:
+    node = it.keepers[0]
+    await it.say(1, ("attic" if node.id % 2 else "cellar",))  # that is where it is not
+    for other in it.run.up():
+        assert other is node or await other.keeper.look()
+    await it.run.collect(node)
+    assert not node.holds(it.content)
+    await it.say(2)
+    assert await node.keeper.look()
+    assert node.holds(it.content)
+
+
+async def test_a_node_that_reaches_nobody_lacks_no_file_that_was_deleted_since(it: Story) -> None:
+    assert await it.drops()
+    node = it.writer
+    it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
+    node.repository.policies.remove(FOLDER).result(0)
+    assert not await node.keeper.look()
+    assert node.keeper.moves.paths == [it.path]
+    node.repository.commit(lambda draft: delete(draft, it.path)).result(0)
+    assert await node.keeper.look()
+    assert not node.placement.owes
+
+
+# Old versions
+
+
+def past(node: PlacedNode, key: bytes) -> set[Content]:
+    """What a node knows to have been at a path."""
+    with node.repository.view() as view:
+        return {one.version.content for one in past_versions(view, from_key(key))}
+
+
+async def save_twice(it: Story) -> Content:
+    """Replace the file twice before anybody hears of it; return what was between."""
+    it.run.world.now += HOUR_MS
+    between = put(it.writer.repository, it.path, b"another film").content
+    it.run.world.now += HOUR_MS
+    put(it.writer.repository, it.path, b"the last film")
+    await it.run.quiet()
+    return between
+
+
+async def test_old_versions_go_from_others_once_those_have_them_that_keep_the_file(
+    it: Story,
+) -> None:
+    between = await save_twice(it)
+    assert all(past(node, it.key) == {it.content, between} for node in it.run.up())
+    for node in (it.writer, *it.keepers):
+        await it.run.collect(node)
+        assert node.holds(between) is node.holds(it.content) is (node is not it.writer)
+
+
+async def test_an_old_version_stays_until_those_have_it_that_keep_the_file(it: Story) -> None:
+    between = await save_twice(it)
+    name = between.refs[:32]
+    it.keepers[1].disk._chunks.pop(name)
+    await it.run.collect(it.writer)
+    assert it.writer.holds(between)
+
+
+async def test_what_one_look_does_not_find_the_next_one_does(
+    it: Story, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def one_by_one(repository: Repository) -> Iterator[dict[Content, bytes]]:
+        for some in lacking_past(repository):
+            yield from ({content: key} for content, key in some.items())
+
+    monkeypatch.setattr(fetching, "lacking_past", one_by_one)
+    monkeypatch.setattr(fetching, "_MAX_PAST", 0)
+    old = []
+    for text in (b"the second film", b"the third film", b"the fourth film"):
+        it.run.world.now += HOUR_MS
+        old.append(put(it.writer.repository, it.path, text).content)
+    for _ in old:
+        await it.run.quiet()
+    for node in it.keepers:
+        assert [node.holds(content) for content in old] == [True, True, True]
+
+
+@pytest.mark.parametrize("breaks", [False, True], ids=["as usual", "connections break once"])
+async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
+    it: Story, monkeypatch: pytest.MonkeyPatch, *, breaks: bool
+) -> None:
+    tried, files = set[Source](), Source.files
+
+    async def broken_once(
+        self: Source, contents: list[Content], *, is_own: bool = False
+    ) -> tuple[list[Content], str | None]:
+        if is_own and self not in tried:
+            tried.add(self)
+            return contents, "the connection broke"
+        return await files(self, contents, is_own=is_own)
+
+    between = await save_twice(it)
+    it.writer.repository.commit(lambda draft: delete(draft, it.path)).result(0)
+    await it.run.quiet()
+    await it.run.collect(it.writer)
+    first, second = it.keepers
+    if breaks:
+        monkeypatch.setattr(Source, "files", broken_once)
+    for leaver in (first, second):
+        tried.clear()
+        await leaver.leaving.begin()
+        while not leaver.leaving.state.done:
+            await it.run.quiet()
+            await leaver.leaving._look(None)
+        if leaver is second:
+            break
+        it.run.burned.add(leaver.id)
+        await it.run.quiet()
+    others = [node for node in it.run.up() if node not in it.keepers]
+    assert bool(tried) == breaks
+    for content in (between, it.content, *past(others[0], it.key)):
+        assert all(node.holds(content) for node in others)
+
+
+async def test_old_versions_that_went_to_make_room_are_not_fetched_again(it: Story) -> None:
+    between = await save_twice(it)
+    node = it.keepers[0]
+    it.run.world.now += 48 * HOUR_MS
+    await it.run.collect(node, deleted=True)
+    assert not node.holds(between)
+    put(it.writer.repository, it.path, b"a new film")
+    await it.run.quiet()
+    assert not node.holds(between)
+    assert it.keepers[1].holds(between)

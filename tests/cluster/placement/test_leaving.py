@@ -1,42 +1,104 @@
-"""Two nodes that leave at once do not rely on each other."""
+"""A node that leaves waits for those that keep its files from then on, unless they leave too."""
 
 import asyncio
+from collections.abc import Callable, Sequence
 from types import SimpleNamespace
-from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from aeorsync.cluster.peers.scope import WRITES_ALL
-from aeorsync.cluster.placement.leaving import Leaving
+from aeorsync.cluster.placement import leaving
+from aeorsync.cluster.placement.leaving import Handover, Leaving
+from aeorsync.cluster.placement.survey import Spare
+from aeorsync.core.paths import from_key
 from aeorsync.storage.records.roles import Roles
-from tests.support.repositories import memory_repository
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots import snapshots
+from tests.cluster.pairs import put_each
+from tests.support.cycles import remove
+from tests.support.keeping import Keeps
+from tests.support.repositories import put
 
 
-@pytest.mark.parametrize("leaves_too", [False, True])
-def test_a_node_that_leaves_meanwhile_is_not_relied_on(
-    monkeypatch: pytest.MonkeyPatch, *, leaves_too: bool
+class Holders:
+    """The other nodes: they fetch one more file each time they are asked."""
+
+    def __init__(self, *, most: int = 1000, then: Callable[[], object] = lambda: None) -> None:
+        self.asked: list[str] = []
+        self.has: set[str] = set()
+        self.lost: set[Spare] = set()
+        self._most = most
+        self._then = then
+
+    async def confirmed(self, spare: Sequence[Spare]) -> list[Spare]:
+        names = [str(from_key(one.key)) for one in spare]
+        self.asked += names
+        held = [one for name, one in zip(names, spare, strict=True) if name in self.has]
+        live = [name for name, one in zip(names, spare, strict=True) if not one.is_past]
+        self.lost = {one for one in spare if one.is_past}
+        self.has.update([name for name in live if name not in self.has][: self._most])
+        await asyncio.to_thread(self._then)
+        return held
+
+
+@pytest.fixture(autouse=True)
+def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leaving, "AGAIN_S", 0)
+    ours.placement = Keeps(is_leaving=True)
+    put_each(ours, {name: name.encode() * 100 for name in ("/away/1", "/away/2", "/here")})
+
+
+async def handed_over(ours: Repository, holders: Holders) -> tuple[Handover, int]:
+    """The end of a handover, and how many looks it took."""
+    handover, looks = Handover(ours, ours.placement, holders, dict), 1
+    while not await handover.complete("one"):
+        looks += 1
+    return handover, looks
+
+
+async def test_it_asks_until_each_file_is_confirmed_and_then_looks_once_more(
+    ours: Repository,
 ) -> None:
-    repository = memory_repository()
-    site: Any = SimpleNamespace(
-        repository=repository, node_id=7, rights=WRITES_ALL, dial=lambda _: None
-    )
-    parts: Any = SimpleNamespace(roles=Roles(repository))
-    others = iter([frozenset((2,)), frozenset(() if leaves_too else (2,))])
+    handover, looks = await handed_over(ours, holders := Holders(most=1))
+    assert (looks, holders.has) == (2, {"/away/1", "/away/2"})
+    assert (handover.files, handover.size) == (0, 0)
+    holders.asked.clear()
+    assert await handover.complete("one")
+    assert holders.asked == [], "what is confirmed is not read again"
+    ours.placement = handover._placement = Keeps(digest="two", is_leaving=True)
+    await handover.complete("two")
+    assert len(holders.asked) == 2, "unless the placement has changed"
 
-    async def seen(_: Leaving) -> frozenset[int]:
-        return next(others)
 
-    async def taken(*_: object) -> frozenset[int]:
-        return frozenset((2,))
+async def test_a_file_that_is_moved_meanwhile_is_asked_for_where_it_is_now(
+    ours: Repository,
+) -> None:
+    holders = Holders(then=lambda: put(ours, "/away/moved", b"/away/1" * 100))
+    _, looks = await handed_over(ours, holders)
+    assert (looks, "/away/moved" in holders.has) == (3, True)
 
-    async def has(*_: object) -> bool:
-        return True
 
-    monkeypatch.setattr(Leaving, "_others", seen)
-    monkeypatch.setattr(Leaving, "_taken", taken)
-    monkeypatch.setattr(Leaving, "_has", has)
+@pytest.mark.parametrize("is_in_snapshot", [False, True])
+async def test_a_deleted_file_that_others_cannot_get_is_only_counted_unless_a_snapshot_has_it(
+    ours: Repository, *, is_in_snapshot: bool
+) -> None:
+    if is_in_snapshot:
+        snapshots.commit(
+            ours, lambda draft: snapshots.make_snapshot(ours, draft, "a", {})
+        ).result()
+    remove(ours, "/away/1")
+    handover, _ = await handed_over(ours, holders := Holders())
+    assert ("/away/1" in holders.has, handover.deleted) == (is_in_snapshot, not is_in_snapshot)
 
-    async def keepers() -> list[int]:
-        return await Leaving(site, parts, parts, parts, dict)._keepers()
 
-    assert asyncio.run(keepers()) == ([] if leaves_too else [2])
+@pytest.mark.parametrize("staying", [[2], []], ids=["it stays", "it leaves too"])
+async def test_a_node_that_leaves_meanwhile_is_not_relied_on(
+    ours: Repository, staying: list[int]
+) -> None:
+    site = SimpleNamespace(repository=ours, node_id=1, rights=WRITES_ALL, dial=lambda _: None)
+    parts = SimpleNamespace(roles=Roles(ours))
+    node = Leaving(site, parts, parts, parts, dict)
+    node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
+    node._taken, node._has = AsyncMock(return_value=frozenset([2])), AsyncMock(return_value=True)
+    assert await node._keepers() == staying

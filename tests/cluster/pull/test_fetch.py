@@ -1,20 +1,110 @@
-"""A file that does not fit on our disk waits, and nothing waits with it."""
+"""Which bytes a cycle asks for: no more than it lacks, and no more than fit on the disk."""
+
+from collections.abc import Callable
+from functools import partial
 
 import pytest
 
-from aeorsync.cluster.links import link as link_module
+from aeorsync.cluster.pull import fetch
+from aeorsync.core.paths import parse
+from aeorsync.errors import BadRequestError
+from aeorsync.storage.changes.operations import rename
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import SHORT_MS
-from tests.cluster.link_pairs import make_link, running
+from aeorsync.storage.store.base import SHORT_MS, StoredChunk
+from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
+from aeorsync.wire.framing import Codec, encode_chunk
+from aeorsync.wire.sync import IDS_TYPE
+from tests.cluster.pairs import MIB, content_of, ids_of, put_each
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, noise, put_large, remove
-from tests.support.loops import run, until
 from tests.support.peer import FakePeer
-from tests.support.repositories import files, put
+from tests.support.repositories import files, get, put
 from tests.support.small_disk import SmallRoom
 
-MIB = 1 << 20
+OLD = noise(MIB)
+
+
+def ids_asked(peer: FakePeer) -> list[list[bytes]]:
+    """The chunks that each request named."""
+    bodies = [request.body for request in peer.asked("/sync/chunks")]
+    return [[body[at : at + 32] for at in range(0, len(body), 32)] for body in bodies]
+
+
+def test_a_large_file_comes_in_its_order_in_bounded_batches_and_is_not_read_back(
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fetch, "BATCH_BYTES", MIB)
+    read, check = [], ours.check_content
+    monkeypatch.setattr(ours, "check_content", lambda one: read.append(one.size) or check(one))
+    data = noise(7 * MIB)
+    put_large(theirs, "/big", data)
+    sizes = {name: size for _, name, size in theirs.references(content_of(theirs, "/big"))}
+    report = cycle(ours, peer)
+    pieces, *batches = ids_asked(peer)
+    assert [name for batch in batches for name in batch] == list(sizes)
+    assert max(sum(sizes[name] for name in batch) for batch in batches) <= MIB
+    assert (report.changed, report.chunks, read) == (1, len(pieces) + len(sizes), [])
+    # Most of that is here already: it is read once, in one go.
+    put_large(theirs, "/big", b"!" + data)
+    assert cycle(ours, peer).chunks <= 6
+    assert (read, get(ours, "/big")) == ([len(data) + 1], b"!" + data)
+
+
+def test_a_batch_never_holds_too_many_chunks_and_none_is_asked_for_twice(
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fetch, "BATCH_IDS", 3)
+    put_each(theirs, {f"/f{i}": bytes([i % 7]) for i in range(21)})
+    assert cycle(ours, peer).chunks == 7
+    assert (sorted(map(len, ids_asked(peer))), len(files(ours))) == ([1, 3, 3], 21)
+
+
+def test_empty_files_new_times_and_moves_cost_no_bytes_and_read_none(
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put(theirs, "/a", OLD[:100_000], mtime=1)
+    put_large(theirs, "/big", OLD)
+    cycle(ours, peer)
+    peer.requests.clear()
+    put(theirs, "/empty", b"")
+    assert cycle(ours, peer).changed == 1
+    monkeypatch.setattr(ours, "check_content", lambda _: 1 / 0)
+    put(theirs, "/a", OLD[:100_000], mtime=2)
+    assert cycle(ours, peer).changed == 1
+    for name in ("/a", "/big"):
+        theirs.commit(partial(rename, path=parse(name), to=parse(f"/to{name}"))).result(30)
+    assert cycle(ours, peer).changed == 5
+    assert files(ours) == {"/empty": b"", "/to/a": OLD[:100_000], "/to/big": OLD}
+    assert (ours.head.root, ids_asked(peer)) == (theirs.head.root, [])
+
+
+def test_what_a_moved_file_lost_here_comes_again(
+    ours: Repository, theirs: Repository, peer: FakePeer
+) -> None:
+    put_large(theirs, "/big", OLD)
+    cycle(ours, peer)
+    lost = ids_of(ours, "/big")[:1]
+    ours.store.quarantine(lost)
+    theirs.commit(partial(rename, path=parse("/big"), to=parse("/moved"))).result(30)
+    peer.requests.clear()
+    assert cycle(ours, peer).chunks == 1
+    assert (files(ours), ids_asked(peer)) == ({"/moved": OLD}, [lost])
+
+
+def test_a_peer_that_sent_a_damaged_chunk_is_asked_to_look_at_it(
+    ours: Repository, theirs: Repository, peer: FakePeer
+) -> None:
+    def damaged_until_looked_at(chunk: StoredChunk) -> bytes:
+        has_looked = peer.requests[-1].headers.get("x-aeorsync-chunks") == "checked"
+        return encode_chunk(chunk.id, Codec.RAW, 4, b"good" if has_looked else b"evil")
+
+    put(theirs, "/a", b"good")
+    peer.chunk = damaged_until_looked_at
+    assert (cycle(ours, peer).problem_count, files(ours)) == (0, {"/a": b"good"})
+
+
+# Room
 
 
 def test_what_does_not_fit_is_not_fetched_and_all_else_is(
@@ -44,13 +134,12 @@ def test_what_does_not_fit_is_not_fetched_and_all_else_is(
 def test_of_an_edited_file_only_the_difference_needs_room(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    body = noise(6 * MIB)
-    put_large(theirs, "/big", body)
+    put_large(theirs, "/big", OLD)
     cycle(ours, peer)
-    ours.store.room = SmallRoom(MIB)
-    put_large(theirs, "/big", b"edited" + body)
+    ours.store.room = SmallRoom(MIB // 2)
+    put_large(theirs, "/big", b"edited" + OLD)
     assert not cycle(ours, peer).is_partial
-    assert files(ours) == {"/big": b"edited" + body}
+    assert files(ours) == {"/big": b"edited" + OLD}
 
 
 def test_what_came_of_a_file_is_let_go_when_others_take_the_room(
@@ -70,23 +159,103 @@ def test_what_came_of_a_file_is_let_go_when_others_take_the_room(
     assert files(ours) == files(theirs)
 
 
-@pytest.mark.usefixtures("short_pauses")
-def test_as_soon_as_there_is_room_it_comes(
-    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+# Deltas
+
+
+@pytest.fixture
+def willing(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
+    """A peer that knows deltas, and gave us a file already."""
+    peer.deltas = encode_delta
+    put_large(theirs, "/f", OLD)
+    cycle(ours, peer)
+    assert kinds_of_questions(peer) == {IDS_TYPE}, "what replaces nothing has no bases"
+    peer.requests.clear()
+    return peer
+
+
+def kinds_of_questions(peer: FakePeer) -> set[str]:
+    return {one.headers["content-type"] for one in peer.asked("/sync/chunks")}
+
+
+EDITED = b"8 bytes!".join(OLD[at : at + 300_000 - 8] for at in range(0, MIB, 300_000))
+HALVES, LONG = noise(3_000_000), noise(7 * MIB, 3)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "most"),
+    [
+        (OLD, EDITED, 2000),
+        (OLD, b"!" + OLD, 2000),
+        (HALVES, HALVES[1_500_000:] + HALVES[:1_500_000], 5000),
+        (OLD[:20_000], OLD[:10_000] + b"edit" + OLD[10_000:20_000], 200),
+        (LONG, LONG[: 3 * MIB] + b"!" + LONG[3 * MIB :], 1000),
+    ],
+    ids=["scattered", "at the head", "swapped halves", "in a small file", "a long list of chunks"],
+)
+def test_an_edit_moves_about_as_many_bytes_as_it_has(
+    ours: Repository, theirs: Repository, peer: FakePeer, old: bytes, new: bytes, most: int
 ) -> None:
-    monkeypatch.setattr(link_module, "LOOK_S", 0.01)
-    put_large(peer.repository, "/big", noise(3 * MIB))
-    room = ours.store.room = SmallRoom(MIB)
+    peer.deltas = encode_delta
+    put_large(theirs, "/f", old)
+    cycle(ours, peer)
+    peer.requests.clear()
+    put_large(theirs, "/f", new)
+    assert cycle(ours, peer).bytes < most
+    assert (get(ours, "/f"), content_of(ours, "/f").depth) == (new, old is LONG)
+    wants = [parse_wants(one.body) for one in peer.asked("/sync/chunks")]
+    assert not ours.missing([base for one in wants for bases in one.values() for base in bases])
 
-    async def main() -> None:
-        async with running(make_link(ours, peer, interval=3600)) as link:
-            await until(lambda: link.peer_state().awaited_bytes == 3 * MIB)
-            assert "no room" in (link.peer_state().sync_status.last_error or "")
-            asked = len(peer.asked("/sync/diff"))
-            room.free = 10 * MIB
-            await until(lambda: len(files(ours)) == 1)
-            await until(lambda: link.peer_state().awaited_bytes == 0)
-            assert link.peer_state().sync_status.last_error is None
-            assert len(peer.asked("/sync/diff")) <= asked + 2
 
-    run(main())
+def test_a_peer_that_does_not_say_so_is_told_of_no_base(
+    ours: Repository, theirs: Repository, willing: FakePeer
+) -> None:
+    willing.deltas = None
+    put_large(theirs, "/f", EDITED)
+    assert cycle(ours, willing).bytes > 100_000
+    assert (kinds_of_questions(willing), ours.head.root) == ({IDS_TYPE}, theirs.head.root)
+
+
+LIES: dict[str, Callable[[Delta], Delta]] = {
+    "bytes": lambda delta: delta._replace(stored=delta.stored[:-1]),
+    "nothing": lambda delta: delta._replace(stored=b""),
+    "size": lambda delta: delta._replace(size=delta.size - 1),
+    "flipped": lambda delta: delta._replace(stored=delta.stored[:-3] + b"\0\0\0"),
+}
+
+
+@pytest.mark.parametrize("lie", LIES)
+def test_a_delta_that_makes_something_else_is_asked_for_whole(
+    ours: Repository, theirs: Repository, willing: FakePeer, lie: str
+) -> None:
+    willing.deltas = lambda delta: encode_delta(LIES[lie](delta))
+    put_large(theirs, "/f", EDITED)
+    report = cycle(ours, willing)
+    assert not report.is_partial
+    assert files(ours) == {"/f": EDITED}
+    last = willing.asked("/sync/chunks")[-1].headers
+    assert (last["content-type"], last["x-aeorsync-chunks"]) == (IDS_TYPE, "checked")
+    assert report.bytes > 100_000
+
+
+def test_a_delta_against_what_nobody_named_ends_the_cycle(
+    ours: Repository, theirs: Repository, willing: FakePeer
+) -> None:
+    other = put(ours, "/mine", noise(5000, 9)).content.refs[:32]
+    willing.deltas = lambda delta: encode_delta(delta._replace(bases=(other,)))
+    put_large(theirs, "/f", EDITED)
+    with pytest.raises(BadRequestError, match="nobody named"):
+        cycle(ours, willing)
+    assert get(ours, "/f") == OLD
+
+
+def test_where_the_base_was_damaged_here_the_chunk_comes_whole(
+    ours: Repository, theirs: Repository, willing: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put_large(theirs, "/f", EDITED)
+    old, honest = ids_of(ours, "/f"), ours.stored_chunks
+    monkeypatch.setattr(
+        ours, "stored_chunks", lambda ids: [c for c in honest(ids) if c.id not in old]
+    )
+    assert not cycle(ours, willing).is_partial
+    monkeypatch.undo()
+    assert get(ours, "/f") == EDITED

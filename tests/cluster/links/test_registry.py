@@ -1,0 +1,171 @@
+"""Who answers counts, not where: links follow their nodes, whatever becomes of addresses."""
+
+import msgspec
+import pytest
+
+from aeorsync.cluster.links.registry import GIVEN_UP_MS
+from aeorsync.cluster.member import Member
+from aeorsync.cluster.peers.records import LinkBook, PeerState
+from aeorsync.errors import ConflictError
+from aeorsync.storage.records.members import Members
+from aeorsync.storage.repository import Repository
+from aeorsync.wire.peers import PeerPatch, PeerTerms
+from tests.cluster.pairs import B, C, Network, add, state
+from tests.support.clock import FakeClock
+from tests.support.loops import until
+from tests.support.peer import FakePeer
+from tests.support.repositories import files, put
+
+pytestmark = pytest.mark.usefixtures("short_pauses")
+NEW = "http://new:1"
+
+
+def to(member: Member, node_id: int) -> PeerState:
+    return next(peer for peer in member.peers() if peer.node_id == node_id)
+
+
+def is_at(member: Member, node_id: int, address: str) -> bool:
+    peers = [peer for peer in member.peers() if peer.node_id == node_id]
+    return [(peer.address, peer.state) for peer in peers] == [(address, "active")]
+
+
+async def test_a_node_that_is_named_by_another_address_is_linked_there_with_all_that_was_said(
+    peer: FakePeer, network: Network
+) -> None:
+    put(peer.repository, "/a", b"1")
+    async with network.member() as member:
+        await add(member, B, label="b", excludes=["/x"])
+        network.peers = {NEW: peer}
+        moved = await member.add_peer(NEW)
+        assert (moved.node_id, moved.address, moved.other_addresses) == (2, NEW, (B,))
+        assert (moved.label, moved.excludes) == ("b", ("/x", "/x/**"))
+        peer.requests.clear()
+        await until(lambda: peer.asked("/sync/diff"))
+        assert peer.said("/sync/diff")[0]["cursor"]
+        await member.add_peer(B)  # it is the same one by its older name, too
+        assert is_at(member, 2, NEW)
+
+
+async def test_an_address_that_was_named_before_anybody_answered_belongs_to_who_answers(
+    ours: Repository, peer: FakePeer, network: Network
+) -> None:
+    async with network.member() as member:
+        await add(member, B, label="b")
+        peer.down = True
+        await peer.hang_up()
+        await member.add_peer(NEW, PeerTerms(bandwidth_limit=9))
+        assert len(member.peers()) == 2
+        network.peers, peer.down = {NEW: peer}, False
+        await until(lambda: len(member.peers()) == 1 and is_at(member, 2, NEW))
+        assert (state(member).label, state(member).bandwidth_limit) == ("b", 9)
+    assert [link.address for link in LinkBook(ours).links()] == [NEW]
+
+
+async def test_two_nodes_that_swap_their_addresses_are_followed_each_with_its_own(
+    peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    async with network.member() as member:
+        await add(member, B, sync_paths=["/b/**"])
+        await add(member, C, sync_paths=["/c/**"])
+        network.peers = {B: third, C: peer}
+        await peer.hang_up()
+        await third.hang_up()
+        await until(lambda: is_at(member, 2, C) and is_at(member, 3, B))
+        assert (to(member, 2).sync_paths, to(member, 3).sync_paths) == (("/b/**",), ("/c/**",))
+    assert {tuple(body["paths"]) for body in peer.said("/sync/diff")} == {("/b/**",)}
+    assert {tuple(body["paths"]) for body in third.said("/sync/diff")} == {("/c/**",)}
+
+
+async def test_a_member_at_the_address_of_another_gets_a_link_of_its_own(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    put(third.repository, "/all", b"1")
+    async with network.member() as member:
+        await add(member, B, sync_paths=["/b/**"])
+        Members(ours).write((1, 3))
+        network.peers = {B: third}
+        await peer.hang_up()
+        await until(lambda: files(ours))
+        assert to(member, 3).sync_paths is None
+        await until(lambda: "node 3 answers at http://b:1 now" in str(to(member, 2).reason))
+        # Where it is now it says itself, as soon as it calls.
+        network.peers[NEW] = peer
+        member.wake(2, address=NEW)
+        await until(lambda: is_at(member, 2, NEW) and is_at(member, 3, B))
+        assert to(member, 2).sync_paths == ("/b/**",)
+
+
+async def test_a_stranger_at_the_address_of_a_peer_is_told_and_given_nothing(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    put(third.repository, "/theirs", b"1")
+    async with network.member(B) as member:
+        network.peers = {B: third}
+        await peer.hang_up()
+        await until(lambda: state(member).sync_status.total_failures > 2)
+        assert (state(member).node_id, state(member).state) == (2, "disconnected")
+        network.peers = {B: peer}
+        await until(lambda: is_at(member, 2, B))
+    assert {request.path for request in third.requests} == {"/sync/clock"}
+    assert files(ours) == {}
+
+
+async def test_who_has_no_news_of_a_node_asks_the_others_where_it_is(
+    peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    told = {"items": [{"node_id": 2, "address": NEW}, {"node_id": 3, "address": None}]}
+    third.status["/sync/members"] = (200, msgspec.json.encode(told))
+    async with network.member(B, C) as member:
+        network.peers = {NEW: peer, C: third}
+        await peer.hang_up()
+        await until(lambda: is_at(member, 2, NEW))
+
+
+async def test_nobody_is_followed_from_https_to_http(peer: FakePeer, network: Network) -> None:
+    network.peers = {"https://b": peer}
+    async with network.member("https://b") as member:
+        network.peers = {NEW: peer}
+        await peer.hang_up()
+        member.wake(2, address=NEW)
+        await until(lambda: state(member).sync_status.total_failures > 2)
+        assert (await member.add_peer(NEW)).address == "https://b"
+        # Whoever wants that says so, and the node is followed from where it was.
+        peer.requests.clear()
+        await member.change_peer(2, PeerPatch(address=NEW))
+        await until(lambda: is_at(member, 2, NEW) and peer.asked("/sync/diff"))
+        assert peer.said("/sync/diff")[0]["cursor"]
+
+
+async def test_a_node_whose_address_another_one_took_is_given_up_after_a_day_unless_it_has_terms(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    clock = FakeClock()
+    fourth = network.peers[C] = FakePeer(peer.repository, node_id=4)
+    async with network.member(wall=clock) as member:
+        await add(member, B, label="plain")
+        await add(member, C, direction="pull")
+        Members(ours).write((1, 3))
+        network.peers = {B: third, C: third}
+        await fourth.hang_up()
+        await peer.hang_up()
+        await until(lambda: len(member.peers()) == 3 and not is_at(member, 2, B))
+        third.clock_ms = clock.now_ms
+        clock.now += GIVEN_UP_MS
+        await until(lambda: [one.node_id for one in member.peers()] == [4, 3])
+
+
+async def test_an_address_where_this_node_or_another_peer_answers_is_refused_for_a_link(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    network.peers |= {"http://c:2": third, "http://mirror:1": FakePeer(ours)}
+    async with network.member(B, C) as member:
+        for address in ("http://me:1", "http://mirror:1", "http://c:2"):
+            with pytest.raises(ConflictError):
+                await member.change_peer(2, PeerPatch(address=address))
+        with pytest.raises(ConflictError, match="node 3 answers at http://c:1 now"):
+            await member.change_peer(2, PeerPatch(address=C))
+        assert [one.address for one in member.peers()] == [B, C]
+        # It had that address, and has it no more.
+        network.peers = {C: peer, NEW: third}
+        assert (await member.change_peer(2, PeerPatch(address=C))).address == C
+        await until(lambda: is_at(member, 2, C))

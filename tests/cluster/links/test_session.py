@@ -1,0 +1,355 @@
+"""One connection: who answers, when data may flow, and what is heard and told over it."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.cluster.links import session
+from aeorsync.cluster.links.session import BURST
+from aeorsync.cluster.member import Member
+from aeorsync.cluster.push import PushPolicy
+from aeorsync.core.replication.peer_state import LinkState
+from aeorsync.remote import connection
+from aeorsync.server.open_data import PEER_TOKEN_SECONDS
+from aeorsync.storage.repository import Repository
+from aeorsync.wire.peers import ClockTold, Heartbeat, PeerTerms, RootMoved
+from tests.cluster.pairs import NOW, B, C, Network, arrived, linked, settled, status
+from tests.support.loops import until
+from tests.support.peer import FakePeer
+from tests.support.repositories import files, put
+
+pytestmark = pytest.mark.usefixtures("short_pauses")
+BUSY = (503, b'{"error":"busy"}')
+
+
+async def beat(peer: FakePeer) -> None:
+    """Send a heartbeat with an unexpected time, and wait for the probe that follows."""
+    probes = peer.count("/sync/clock")
+    peer.tell("heartbeat", Heartbeat(ClockTold(1, 2, 2)))
+    await until(lambda: peer.count("/sync/clock") > probes)
+
+
+@pytest.mark.parametrize(
+    ("told", "reason"),
+    [
+        ({"node_id": 1}, "this node itself"),
+        ({"node_id": -5}, "impossible node id or database"),
+        *(
+            ({"database": one}, "impossible node id or database")
+            for one in (0, -1, 1 << 63, 10**30)
+        ),
+        *(({"t1": one, "t2": one}, "impossible time") for one in (0, -1, 10**400)),
+    ],
+)
+async def test_an_impossible_answer_to_a_probe_is_refused_with_a_reason(
+    ours: Repository, peer: FakePeer, told: dict[str, int], reason: str
+) -> None:
+    sound = {"t0": 1, "t1": NOW, "t2": NOW, "node_id": 2, "database": 1}
+    peer.status["/sync/clock"] = (200, msgspec.json.encode(sound | told))
+    async with linked(ours, peer, node_id=1) as link:
+        await until(lambda: status(link).total_failures > 1)
+        assert (link.peer_state().state, peer.asked("/sync/diff")) == ("disconnected", [])
+        assert reason in link.peer_state().reason
+
+
+@pytest.mark.parametrize("fault", ["stream ends", "other node", "other database", "refused"])
+async def test_a_link_that_breaks_begins_again_with_a_honeymoon(
+    ours: Repository, peer: FakePeer, fault: str
+) -> None:
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        peer.requests.clear()
+        peer.node_id += fault == "other node"
+        peer.repository.database_id += fault == "other database"
+        peer.status = {"/sync/diff": (401, b"")} if fault == "refused" else {}
+        if fault == "stream ends":
+            await peer.hang_up()
+        else:
+            peer.tell()
+        await until(lambda: peer.count("/sync/clock") >= BURST)
+        paths = [request.path for request in peer.requests]
+        assert paths[paths.index("/sync/clock") :][:BURST] == ["/sync/clock"] * BURST
+        peer.status.clear()
+        put(peer.repository, "/a", b"one")
+        link.wake()
+        await arrived(ours, "/a")
+        assert link.record.peer_id == peer.node_id
+
+
+async def test_a_link_stays_up_while_its_event_stream_is_replaced(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "STREAM_S", 0.05)
+    async with linked(ours, peer) as link:
+        await until(lambda: peer.count("/sync/events") > 3)
+        put(peer.repository, "/a", b"one")  # told by no event
+        await until(lambda: files(ours) == {"/a": b"one"})
+        assert peer.count("/sync/clock") == BURST
+        assert status(link).total_failures == 0
+
+
+def test_an_event_stream_is_replaced_before_the_token_that_opened_it_ends() -> None:
+    assert session.STREAM_S + connection.TOKEN_S < PEER_TOKEN_SECONDS
+
+
+# Clocks
+
+
+async def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: FakePeer) -> None:
+    put(peer.repository, "/a", b"one")
+    peer.clock_ms = lambda: NOW + 45_000
+    async with linked(ours, peer) as link:
+        await until(lambda: peer.count("/sync/clock") > 12)
+        state = link.peer_state()
+        assert state.state == "honeymoon"
+        assert "ahead of ours" in state.reason
+        assert state.clock_offset_ms == pytest.approx(45_000, abs=1000)
+        assert peer.asked("/sync/diff") == []
+        peer.clock_ms = lambda: NOW
+        await until(lambda: files(ours))
+        assert link.is_active
+
+
+async def test_a_clock_that_goes_off_stops_the_data_and_one_that_comes_back_lets_it_flow(
+    ours: Repository, peer: FakePeer
+) -> None:
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        peer.clock_ms = lambda: NOW - 90_000
+        while link.is_active:
+            await beat(peer)
+        assert link.status.state is LinkState.HONEYMOON
+        await until(lambda: not peer.listeners)
+        put(peer.repository, "/a", b"one")
+        await beat(peer)
+        assert files(ours) == {}
+        peer.clock_ms = lambda: NOW
+        await arrived(ours, "/a")
+
+
+async def test_a_probe_that_fails_in_the_honeymoon_prolongs_it_and_is_told(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "HONEYMOON_S", 0.1)
+
+    def second_to_none() -> int:
+        if peer.count("/sync/clock") == 2:
+            peer.status["/sync/clock"] = (503, b'{"error":"busy"}')
+        return NOW
+
+    peer.clock_ms = second_to_none
+    async with linked(ours, peer) as link:
+        await until(lambda: "probe failed" in (link.peer_state().reason or ""))
+        assert link.status.state is LinkState.HONEYMOON
+        assert "busy" in (link.peer_state().reason or "")
+        assert peer.asked("/sync/diff") == []
+        peer.status.clear()
+        await until(lambda: link.is_active)
+        assert status(link).total_failures == 0
+
+
+async def test_an_uneven_way_keeps_a_link_in_its_honeymoon(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", -1)
+    async with linked(ours, peer) as link:
+        await until(lambda: "round trips differ" in (link.peer_state().reason or ""))
+        assert link.status.state is LinkState.HONEYMOON
+        assert peer.asked("/sync/diff") == []
+        monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", 1000)
+        await until(lambda: link.is_active)
+
+
+async def test_heartbeats_compare_the_clocks_again_and_three_failures_send_the_link_back(
+    ours: Repository, peer: FakePeer
+) -> None:
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        await beat(peer)
+        await until(lambda: link.peer_state().samples == 6)
+        peer.status["/sync/clock"] = BUSY
+        for _ in range(2):
+            await beat(peer)
+        await link.pulled()
+        assert (link.is_active, status(link).total_failures) == (True, 0)
+        await beat(peer)
+        await until(lambda: not link.is_active)
+        peer.status.clear()
+        await until(lambda: link.is_active and peer.listeners)
+
+
+@pytest.mark.parametrize("end", ["the link breaks", "the clock is right"])
+async def test_force_overrules_the_clock_for_a_while_and_says_so(
+    ours: Repository, peer: FakePeer, end: str
+) -> None:
+    peer.clock_ms = wrong = lambda: NOW + 3_600_000
+    async with linked(ours, peer) as link:
+        await until(lambda: link.peer_state().samples)
+        assert not link.peer_state().forced
+        link.force()
+        await settled(link, peer)
+        for _ in range(2):
+            await beat(peer)
+        assert (link.peer_state().state, link.peer_state().forced) == ("active", True)
+        assert "3600.0 s ahead" in link.peer_state().reason
+        if end == "the link breaks":
+            await peer.hang_up()
+        else:
+            peer.clock_ms = lambda: NOW
+            while link.peer_state().forced:
+                await beat(peer)
+            assert (link.is_active, link.peer_state().reason) == (True, None)
+            peer.clock_ms = wrong
+            while link.is_active:
+                await beat(peer)
+        await until(lambda: link.status.state is LinkState.HONEYMOON)
+
+
+async def test_force_on_a_peer_whose_clock_is_right_overrules_nothing(
+    ours: Repository, peer: FakePeer
+) -> None:
+    async with linked(ours, peer) as link:
+        link.force()
+        await until(lambda: link.is_active)
+        assert not link.peer_state().forced
+
+
+async def test_a_clock_that_goes_as_expected_is_compared_less_often(
+    ours: Repository, peer: FakePeer
+) -> None:
+    async def probes(beats: int) -> int:
+        peer.requests.clear()
+        for _ in range(beats):
+            peer.tell("heartbeat", Heartbeat(ClockTold(0, peer.clock_ms(), 2)))
+            await link.pulled()
+        return peer.count("/sync/clock")
+
+    peer.stance = PushPolicy()
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        # A peer that cannot call this node knows by the probes that it is there.
+        assert await probes(4) == 4
+        link.pusher.note_pull()
+        assert await probes(8) == 2
+        peer.status["/sync/clock"] = BUSY
+        assert await probes(4) == 1
+        peer.status.clear()
+        assert await probes(1) == 1
+        peer.clock_ms = lambda: NOW + 5_000
+        assert await probes(1) == 1
+
+
+# What the peer is told of cycles
+
+
+async def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_make_none(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "NOTES_PAUSE_S", 0.5)
+    peer.status["/sync/cycles"] = (200, b'{"noted":1}')
+    async with linked(ours, peer) as link:
+        await settled(link, peer)
+        await asyncio.sleep(0.6)
+        assert peer.asked("/sync/cycles") == []
+        began = time.monotonic()
+        for name in ("/a", "/b"):
+            put(peer.repository, name, b"1")
+            await link.pulled()
+        is_burst = time.monotonic() - began < 0.5  # unless the machine is very busy
+        await until(lambda: peer.asked("/sync/cycles"))
+    told = [(one["direction"], one["files"]) for one in peer.said("/sync/cycles")[0]["cycles"]]
+    assert told == [("pull", 1)] * 2 or not is_burst
+
+
+async def test_a_peer_that_does_not_want_to_know_is_told_once(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "NOTES_PAUSE_S", 0)
+    async with linked(ours, peer) as link:
+        for number in range(3):
+            put(peer.repository, f"/{number}", b"1")
+            await link.pulled()
+            await until(lambda: peer.asked("/sync/cycles"))
+        assert (peer.count("/sync/cycles"), status(link).total_failures) == (1, 0)
+
+
+# What node 3 has from node 2 is pulled only if node 2 does not bring it
+
+
+@asynccontextmanager
+async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
+    """Our node, in step with both; it gives node 2 so much time."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(session, "RELAY_LOOK_S", 0.01)
+        patch.setattr(session, "RELAY_S", patience_s)
+        async with network.member(B, C) as member:
+            for peer in network.peers.values():
+                await settled(member.links.known(peer.node_id), peer)
+                peer.requests.clear()
+            yield member
+
+
+UNKNOWN = RootMoved("01", 1, via=(2,), graves_hash="02")
+
+
+def same_as(ours: Repository) -> RootMoved:
+    return RootMoved(ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.graves.hex())
+
+
+async def test_what_the_writer_brings_is_not_pulled_from_others(
+    ours: Repository, third: FakePeer, network: Network
+) -> None:
+    async with meshed(network, 0.2):
+        third.tell(data=same_as(ours))
+        await asyncio.sleep(0.3)
+        # Nor if the others have it first.
+        third.tell(data=UNKNOWN)
+        put(ours, "/b", b"2")
+        await asyncio.sleep(0.002)
+        third.tell(data=same_as(ours))
+        await asyncio.sleep(0.3)
+        assert third.count("/sync/diff") == 0
+
+
+async def test_what_the_writer_does_not_bring_is_pulled_once(
+    third: FakePeer, network: Network
+) -> None:
+    async with meshed(network, 0.2):
+        began = time.monotonic()
+        for _ in range(10):
+            third.tell(data=UNKNOWN)
+        await until(lambda: third.count("/sync/diff"))
+        assert time.monotonic() - began >= 0.2
+        await asyncio.sleep(0.1)
+        assert third.count("/sync/diff") == 1
+
+
+async def test_what_comes_from_a_node_that_is_not_heard_is_pulled_at_once(
+    peer: FakePeer, third: FakePeer, network: Network
+) -> None:
+    async with meshed(network, 1000):
+        third.tell(data=replace(UNKNOWN, via=(2, 7)))
+        await until(lambda: third.count("/sync/diff"))
+        # So it is when the writer is lost before it has told this node.
+        third.tell(data=UNKNOWN)
+        await asyncio.sleep(0.05)
+        assert third.count("/sync/diff") == 1
+        peer.down = True
+        await peer.hang_up()
+        await until(lambda: third.count("/sync/diff") > 1)
+
+
+async def test_a_connection_that_has_ended_has_no_news(third: FakePeer, network: Network) -> None:
+    async with meshed(network, 0.1) as member:
+        link = member.links.known(3)
+        third.tell(data=UNKNOWN)
+        await asyncio.sleep(0.02)
+        await member.change_peer(3, PeerTerms(enabled=False))
+        link.news.clear()
+        await asyncio.sleep(0.2)
+        assert not link.news.is_set()

@@ -1,0 +1,132 @@
+"""A copy of a data folder is found out; who can never pass on takes nothing."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from aeorsync.api.web import problems
+from aeorsync.cluster.members.roster import SILENT_S, TWIN_S, DuplicateNodes, ShutOut
+from aeorsync.core.auth.certificates import Authority
+from aeorsync.core.auth.serials import Serial
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.errors import AeorError, RemovedError, RevokedError, TwinError, UnavailableError
+from aeorsync.remote.messages import refusal
+from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.revocations import Revocations
+from aeorsync.storage.repository import Repository
+
+
+class Runs:
+    """The runs of nodes that call us."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.duplicates = DuplicateNodes(lambda: self.now)
+
+    def refused(self, *runs: int, after_s: float = 0, node: int = 7) -> list[int]:
+        """Those of these calls that are taken for calls of a copy."""
+        self.now += after_s
+        found = []
+        for run in runs:
+            try:
+                self.duplicates.hear(node, run)
+            except TwinError as error:
+                found += [run] if "copy" in error.message else [error]
+        return found
+
+
+def test_a_node_may_be_started_anew_as_often_as_it_likes() -> None:
+    runs = Runs()
+    assert not any(runs.refused(call // 3, after_s=100) for call in range(3, 900))
+
+
+def test_of_two_that_live_the_one_that_was_started_later_is_refused() -> None:
+    runs = Runs()
+    assert runs.refused(1, 2) == []
+    assert runs.refused(1, 2, 1, after_s=TWIN_S + 1) == [2]
+    for _ in range(3):
+        assert runs.refused(2, 1, after_s=100) == [2]
+    assert runs.refused(2, node=8) == []
+    # The original, started anew, and then the copy.
+    assert runs.refused(3, 4) == []
+    assert runs.refused(3, 4, 3, after_s=TWIN_S + 1) == [4]
+
+
+@pytest.mark.parametrize(
+    ("late_s", "refused", "silent_s"),
+    [(TWIN_S - 1, [], 100), (TWIN_S + 1, [2], SILENT_S + 1)],
+    ids=["a little", "for very long"],
+)
+def test_a_call_that_was_held_up_while_its_node_was_started_anew_keeps_nobody_off_for_ever(
+    late_s: float, refused: list[int], silent_s: float
+) -> None:
+    runs = Runs()
+    assert runs.refused(1, 2) == []
+    assert runs.refused(1, 2, after_s=late_s) == refused
+    assert runs.refused(2, after_s=silent_s) == runs.refused(2, after_s=1000) == []
+
+
+def said(kind: type[AeorError], about: int = 1) -> AeorError:
+    """What another node answers, as `remote.messages` reads it."""
+    error = kind("http://8 answered 403")
+    error.told = f"node {about} may not"
+    return error
+
+
+async def after(repository: Repository, *heard: AeorError) -> ShutOut:
+    made = ShutOut(repository)
+    await made.begin()
+    for error in heard:
+        await made.hear(8, error)
+    return made
+
+
+@pytest.mark.parametrize("kind", [RemovedError, TwinError, RevokedError])
+async def test_who_is_refused_for_good_takes_no_changes_and_who_is_cut_off_does(
+    ours: Repository, kind: type[AeorError]
+) -> None:
+    away = UnavailableError("http://8 does not answer")
+    assert (await after(ours, away, said(RemovedError, about=8))).reason is None
+    assert "aeorsync leave -D" in (await after(ours, said(kind))).reason
+
+
+async def test_a_removal_holds_for_good_and_the_rest_until_that_node_accepts_this_one(
+    ours: Repository,
+) -> None:
+    twin = await after(ours, said(TwinError))
+    twin.accept(9)
+    assert twin.reason
+    twin.accept(8)
+    assert twin.reason is None
+    (await after(ours, said(RemovedError))).accept(8)
+    assert "removed" in (await after(ours)).reason
+
+
+async def test_the_record_of_the_cluster_is_enough(ours: Repository) -> None:
+    Members(ours).write((1, 8))
+    Members(ours).remove(1)
+    assert "removed" in (await after(ours)).reason
+
+
+async def test_another_process_of_the_same_store_learns_of_a_removal(
+    ours: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(type(ours.store), "is_shared", True)
+    other, caretaker = await after(ours), await after(ours, said(RemovedError))
+    await other.renew()
+    assert other.reason == caretaker.reason
+
+
+async def test_a_new_key_gets_in_though_the_old_one_was_revoked_under_a_clock_that_ran_ahead(
+    ours: Repository, theirs: Repository
+) -> None:
+    authority, now = Authority(SigningKey(b"k" * 32)), datetime(2027, 1, 1, tzinfo=UTC)
+    ahead, revoked = int(now.timestamp()) + 86_400, Revocations(theirs)
+    revoked.add([int(Serial(1, ahead, ahead))])
+    with pytest.raises(RevokedError) as refused:
+        revoked.refuse(1, int(authority.issue(b"a" * 32, 1, ["nas"], now).serial))
+    told = problems.refusal(refused.value)
+    await after(ours, refusal("http://8", told.status_code, "", bytes(told.body)))
+    fresh = authority.issue(b"b" * 32, 1, ["nas"], now, Revocations(ours).until(1))
+    revoked.refuse(1, int(fresh.serial))
+    assert revoked.revoked_at(1) is None

@@ -1,0 +1,267 @@
+"""Requests and answers on one connection, also bodies longer than what is passed on at a time."""
+
+import asyncio
+import socket
+import threading
+from collections.abc import AsyncIterator
+
+import pytest
+
+from aeorsync.errors import AeorError, UnavailableError
+from aeorsync.remote import http1
+from aeorsync.remote.connection import Connection
+from aeorsync.remote.messages import Request
+from aeorsync.runtime.long_body import GATHER_S
+from aeorsync.wire.limits import KIB, MIB
+from tests.remote.servers import OK, Serve, Server, serving
+from tests.support.cycles import noise
+from tests.support.loops import run
+
+BODY = noise(3 * MIB + 123)
+HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(BODY)
+ASK = Request("GET", "/x")
+CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+ANSWERS = {
+    "as usual": (OK, 1),
+    "after a promise": (b"HTTP/1.1 100 Continue\r\nX: 1\r\n\r\n" + OK, 1),
+    "no length": (b"HTTP/1.1 200 OK\r\n\r\n{}", 2),
+    "an old server": (b"HTTP/1.0 200 OK\r\n\r\n{}", 2),
+    "the last": (b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}", 2),
+    "chunks with trailers": (CHUNKED + b"1\r\n{\r\n1;note=x\r\n}\r\n0\r\nX-After: 1\r\n\r\n", 2),
+    "more follows it": (OK + b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nbad", 2),
+}
+
+
+@pytest.mark.parametrize(("answer", "connections"), ANSWERS.values(), ids=ANSWERS)
+async def test_calls_in_a_row_share_a_connection_if_the_answer_allows_it(
+    answer: bytes, connections: int
+) -> None:
+    async with serving(server := Server(answer)) as way:
+        assert [await way.call("POST", "/x", b"[]") for _ in range(2)] == [b"{}"] * 2
+    assert (len(server.seen), server.bodies) == (connections, [b"[]"] * 2)
+
+
+BROKEN = {
+    "cut off": b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 9\r\n\r\n{}",
+    "a cut chunk": CHUNKED + b"5\r\n{",
+    "half a head": b"HTTP/1.1 200 OK\r\nX: close",
+    "no HTTP": b"close",
+    "TLS": b"\x15\x03\x01 close",
+    "upgrade": b"HTTP/1.1 101 Switching\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\nlength",
+}
+
+
+@pytest.mark.parametrize("answer", BROKEN.values(), ids=BROKEN)
+async def test_an_answer_that_is_not_whole_is_an_error(answer: bytes) -> None:
+    async with serving(Server(answer)) as way:
+        with pytest.raises(UnavailableError):
+            await way.call("POST", "/x", b"{}")
+
+
+class Flood:
+    """A server that sends a head, and then the same without end."""
+
+    def __init__(self, head: bytes, piece: bytes) -> None:
+        self.head, self.piece, self.sent = head, piece, 0
+
+    async def __call__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\n" + self.head)
+        while not writer.is_closing():
+            writer.write(self.piece)
+            await writer.drain()
+            self.sent += len(self.piece)
+
+
+@pytest.mark.parametrize("sign", [b"x", b"\r\n y: z"])
+async def test_a_head_without_end_is_cut_off(sign: bytes) -> None:
+    async with serving(flood := Flood(b"X: ", sign * 1000)) as way:
+        with pytest.raises(UnavailableError):
+            await way.call("GET", "/")
+    assert flood.sent < 64 * MIB
+
+
+@pytest.mark.parametrize(
+    "field", [b"", b"Content-Length: %d\r\n" % (1 << 40)], ids=["open", "long"]
+)
+async def test_who_reads_slowly_is_not_sent_more_than_fits_and_gets_large_pieces(
+    field: bytes,
+) -> None:
+    flood = Flood(field + b"\r\n", bytes(MIB))
+    async with serving(flood) as way, way.exchange(ASK) as answer:
+        sizes, before = [len(await anext(answer.pieces))], None
+        while before != flood.sent:
+            before = flood.sent
+            assert before < 32 * MIB  # what the system keeps for both ends, and what waits here
+            await asyncio.sleep(0.2)
+        while sum(sizes) < before + 8 * MIB:
+            sizes.append(len(await anext(answer.pieces)))
+    assert sum(sizes) / len(sizes) > 40 * KIB
+    assert max(sizes) <= http1.WAITING + MIB
+
+
+async def test_of_a_question_for_the_head_no_body_is_awaited() -> None:
+    async with serving(Server(HEAD)) as way, way.exchange(Request("HEAD", "/")) as answer:
+        assert [piece async for piece in answer.pieces] == []
+        assert answer.headers["Content-Length"] == str(len(BODY))
+
+
+async def test_a_field_never_becomes_two() -> None:
+    async with serving(Server(OK)) as way:
+        with pytest.raises(UnavailableError):
+            await way.call("GET", "/", content_type="text/plain\r\nX: y")
+
+
+async def test_a_body_may_be_sent_piece_by_piece_and_is_not_when_it_is_refused() -> None:
+    got = bytearray()
+
+    async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        head = await reader.readuntil(b"\r\n\r\n")
+        assert b"chunked" in head.lower()
+        got.extend(await reader.readexactly(12))
+        writer.write(b"HTTP/1.1 413 No\r\nContent-Length: 0\r\n\r\n")
+        await writer.drain()
+
+    made = 0
+
+    async def endless() -> AsyncIterator[bytes]:
+        nonlocal made
+        while True:
+            made += 1
+            yield b"abc" * (1 if made < 3 else MIB)
+
+    async with serving(refuse) as way:
+        with pytest.raises(AeorError):
+            async with way.exchange(Request("PUT", "/", endless, may_repeat=False)):
+                pass
+    assert bytes(got[:12]) == b"3\r\nabc\r\n3\r\na"
+    assert made < 50
+
+
+def test_a_peer_that_hangs_up_in_the_middle_of_a_body_is_told_once(caplog):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+
+        def hang_up() -> None:
+            near, _ = listener.accept()
+            near.recv(100)
+            near.close()  # with the rest unread: a reset
+
+        async def body():
+            yield b"x" * 1000
+            thread.join()
+            for _ in range(100):
+                yield b"x"
+
+        async def main():
+            way = Connection(f"http://127.0.0.1:{listener.getsockname()[1]}", size=1)
+            with pytest.raises(UnavailableError):
+                async with way.exchange(Request("POST", "/x", body, may_repeat=False)):
+                    pass
+            await way.close()
+
+        thread = threading.Thread(target=hang_up)
+        thread.start()
+        run(main())
+    assert caplog.records == []
+
+
+def test_a_connection_ends_once():
+    near, far = socket.socketpair()
+    errors = []
+
+    def read_all() -> None:
+        while far.recv(MIB):
+            pass
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(lambda _, told: errors.append(told))
+        made = http1.Http1Connection(("http", "a", 1), memoryview(bytearray(MIB)), near)
+        transport, _ = await loop.create_connection(lambda: made, sock=near)
+        transport.write(bytes(8 * MIB))
+        transport.close()  # it goes on until all is sent
+        await asyncio.to_thread(read_all)
+        made.abort()
+        await asyncio.sleep(0)
+
+    with near, far:
+        run(main())
+    assert errors == []
+
+
+# Long bodies
+
+
+def sending(*parts: bytes, pause: float = 0.0) -> Serve:
+    """A server that answers the first request of each connection with these bytes."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        for part in parts:
+            writer.write(part)
+            await writer.drain()
+            await asyncio.sleep(pause)
+        while await reader.read(100):
+            writer.write(OK)
+
+    return serve
+
+
+async def read(way: Connection) -> list[bytes]:
+    async with way.exchange(ASK) as answer:
+        return [piece async for piece in answer.pieces]
+
+
+@pytest.mark.parametrize("cut", [1, 100, MIB - 1, MIB, MIB + 1, len(BODY) - 1, len(BODY)])
+async def test_a_long_body_comes_whole_and_the_next_answer_after_it(cut: int) -> None:
+    async with serving(sending(HEAD + BODY[:cut], BODY[cut:], pause=0.01)) as way:
+        pieces = await read(way)
+        assert b"".join(pieces) == BODY
+        assert await way.call("GET", "/y") == b"{}"
+
+
+async def test_what_comes_slowly_is_passed_on_before_there_is_much_of_it() -> None:
+    parts = [BODY[at : at + 50 * KIB] for at in range(0, 500 * KIB, 50 * KIB)]
+    async with (
+        serving(sending(HEAD, *parts, pause=2 * GATHER_S)) as way,
+        way.exchange(ASK) as answer,
+    ):
+        got = [await anext(answer.pieces) for _ in range(5)]
+        assert b"".join(got) == BODY[: sum(map(len, got))]
+        assert sum(map(len, got)) < 500 * KIB
+
+
+async def test_what_came_before_a_connection_broke_is_kept() -> None:
+    async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(HEAD + BODY[: 2 * MIB + 7])
+
+    async def take(way: Connection) -> None:
+        async with way.exchange(ASK) as answer:
+            async for piece in answer.pieces:
+                got.extend(piece)
+
+    got = bytearray()
+    async with serving(hang_up) as way:
+        with pytest.raises(UnavailableError, match="before its answer was whole"):
+            await take(way)
+    assert got == BODY[: 2 * MIB + 7]
+
+
+async def test_what_follows_a_long_body_is_never_taken_for_the_next_answer() -> None:
+    async with serving(sending(HEAD + BODY + OK)) as way:
+        assert b"".join(await read(way)) == BODY
+        await asyncio.sleep(0.05)
+        # Over a new connection, whose first answer is the long one again.
+        assert b"".join(await read(way)) == BODY
+
+
+async def test_a_connection_is_used_again_though_nobody_read_the_last_answer() -> None:
+    head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (100 + MIB)
+    async with serving(sending(head + bytes(100), bytes(MIB), pause=0.05)) as way:
+        async with way.exchange(ASK) as answer:
+            await anext(answer.pieces)
+            await asyncio.sleep(0.2)
+        async with asyncio.timeout(5):
+            assert await way.call("GET", "/y") == b"{}"
