@@ -129,22 +129,39 @@ class _Replacement(ast.NodeTransformer):
         return self._new
 
 
-def broken(mutant: Mutant, root: Path = ROOT) -> str:
-    """Returns the file with the defect in it.
+def changed(mutant: Mutant, root: Path = ROOT) -> ast.Module:
+    """Returns the syntax tree of the file with the defect in it.
 
     Raises:
-        DriftError: What it replaces is not there exactly once, or the result is no Python.
+        DriftError: What it replaces is not there exactly once.
     """
     tree = ast.parse((root / mutant.file).read_text())
     for function, find, replace in [(mutant.function, mutant.find, mutant.replace), *mutant.also]:
         change = _Replacement(find, replace)
-        for node in [*ast.walk(tree)] if function else [tree]:
-            if not function or getattr(node, "name", None) == function:
-                change.visit(node)
+        for node in [*_named(tree, function)] if function else [tree]:
+            change.visit(node)
         if change.count != 1:
             place = f"{function or 'the module'} of {mutant.file}"
             raise DriftError(f"{mutant.name}: `{find}` is {change.count} times in {place}")
-    text = ast.unparse(tree)
+    return tree
+
+
+def _named(node: ast.AST, name: str) -> Iterator[ast.AST]:
+    """The functions and classes of a name, however deep they lie."""
+    if getattr(node, "name", None) == name:
+        yield node
+    for child in ast.iter_child_nodes(node):
+        if not isinstance(child, ast.expr):
+            yield from _named(child, name)
+
+
+def broken(mutant: Mutant, root: Path = ROOT) -> str:
+    """Returns the file with the defect in it.
+
+    Raises:
+        DriftError: It does not fit, or the result is no Python.
+    """
+    text = ast.unparse(changed(mutant, root))
     try:
         compile(text, mutant.file, "exec")
     except SyntaxError as error:
@@ -302,12 +319,13 @@ def main() -> int:
 
 
 def _chosen(mutants: Sequence[Mutant], only: Sequence[str] | None) -> Sequence[Mutant]:
-    for mutant in mutants:
-        broken(mutant)
     unknown = set(only or ()) - {mutant.name for mutant in mutants}
     if unknown:
         raise DriftError(f"no such defect: {', '.join(sorted(unknown))}")
-    return [mutant for mutant in mutants if not only or mutant.name in only]
+    chosen = [mutant for mutant in mutants if not only or mutant.name in only]
+    for mutant in chosen:
+        broken(mutant)
+    return chosen
 
 
 def _report(verdicts: Sequence[Verdict], arguments: argparse.Namespace) -> int:

@@ -16,11 +16,15 @@ BY_ITSELF = {"operations/jobs.py"}
 """What the node does by its timetable."""
 
 
+def _may_change(node: ast.expr) -> bool:
+    return isinstance(node, ast.Attribute | ast.Name) and bool(CHANGES.search(ast.unparse(node)))
+
+
 def _calls(source: str) -> list[tuple[str, list[str]]]:
     """What is called, and with what; a function that a thread calls counts as called."""
     found = []
     for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.Call):
+        if isinstance(node, ast.Call) and any(map(_may_change, (node.func, *node.args[:1]))):
             words = [ast.unparse(one) for one in (node.func, *node.args)]
             found.append((words[0], words[1:]))
             found += [(word, words[at:]) for at, word in enumerate(words[1:2], 2)]

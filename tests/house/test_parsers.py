@@ -7,6 +7,7 @@ of msgspec, JSON, TOML, hex, base64 or structs. What is left out says why.
 import ast
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 from tests.tools.fuzz.parser_table import PARSERS
@@ -19,6 +20,8 @@ CALLS = re.compile(
     r"(msgspec\.(json|msgpack)\.decode|json\.loads|tomllib\.loads?|\.unpack_from|\.unpack"
     r"|bytes\.fromhex|b64decode|_decoder?\w*\.decode|_DECODER\.decode|_decode\w*)$"
 )
+HINT = re.compile("decode|load|unpack|fromhex")
+"""One of these is in whatever `CALLS` finds."""
 # Its own bytes, which nobody else could have changed, or no bytes at all.
 OWN = {
     "cluster.members.polls:Polls._read": "typed, and left out if it is not; `test_polls` tries",
@@ -79,18 +82,21 @@ ANSWERS = {
 }  # fmt: skip
 
 
-def functions() -> Iterator[tuple[str, str, ast.AST]]:
-    """Every function of the package: its module, its name, itself."""
+def functions() -> Iterator[tuple[str, str, ast.AST | None]]:
+    """Every function of the package: its module, its name, and itself if it may decode."""
     for path in sorted(PACKAGE.rglob("*.py")):
         module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
-        found: list[tuple[str, ast.AST]] = [("", ast.parse(path.read_text()))]
+        text = path.read_text()
+        lines = text.split("\n")
+        found: list[tuple[str, ast.AST]] = [("", ast.parse(text))]
         while found:
             prefix, node = found.pop()
             for child in ast.iter_child_nodes(node):
                 if isinstance(child, ast.ClassDef):
                     found.append((f"{prefix}{child.name}.", child))
                 elif isinstance(child, ast.FunctionDef):
-                    yield module, prefix + child.name, child
+                    source = "".join(lines[child.lineno - 1 : child.end_lineno])
+                    yield module, prefix + child.name, child if HINT.search(source) else None
 
 
 def calls(function: ast.AST) -> bool:
@@ -101,15 +107,16 @@ def calls(function: ast.AST) -> bool:
     )
 
 
-def parsers() -> set[str]:
-    """What looks like a parser."""
-    found = set()
+@cache
+def looks_like_a_parser() -> dict[str, bool]:
+    """Of each function, whether it does."""
+    found = {}
     for module, name, function in functions():
         last = name.rpartition(".")[2]
         is_named = NAME.match(last) and not last.startswith("parse_known")
-        reads = calls(function) and module not in TRUSTED | ANSWERS
-        if is_named or reads:
-            found.add(f"{module}:{name}")
+        reads = function and module not in TRUSTED | ANSWERS and calls(function)
+        full = f"{module}:{name}"
+        found[full] = bool(found.get(full) or is_named or reads)
     return found
 
 
@@ -118,11 +125,12 @@ def covered() -> set[str]:
 
 
 def test_every_parser_is_fuzzed_or_says_why_not() -> None:
-    assert sorted(parsers() - covered() - OWN.keys()) == []
+    parsers = {name for name, is_one in looks_like_a_parser().items() if is_one}
+    assert sorted(parsers - covered() - OWN.keys()) == []
 
 
 def test_the_table_names_functions_that_exist() -> None:
-    known = {f"{module}:{name}" for module, name, _ in functions()}
+    known = looks_like_a_parser().keys()
     assert sorted(covered() - known) == []
     assert sorted(name for name in OWN if ":" in name and name not in known) == []
 

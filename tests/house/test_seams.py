@@ -7,7 +7,7 @@ PACKAGE = Path(__file__).parents[2] / "aeorsync"
 
 DOORS = {
     "chance": (
-        r"^\s*(import|from) (random|secrets)\b|\buuid[14]\b|\burandom\b",
+        r"^ *(import|from) (random|secrets)\b|\buuid[14]\b|\burandom\b",
         {"runtime/randomness.py"},
     ),
     "threads": (
@@ -21,7 +21,7 @@ DOORS = {
         },
     ),
     "time": (
-        r"^\s*(import|from) time\b",
+        r"^ *(import|from) time\b",
         {"runtime/clock.py", "cli/sync/live.py", "folder/ledger/lock.py"},
     ),
 }
@@ -31,7 +31,8 @@ def test_chance_threads_and_time_are_taken_in_one_place_each() -> None:
     found = []
     for path in sorted(PACKAGE.rglob("*.py")):
         place = path.relative_to(PACKAGE).as_posix()
+        text = path.read_text()
         for what, (pattern, doors) in DOORS.items():
-            if place not in doors and re.search(pattern, path.read_text(), re.MULTILINE):
+            if place not in doors and re.search(pattern, text, re.MULTILINE):
                 found.append(f"{place}: {what}")
     assert found == []

@@ -1,6 +1,5 @@
 """One idea has one word: see `docs/design.md`."""
 
-import ast
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,9 +21,7 @@ def retired() -> set[str]:
 def names(path: Path) -> Iterator[str]:
     """The module, and the functions and classes it defines."""
     yield path.stem
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            yield node.name
+    yield from re.findall(r"^ *(?:async def|def|class) (\w+)[(:]", path.read_text(), re.MULTILINE)
 
 
 def test_no_module_function_or_class_has_a_retired_name() -> None:

@@ -1,8 +1,9 @@
 """The defects that `./scripts/mutants` makes still fit the code, and one is made and noticed."""
 
-import ast
 import importlib.util
 import json
+import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,24 +13,25 @@ from typing import Any
 import pytest
 
 ROOT = Path(__file__).parents[2]
+SUMS = "def larger(a, b):\n    return max(a, b)\n"
+TEST = "from aeorsync.sums import larger\ndef test_it():\n    assert larger(1, 2) == 2\n"
 TABLE = """
 [[mutant]]
 name = "harmless"
 promise = "Nothing is broken by another order."
-file = "aeorsync/runtime/concurrency/throttle.py"
-function = "_refill"
-find = "max(0.0, now - self._at)"
-replace = "max(now - self._at, 0.0)"
-tests = ["tests/config"]
+file = "aeorsync/sums.py"
+function = "larger"
+find = "max(a, b)"
+replace = "max(b, a)"
+tests = ["tests/sums"]
 
 [[mutant]]
-name = "endless"
-promise = "What is over the limit waits."
-file = "aeorsync/runtime/concurrency/throttle.py"
-function = "take"
-find = "self._level -= amount"
-replace = "pass"
-tests = ["tests/runtime/concurrency/test_throttle.py"]
+name = "smaller"
+promise = "It is the larger one."
+file = "aeorsync/sums.py"
+find = "return max(a, b)"
+replace = "return a"
+tests = ["tests/sums/test_sums.py"]
 """
 
 
@@ -47,9 +49,20 @@ MUTANTS: Any = script()
 ALL: Any = MUTANTS.load()
 
 
-def run(*words: str) -> subprocess.CompletedProcess[str]:
+def run(root: Path, table: str, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run the script in a tree of one function and one test."""
+    assert all((ROOT / name).exists() for name in (*MUTANTS.COPIED, *MUTANTS.COPIED_FILES))
+    for name in (*MUTANTS.COPIED, "tests/sums", "tests/mutants"):
+        (root / name).mkdir()
+    files = dict.fromkeys((*MUTANTS.COPIED_FILES, "aeorsync/__init__.py"), "")
+    files |= {"aeorsync/sums.py": SUMS, "tests/sums/test_sums.py": TEST}
+    for name, text in (files | {"tests/mutants/some.toml": table}).items():
+        (root / name).write_text(text)
+    copy = shutil.copy(ROOT / "scripts/_mutants.py", root / "scripts")
+    plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "pytest_timeout"}
     return subprocess.run(
-        [sys.executable, ROOT / "scripts/_mutants.py", *words],
+        [sys.executable, copy, *words],
+        env=os.environ | plugins,
         capture_output=True,
         text=True,
         check=False,
@@ -62,8 +75,8 @@ def test_there_are_many() -> None:
 
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
 def test_a_defect_fits_the_code_and_names_tests_that_are_there(mutant: Any) -> None:
-    sound = ast.unparse(ast.parse((ROOT / mutant.file).read_text()))
-    assert MUTANTS.broken(mutant) != sound
+    MUTANTS.changed(mutant)
+    assert mutant.find != mutant.replace
     for test in mutant.tests:
         path, _, name = test.partition("[")[0].partition("::")
         assert (ROOT / path).exists()
@@ -82,23 +95,20 @@ def test_the_page_is_given_the_last_result_and_stays_as_it_is_otherwise() -> Non
 
 
 def test_one_that_does_not_fit_is_an_error(tmp_path: Path) -> None:
-    (tmp_path / "some.toml").write_text(TABLE.replace("now - self._at", "now + self._at"))
-    done = run("--table", str(tmp_path))
+    done = run(tmp_path, TABLE.replace('find = "max(a, b)"', 'find = "min(a, b)"'))
     assert done.returncode == 2
-    assert "harmless: `max(0.0, now + self._at)` is 0 times in _refill" in done.stderr
+    assert "harmless: `min(a, b)` is 0 times in larger" in done.stderr
 
 
 def test_a_defect_is_made_in_a_copy_and_the_one_that_nobody_notices_is_told(
     tmp_path: Path,
 ) -> None:
-    (tmp_path / "some.toml").write_text(TABLE)
-    before = (ROOT / "aeorsync/runtime/concurrency/throttle.py").read_text()
-    done = run("--table", str(tmp_path), "--json")
+    done = run(tmp_path, TABLE, "--json")
     assert done.returncode == 1, done.stderr
     told = json.loads(done.stdout)
     assert told["survivors"] == ["harmless"]
-    harmless, endless = told["verdicts"]
+    harmless, smaller = told["verdicts"]
     assert harmless["caught_by"] is None
-    assert endless["caught_by"].startswith("tests/runtime/concurrency/test_throttle.py::")
-    assert endless["was_named"]
-    assert (ROOT / "aeorsync/runtime/concurrency/throttle.py").read_text() == before
+    assert smaller["caught_by"] == "tests/sums/test_sums.py::test_it"
+    assert smaller["was_named"]
+    assert (tmp_path / "aeorsync/sums.py").read_text() == SUMS
