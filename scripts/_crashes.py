@@ -2,7 +2,7 @@
 
 usage: try-crashes [--seed S] [--rounds N] [--only NAME ...] [--no-refusals] [--json]
 
-Each story (tests/support/crash_*.py) is played once on a recorded disk. Then for every operation
+Each story (tests/tools/crashes/) is played once on a recorded disk. Then for every operation
 of it, and every way in which a disk may lose what was not synced (all of it, none, names without
 bytes, bytes without names, zeros, torn, any), the folder is built as it would be found, opened by
 the real code, and compared with what had been promised. After that each story is played again for
@@ -16,7 +16,6 @@ import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from random import Random
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
@@ -38,12 +37,11 @@ def every_way(rounds: int) -> Sequence[Way]:
 
 
 def cut(story: Story, seed: int, rounds: int) -> Tally:
-    def ways(_: Random) -> Sequence[Way]:
-        return every_way(rounds)
-
     with scratch() as folder:
         recording = record(story, folder / "disk")
-        return cut_everywhere(story, recording, folder / "disk", seed, ways)
+        return cut_everywhere(
+            story, recording, folder / "disk", seed, lambda *_: every_way(rounds)
+        )
 
 
 def refuse(story: StoreStory | FolderStory, how: Refusal) -> Tally:

@@ -1,7 +1,6 @@
 """A path is kept or refused, whichever way it comes: one list of names, every way in."""
 
-import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -20,25 +19,15 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.archive import ArchiveEncoder, Header
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.wire.sync import Item
-from tests.api.conftest import Browser, running
+from tests.api.conftest import Browser
 from tests.support.cycles import cycle
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository
 from tests.tools.fuzz.bad_names import KEPT, NAMES, Name, Verdict
 from tests.tools.fuzz.parser_table import version
 
-CODES: Final = {Verdict.REFUSED: {400}, Verdict.HIDDEN: {404}}
 BODY: Final = b"data"
 HEX: Final = chunk_id(BODY).hex()
-
-
-@pytest.fixture
-def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
-    """A node without a disk, since thousands of requests change it."""
-    context = running(tmp_path, repository=memory_repository())
-    here = loop.run(context.__aenter__())
-    yield Browser(loop, here)
-    loop.run(context.__aexit__(None, None, None))
 
 
 def verdict_of(status: int) -> str:
@@ -63,15 +52,11 @@ def wrong(told: list[tuple[str, Name, str, str]]) -> list[str]:
     ]
 
 
-URLS: Final = (
-    ("PUT", b"/files/", BODY),
-    ("GET", b"/files/", b""),
-    ("HEAD", b"/files/", b""),
-    ("PATCH", b"/files/", b'{"to": "/target"}'),
-    ("PUT", b"/links/", b'{"target": "/no"}'),
-    ("GET", b"/links/", b""),
-    ("DELETE", b"/links/", b""),
-)
+LINK: Final = b'{"target": "/no"}'
+URLS: Final = {
+    "/files/": (("PUT", BODY), ("GET", b""), ("HEAD", b""), ("PATCH", b'{"to": "/target"}')),
+    "/links/": (("PUT", LINK), ("GET", b""), ("DELETE", b"")),
+}
 # The last says whether a folder may be meant, which is what a slash at the end says.
 BODIES: Final[tuple[tuple[str, str, Callable[[str], Any], bool], ...]] = (
     ("POST", "/files/mkdir", lambda path: {"path": path}, True),
@@ -83,26 +68,17 @@ BODIES: Final[tuple[tuple[str, str, Callable[[str], Any], bool], ...]] = (
 )
 
 
-@pytest.mark.parametrize(("method", "prefix", "body"), URLS, ids=lambda part: str(part)[:20])
-def test_a_url_keeps_or_refuses_a_name(
-    call: Browser, method: str, prefix: bytes, body: bytes
-) -> None:
+@pytest.mark.parametrize("prefix", URLS)
+def test_a_url_keeps_or_refuses_a_name(call: Browser, prefix: str) -> None:
     told = []
     for name in NAMES:
         if name.verdict is Verdict.TIDIED:
             continue  # a slash at the end says that a folder is meant
-        if method in {"GET", "HEAD", "PATCH"}:
-            kind = b"/links/" if prefix == b"/links/" else b"/files/"
-            content = b'{"target": "/no"}' if prefix == b"/links/" else BODY
-            call.raw("PUT", kind + name.escaped, content)
-        if method == "DELETE":
-            call.raw("PUT", prefix + name.escaped, b'{"target": "/no"}')
-        reply = call.raw(method, prefix + name.escaped, body)
-        told.append((f"{method} {prefix!r}", name, verdict_of(reply.status_code), expected(name)))
-        if name.verdict in {Verdict.KEPT, Verdict.TIDIED}:
-            if method == "PATCH":
-                call.raw("DELETE", b"/files/target")
-            call.raw("DELETE", b"/files/" + name.escaped.split(b"/")[0])
+        for method, body in URLS[prefix]:
+            status = call.raw(method, prefix.encode() + name.escaped, body).status_code
+            told.append((f"{method} {prefix}", name, verdict_of(status), expected(name)))
+        if name.verdict is Verdict.KEPT and prefix == "/files/":
+            call.raw("DELETE", b"/files/target")
     assert wrong(told) == []
 
 
@@ -131,7 +107,8 @@ def test_a_body_keeps_or_refuses_a_name(
     for name in NAMES:
         if not name.is_text or (name.verdict is Verdict.TIDIED and not takes_slash):
             continue
-        call.raw("PUT", b"/files/source", BODY)
+        if method == "PATCH":
+            call.raw("PUT", b"/files/source", BODY)
         status = call(method, url, json=shape("/" + name.text)).status_code
         told.append((f"{method} {url}", name, verdict_of(status), expected(name)))
         if status < 300:

@@ -9,6 +9,7 @@ from typing import Any, Final
 import pytest
 
 from aeorsync.core.hashing import chunk_id
+from aeorsync.wire import limits
 from tests.api.conftest import Browser
 
 BODY: Final = b"x"
@@ -249,9 +250,12 @@ def test_a_file_of_chunks_that_are_none_is_refused(call: Browser) -> None:
     assert call("GET", "/files/n").status_code == 404
 
 
-def test_a_wrong_hash_of_the_whole_file_is_refused(call: Browser) -> None:
+def test_a_wrong_hash_of_the_whole_file_and_too_many_chunks_are_refused(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
     body = file("/n", content_hash="00" * 32)
     assert call("POST", "/blobs/commit", json=body).status_code in {400, 409, 422}
-    body = {"files": [{"path": "/n", "chunks": [HEX] * 1_000_001}]}
+    monkeypatch.setattr(limits, "MAX_FILE_CHUNKS", 10)
+    body = {"files": [{"path": "/n", "chunks": [HEX] * 11}]}
     assert call("POST", "/blobs/commit", json=body).status_code == 413
     assert call("GET", "/files/n").status_code == 404

@@ -7,13 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import parse, to_key
+from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import exchange, files, get, memory_repository, pull, put
+from tests.support.repositories import entry_at, exchange, files, get, memory_repository, pull, put
+from tests.tools.length import TIMES
 
 PATHS = ("/a", "/b", "/d/a", "/d/b", "/d")
 Step = tuple[str, int, str, str]
@@ -53,51 +54,29 @@ def act(nodes: list[Repository], step: Step, number: int) -> bytes | None:
     return None
 
 
-@settings(max_examples=60)
+@settings(max_examples=40 * TIMES)
 @given(steps)
-def test_nodes_converge_whatever_happened(history: list[Step]) -> None:
+def test_nodes_converge_lose_no_write_and_hearing_it_again_changes_nothing(
+    history: list[Step],
+) -> None:
     nodes = [memory_repository(node + 1) for node in range(3)]
+    written: list[tuple[str, tuple[int, int]]] = []
     for number, step in enumerate(history):
-        act(nodes, step, number)
+        if act(nodes, step, number) is not None:
+            with nodes[step[1]].view() as view:
+                written.append((step[2], view.sight(parse(step[2])).winner.dot))
     exchange(*nodes)
     assert len({node.head.root for node in nodes}) == 1
     assert len({node.head.graves for node in nodes}) == 1
     assert files(nodes[0]) == files(nodes[1]) == files(nodes[2])
     conflicts = [[conflict.path for conflict in node.conflicts()] for node in nodes]
     assert conflicts[0] == conflicts[1] == conflicts[2]
-    for node in nodes:
-        node.close()
 
-
-@settings(max_examples=60)
-@given(steps)
-def test_no_acknowledged_write_is_lost(history: list[Step]) -> None:
-    """Every acknowledged content is current, a kept loser, or was seen by a later writer."""
-    nodes = [memory_repository(node + 1) for node in range(3)]
-    written: dict[bytes, tuple[str, tuple[int, int]]] = {}
-    for number, step in enumerate(history):
-        if act(nodes, step, number) is not None:
-            with nodes[step[1]].view() as view:
-                sight = view.sight(parse(step[2]))
-            assert sight is not None
-            written[b"%d" % number] = (step[2], sight.winner.dot)
-    exchange(*nodes)
-    for path, dot in written.values():
-        with nodes[0].view() as view:
-            entry = view.entry(to_key(parse(path)))
-        assert entry is not None
+    for path, dot in written:
         # The context of what is left covers it: it is there, or somebody who saw it replaced it.
-        assert any(inc == dot[0] and n >= dot[1] for inc, n in entry.context)
-    for node in nodes:
-        node.close()
+        context = entry_at(nodes[0], path).context
+        assert any(inc == dot[0] and n >= dot[1] for inc, n in context)
 
-
-@given(steps)
-def test_hearing_it_again_changes_nothing(history: list[Step]) -> None:
-    nodes = [memory_repository(node + 1) for node in range(3)]
-    for number, step in enumerate(history):
-        act(nodes, step, number)
-    exchange(*nodes)
     heads = [node.head for node in nodes]
     for target in nodes:
         for source in nodes:

@@ -24,8 +24,9 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import choose, kept_or_new
 from tests.support.cycles import noise, remove
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
+from tests.tools.length import TIMES
 
-CASES = 240
+CASES = 30 * TIMES
 _HARMLESS = {"touched"}
 
 
@@ -145,7 +146,7 @@ def test_no_damage_is_served_and_verify_finds_it_all(
     base, truth = sound
     source = Random(file)
     found_at_all = 0
-    for case in range(CASES // 2):
+    for case in range(CASES):
         folder = tmp_path / "damaged"
         shutil.copytree(base, folder)
         what = f"case {case}: " + damaged(folder / file, source)
@@ -155,7 +156,7 @@ def test_no_damage_is_served_and_verify_finds_it_all(
         assert said is not None or is_harmless, what
         found_at_all += said is not None
         shutil.rmtree(folder)
-    assert found_at_all > CASES // 6
+    assert found_at_all > CASES // 3
 
 
 def all_columns(folder: Path) -> list[tuple[str, str]]:
@@ -197,7 +198,7 @@ def test_a_changed_value_in_any_column_is_found(
     base, truth = sound
     columns = all_columns(base)
     assert len(columns) > 20
-    for round_ in range(4):
+    for round_ in range(TIMES):
         for table, column in columns:
             folder = tmp_path / "changed"
             shutil.copytree(base, folder)
@@ -216,7 +217,7 @@ def test_what_a_peer_gives_back_heals_and_then_nothing_is_found(
     shutil.copytree(base, peer_folder)
     peer = open_repository(peer_folder)
     source = Random(7)
-    for case in range(30):
+    for case in range(8 * TIMES):
         folder = tmp_path / "damaged"
         shutil.copytree(base, folder)
         what = f"case {case}: " + damaged(folder / "packs" / "00000001.pack", source)

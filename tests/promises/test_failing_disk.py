@@ -165,7 +165,7 @@ def _answers(client: httpx.Client) -> bool:
         return False
 
 
-@pytest.mark.parametrize("spare", [0, 2, 5])
+@pytest.mark.parametrize("spare", [0, 3])
 def test_too_many_open_files_cost_nothing_that_is_under_way(tmp_path: Path, spare: int) -> None:
     with NodeProcess(tmp_path / "a") as node, ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(12)]

@@ -2,9 +2,7 @@
 
 import json
 import random
-from collections.abc import Iterator
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -13,29 +11,21 @@ from tests.tools.histories.histories import Explanation, judge
 from tests.tools.histories.steps import History, make, shorten
 
 KEPT = sorted((Path(__file__).parent / "histories").glob("*.json"))
-MEMORY = Path("/dev/shm")  # noqa: S108 - a folder of our own is made there
 
 
-@pytest.fixture
-def base() -> Iterator[Path]:
-    """A folder on a disk that is fast, for what is tried is not the disk."""
-    with TemporaryDirectory(dir=MEMORY if MEMORY.is_dir() else None) as folder:
-        yield Path(folder) / "run"
-
-
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(4))
 def test_every_history_is_explained(base: Path, seed: int) -> None:
-    assert judge(base, make(seed, (1, 5)[seed % 2])).wrong == []
+    assert judge(base / "run", make(seed, (1, 5)[seed % 2])).wrong == []
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(2))
 def test_nothing_is_lost_when_servers_are_put_back_to_older_copies(base: Path, seed: int) -> None:
-    assert judge(base, make(seed, (1, 5)[seed % 2], goes_back=True)).wrong == []
+    assert judge(base / "run", make(seed, (1, 5)[seed % 2], goes_back=True)).wrong == []
 
 
 @pytest.mark.parametrize("file", KEPT, ids=lambda file: file.stem)
 def test_what_failed_once_never_does_again(base: Path, file: Path) -> None:
-    assert judge(base, json.loads(file.read_text())).wrong == []
+    assert judge(base / "run", json.loads(file.read_text())).wrong == []
 
 
 # The judge

@@ -24,6 +24,7 @@ from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
 from tests.support.hostile import HostileServer, Victim, a_file, a_link, a_page
 from tests.tools.fuzz.bad_names import NAMES, Verdict
+from tests.tools.length import TIMES
 
 BODY = b"theirs"
 
@@ -120,10 +121,7 @@ def test_a_folder_that_is_swapped_for_a_link_all_the_time_leads_nowhere(victim: 
     thread = threading.Thread(target=swap)
     thread.start()
     try:
-        end = time.monotonic() + 3
-        number = 0
-        while time.monotonic() < end:
-            number += 1
+        for number in range(10 * TIMES):
             body = b"theirs %d" % number
             victim.server.bodies = [body, BODY]
             some = ["/d/secret", "/d/inner/x", f"/d/new{number % 3}"]
@@ -169,25 +167,19 @@ def test_a_file_with_another_name_outside_is_replaced_and_not_written_to(victim:
 # B: names that lead elsewhere; C: names that are ours, or look alike
 
 
+DEEP = "d/" * 2048 + "x"
+"""A pass takes seconds for the folders on its way, so it is tried once."""
 BAD = [
     name.text
     for name in NAMES
-    if name.is_text and name.verdict in {Verdict.REFUSED, Verdict.HIDDEN}
+    if name.is_text and name.verdict in {Verdict.REFUSED, Verdict.HIDDEN} and name.text != DEEP
 ]
 
 
 @pytest.mark.parametrize("kind", ["file", "link", "folder", "deleted", "loser"])
 def test_no_name_leads_out_of_the_folder_or_stops_the_rest(victim: Victim, kind: str) -> None:
     """Class B: Actual Sync CVE-2026-3089, jj CVE-2024-51990, tarfile CVE-2007-4559."""
-    paths = [f"/{text}" for text in BAD] + [
-        "../x",
-        "..",
-        "outside/secret",
-        "//x",
-        "/a/",
-        "/a//",
-        "/x" * 2049,
-    ]
+    paths = [f"/{text}" for text in BAD] + ["../x", "..", "outside/secret", "//x", "/a/", "/a//"]
     match kind:
         case "file":
             tell(victim, files_added=[a_file(path) for path in paths])
@@ -201,6 +193,13 @@ def test_no_name_leads_out_of_the_folder_or_stops_the_rest(victim: Victim, kind:
             loser = {"version": "8-1", "etag": '"x"', "kind": "file", "content_hash": "00" * 32}
             tell(victim, files_added=[a_file(path, losers=[loser]) for path in paths])
     victim.sync()
+    victim.sync()
+    assert victim.names() == ["honest"]
+
+
+def test_a_path_of_too_many_folders_stops_nothing(victim: Victim) -> None:
+    """Class B, F."""
+    tell(victim, files_added=[a_file(f"/{DEEP}")])
     victim.sync()
     assert victim.names() == ["honest"]
 
@@ -273,11 +272,11 @@ def test_impossible_numbers_of_a_loser_are_refused_or_harmless(victim: Victim, f
 
 
 def test_a_file_of_more_chunks_than_its_size_takes_no_memory(victim: Victim) -> None:
-    """Class E, F: a few bytes by their size, and a tebibyte by their list."""
+    """Class E, F: a few bytes by their size, and ten gigabytes by their list."""
     big = bytes(262_144)
     victim.server.bodies = [BODY, big]
     for size in (1, len(big), 40 << 20):
-        bomb = a_file("/bomb", big, size=size, chunk_hashes=[chunk_id(big).hex()] * 400_000)
+        bomb = a_file("/bomb", big, size=size, chunk_hashes=[chunk_id(big).hex()] * 40_000)
         tell(victim, files_added=[bomb])
         began = time.monotonic()
         victim.sync()
@@ -294,13 +293,13 @@ LIES = {
     "fewer bytes": lambda name: Chunk(name, Codec.RAW, 5, b"their"),
     "no bytes": lambda name: Chunk(name, Codec.RAW, 0, b""),
     "a bomb": lambda name: Chunk(
-        name, Codec.ZSTD, 6, zstandard.ZstdCompressor().compress(bytes(200 << 20))
+        name, Codec.ZSTD, 6, zstandard.ZstdCompressor().compress(bytes(40 << 20))
     ),
     "a bomb that says nothing": lambda name: Chunk(
         name,
         Codec.ZSTD,
         6,
-        zstandard.ZstdCompressor(write_content_size=False).compress(bytes(200 << 20)),
+        zstandard.ZstdCompressor(write_content_size=False).compress(bytes(40 << 20)),
     ),
     "no zstd": lambda name: Chunk(name, Codec.ZSTD, 6, b"theirs"),
 }

@@ -3,17 +3,17 @@
 import time
 from pathlib import Path
 
-from tests.tools.kills.rounds import Kills
+from tests.tools.kills.rounds import MOMENTS, Kills
 
 
 def test_nothing_acknowledged_is_lost_and_nothing_comes_back(tmp_path: Path) -> None:
-    world = Kills(tmp_path, 5, 2, print)
-    world.pause_s = 0.02  # it is about moments, not about the machine
+    world = Kills(tmp_path, 46, 2, print)
+    world.pause_s = 0.05  # it is about moments, not about the machine
     try:
-        record = world.run(8, time.monotonic() + 60)
+        record = world.run(5, time.monotonic() + 200)
     finally:
         world.close()
     assert record.wrong == []
-    assert record.kills == 8
-    assert record.counts["acknowledged"] > 50
-    assert record.counts["paths heard of"] > 50
+    assert record.moments == dict.fromkeys(MOMENTS, 1), "the seed is chosen for that"
+    assert record.counts["acknowledged"] > 30
+    assert record.counts["paths heard of"] > 30

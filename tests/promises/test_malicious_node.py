@@ -1,6 +1,5 @@
 """A node that drops, swaps, mixes, rolls back and brings back, against two homes and a new one."""
 
-import os
 import random
 
 import pytest
@@ -11,17 +10,26 @@ from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import SeenReply
-from tests.support.nodes import pair, root_of, wait_until
+from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import Model, tree
 from tests.support.private import YEAR_MS, Diary, Skewed, forged
+from tests.tools.crashes.stories import scratch
+from tests.tools.length import TIMES
 
-SEEDS = range(int(os.environ.get("PRIVATE_SEEDS", "2")))
+SEEDS = range(TIMES)
 PATHS = ("a.txt", "b.bin", "d/c.txt", "d/e/" + "long" * 60, "d/f.bin", "g", "h", "i/j")
+pytestmark = pytest.mark.usefixtures("one_thread")
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
-    with pair(tmp_path_factory.mktemp("private")) as both:
+def node():
+    with scratch() as folder, NodeProcess(folder / "a") as made:
+        yield made
+
+
+@pytest.fixture
+def nodes(base):
+    with pair(base) as both:
         yield both
 
 
@@ -136,8 +144,8 @@ def files(home):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(nodes, tmp_path, seed):
-    diary = Diary(nodes[0], f"/malice{seed}", tmp_path)
+def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(node, base, seed):
+    diary = Diary(node, f"/malice{seed}", base)
     operator = Operator(diary, seed)
     a, b, draw = operator.a, operator.b, operator.random
     for attack in draw.sample(ATTACKS, len(ATTACKS)):
@@ -178,9 +186,9 @@ def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(nodes, 
 @pytest.mark.parametrize("lie", ["stands", "late", "hidden", "unseen"])
 @pytest.mark.parametrize("attack", [Operator.drop, Operator.roll_back, Operator.bring_back])
 def test_no_lie_about_what_it_has_seen_lets_a_node_change_a_home_unnoticed(
-    nodes, tmp_path, monkeypatch, attack, lie
+    node, base, monkeypatch, attack, lie
 ):
-    operator = Operator(Diary(nodes[0], f"/lie-{lie}-{attack.__name__}", tmp_path), 0)
+    operator = Operator(Diary(node, f"/lie-{lie}-{attack.__name__}", base), 0)
     operator.write("g")
     operator.write("h")
     attack(operator, "g", "h")
@@ -224,8 +232,8 @@ class Lagging(Model):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_honest_nodes_are_never_accused_whatever_people_and_their_clocks_do(nodes, tmp_path, seed):
-    diary = Diary(nodes[0], f"/honest{seed}", tmp_path)
+def test_honest_nodes_are_never_accused_whatever_people_and_their_clocks_do(nodes, base, seed):
+    diary = Diary(nodes[0], f"/honest{seed}", base)
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
     clocks = Skewed(0), Skewed(50 * YEAR_MS), Skewed(-YEAR_MS)
     people = [diary.home(nodes[n % 2], clock) for n, clock in enumerate(clocks)]

@@ -19,7 +19,6 @@ or in the body and the key has no right to it, the answer is 404, as if nothing 
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -28,8 +27,9 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.conftest import running
+from tests.api.conftest import browsing
 from tests.api.desk import STRANGERS, Caller, Desk
+from tests.tools.crashes.stories import scratch
 
 ANYBODY, TOKEN, SOMEBODY, ROOT, ADMIN = "anybody", "token", "somebody", "root", "admin"
 WRITER = "writer"
@@ -65,6 +65,11 @@ class Row:
     def is_about_paths(self) -> bool:
         """Whether what is taken are flags for a path."""
         return self.takes not in {ANYBODY, TOKEN, SOMEBODY, WRITER, ROOT, ADMIN}
+
+    @property
+    def names_a_folder(self) -> bool:
+        """Whether ``{top}`` is anywhere in it."""
+        return "{top}" in f"{self.url}{self.body}"
 
 
 UNKNOWN = "660e8400-e29b-41d4-a716-446655440000"
@@ -377,15 +382,16 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("PUT", "/system/lifecycle"): [Row("/system/lifecycle", ROOT, {}, LET_IN)],
 }
 CASES = [
-    pytest.param(method, path, row, id=f"{method} {path} {at}")
+    pytest.param(method, path, row, top, id=f"{method} {path} {at}-{top}")
     for (method, path), rows in ROWS.items()
     for at, row in enumerate(rows)
+    for top in (("open", "secret") if row.names_a_folder else ("open",))
 ]
 PATH_CASES = [
-    pytest.param(method, path, row, id=f"{method} {path} {at}")
+    pytest.param(method, row, id=f"{method} {path} {at}")
     for (method, path), rows in ROWS.items()
     for at, row in enumerate(rows)
-    if row.is_about_paths and "{top}" in f"{row.url}{row.body}"
+    if row.is_about_paths and row.names_a_folder
 ]
 
 
@@ -403,20 +409,17 @@ def expected(caller: Caller, row: Row, top: str, *, in_sync: bool) -> int:
         may_write = row.takes == WRITER and set("cu") & set(caller.flags)
         is_let_in = may_write or (row.takes == SOMEBODY and caller.has_grant)
         return row.status if is_let_in else 403
-    is_open = top == "open" or "{top}" not in f"{row.url}{row.body}"
     has = set(row.takes) & set(caller.flags)
     may = has == set(row.takes) if row.needs_all else has
-    return row.status if is_open and may else 404
+    return row.status if top == "open" and may else 404
 
 
 @pytest.fixture(scope="module")
-def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
-    folder: Path = tmp_path_factory.mktemp("matrix")
-    with asyncio.Runner() as runner:
-        context = running(folder)
-        here = runner.run(context.__aenter__())
-        yield Desk(runner, here)
-        runner.run(context.__aexit__(None, None, None))
+def desk(one_thread: None) -> Iterator[Desk]:  # noqa: ARG001
+    with scratch() as folder, asyncio.Runner() as runner, browsing(runner, folder) as node:
+        made = Desk(runner, node.here)
+        made.run = node.run  # which does not set up signals for each request
+        yield made
 
 
 def test_every_route_says_who_may_call_it() -> None:
@@ -436,17 +439,17 @@ def fill(value: Any, top: str) -> Any:
     return value
 
 
-@pytest.mark.parametrize("top", ["open", "secret"])
-@pytest.mark.parametrize(("method", "path", "row"), CASES)
+@pytest.mark.parametrize(("method", "path", "row", "top"), CASES)
 def test_everybody_gets_what_they_may(
     desk: Desk, method: str, path: str, row: Row, top: str
 ) -> None:
-    wrong = []
+    wrong, before = [], None
     for caller in desk.callers:
-        desk.reset()
-        if path.startswith("/versions"):
-            desk.reset_versions()
-        before = desk.state()
+        if desk.state() != before:
+            desk.reset()
+            if path.startswith("/versions"):
+                desk.reset_versions()
+            before = desk.state()
         reply = desk.ask(
             method, fill(row.url, top), caller.bearer, fill(row.body, top), row.data, row.fields
         )
@@ -465,10 +468,8 @@ def test_everybody_gets_what_they_may(
     assert wrong == []
 
 
-@pytest.mark.parametrize(("method", "path", "row"), PATH_CASES)
-def test_what_is_denied_looks_like_what_is_not_there(
-    desk: Desk, method: str, path: str, row: Row
-) -> None:
+@pytest.mark.parametrize(("method", "row"), PATH_CASES)
+def test_what_is_denied_looks_like_what_is_not_there(desk: Desk, method: str, row: Row) -> None:
     """The same path, hidden in a tree that has it and in one that has not: not a byte differs."""
     denied = [caller for caller in desk.callers if caller.flags is not None]
     if row.needs_grant:
@@ -484,7 +485,6 @@ def test_what_is_denied_looks_like_what_is_not_there(
         for reply in (there, nowhere):
             del reply.headers["x-request-id"]
         assert there.headers == nowhere.headers
-    assert path
 
 
 def test_copies_into_and_out_of_what_is_denied_are_none(desk: Desk) -> None:

@@ -11,6 +11,7 @@ way cannot but show.
 import asyncio
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
 from uuid import uuid4
@@ -18,13 +19,17 @@ from zipfile import ZipFile
 
 import httpx
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import encode_entry
-from tests.api.conftest import Browser, running
+from tests.api.conftest import Browser, browsing
+from tests.support.repositories import memory_repository
+from tests.tools.length import TIMES
+
+pytestmark = pytest.mark.usefixtures("one_thread")
 
 WORD = "hush"
 RULES = (
@@ -71,11 +76,8 @@ _VARYING = re.compile("x-request-id|etag|content-length|x-aeorsync-(version|mtim
 class Pair:
     """Both nodes, and the same key on each."""
 
-    def __init__(self, runner: asyncio.Runner, folder: Path) -> None:
-        self.contexts = [running(folder / name) for name in ("with", "without")]
-        for name in ("with", "without"):
-            (folder / name).mkdir()
-        self.nodes = [Browser(runner, runner.run(one.__aenter__())) for one in self.contexts]
+    def __init__(self, *nodes: Browser) -> None:
+        self.nodes = nodes
         user = uuid4()  # histories name who wrote
         self.keys = [node.here.make_key(user_id=user, rules=RULES)[0] for node in self.nodes]
         for node in self.nodes:
@@ -120,13 +122,27 @@ def _plain(reply: httpx.Response) -> tuple[bytes, dict[str, str]]:
     return _NOISE.sub(b"", reply.content), fields
 
 
+@contextmanager
+def paired(folder: Path) -> Iterator[Pair]:
+    with (
+        asyncio.Runner() as runner,
+        browsing(runner, folder / "with", repository=memory_repository()) as with_it,
+        browsing(runner, folder / "without", repository=memory_repository()) as without,
+    ):
+        yield Pair(with_it, without)
+
+
 @pytest.fixture
 def pair(tmp_path: Path) -> Iterator[Pair]:
-    with asyncio.Runner() as runner:
-        made = Pair(runner, tmp_path)
+    with paired(tmp_path) as made:
         yield made
-        for context in made.contexts:
-            runner.run(context.__aexit__(None, None, None))
+
+
+@pytest.fixture(scope="module")
+def untouched(one_thread: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:  # noqa: ARG001
+    """For tests that change nothing."""
+    with paired(tmp_path_factory.mktemp("pair")) as made:
+        yield made
 
 
 QUERIES = (
@@ -239,15 +255,12 @@ WRITES = st.one_of(
 )
 
 
-@settings(
-    max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
-)
+@settings(max_examples=15 * TIMES)
 @given(st.lists(st.one_of(READS, WRITES), min_size=5, max_size=25))
 def test_what_is_hidden_changes_no_answer_and_no_request_changes_it(
     tmp_path_factory: pytest.TempPathFactory, steps: list[tuple[str, str, object]]
 ) -> None:
-    with asyncio.Runner() as runner:
-        pair = Pair(runner, tmp_path_factory.mktemp("pair"))
+    with paired(tmp_path_factory.mktemp("pair")) as pair:
         for method, url, body in steps:
             if isinstance(body, bytes):
                 pair.ask(method, url, content=body)
@@ -256,8 +269,6 @@ def test_what_is_hidden_changes_no_answer_and_no_request_changes_it(
             else:
                 pair.ask(method, url, json=body)
             assert pair.hidden() == pair.before
-        for context in pair.contexts:
-            runner.run(context.__aexit__(None, None, None))
 
 
 QUESTIONS = (
@@ -358,13 +369,13 @@ def test_a_link_to_what_is_hidden_leads_nowhere(pair: Pair) -> None:
         "//files/hush/top",
     ],
 )
-def test_no_spelling_dodges_a_rule(pair: Pair, spelling: str) -> None:
+def test_no_spelling_dodges_a_rule(untouched: Pair, spelling: str) -> None:
     for method in ("GET", "HEAD", "DELETE"):
         replies = [
             node.raw(method, spelling.encode(), token=key)
-            for node, key in zip(pair.nodes, pair.keys, strict=True)
+            for node, key in zip(untouched.nodes, untouched.keys, strict=True)
         ]
         assert replies[0].status_code == replies[1].status_code
         assert replies[0].status_code in {400, 404}
         assert replies[0].content == replies[1].content
-    assert pair.hidden() == pair.before
+    assert untouched.hidden() == untouched.before

@@ -1,17 +1,16 @@
 """Whatever bytes a parser is given: an error of ours, in time, or a value that comes back."""
 
 import zlib
+from random import Random
 from typing import Final
 
 import pytest
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
 
 from tests.tools.fuzz.mutations import WORDS, Mutator, nested
 from tests.tools.fuzz.parser_table import PARSERS
 from tests.tools.fuzz.parsers import MAX_INPUT, Parser, judge
 
-ROUNDS: Final = 120
+ROUNDS: Final = 60
 NAMES: Final = [parser.name for parser in PARSERS]
 
 
@@ -27,6 +26,9 @@ def test_a_parser_keeps_its_promises(parser: Parser) -> None:
     mutator = Mutator(parser.seeds, seed_of(parser))
     for _ in range(ROUNDS):
         judge(parser, mutator.next()[:MAX_INPUT])
+    noise = Random(seed_of(parser))
+    for size in (0, 1, 2, 3, 4, 8, 16, 32, 33, 64, 100, 200):
+        judge(parser, noise.randbytes(size))
 
 
 @pytest.mark.parametrize("parser", PARSERS, ids=NAMES)
@@ -65,10 +67,3 @@ def test_a_parser_takes_long_inputs_in_time(parser: Parser) -> None:
     for seed in parser.seeds[:3]:
         if seed:
             judge(parser, (seed * (MAX_INPUT // len(seed) + 1))[:MAX_INPUT])
-
-
-@pytest.mark.parametrize("parser", PARSERS, ids=NAMES)
-@settings(max_examples=12, suppress_health_check=[HealthCheck.too_slow])
-@given(data=st.binary(max_size=200))
-def test_a_parser_takes_any_bytes(parser: Parser, data: bytes) -> None:
-    judge(parser, data)

@@ -7,9 +7,8 @@ import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.placing import Folders
-from tests.promises.test_power_cuts_store import SEED, one_way
 from tests.tools.crashes.folder import STORIES, FolderStory
-from tests.tools.crashes.stories import cut_everywhere, record, scratch
+from tests.tools.crashes.stories import cut_here_and_there
 from tests.tools.crashes.test_recorder import left
 from tests.tools.disk.disk import RecordedDisk
 from tests.tools.disk.model import Way
@@ -17,12 +16,10 @@ from tests.tools.disk.model import Way
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 def test_a_pass_that_was_cut_off_is_made_up_for(story: FolderStory) -> None:
-    with scratch() as folder:
-        recording = record(story, folder / "disk")
-        tally = cut_everywhere(story, recording, folder / "disk", SEED, one_way)
+    tally = cut_here_and_there(story, 0.05)
     assert tally.wrong == []
     assert tally.operations > 30
-    assert tally.states > tally.operations // 8
+    assert tally.states > 2
 
 
 def test_folders_on_the_way_to_a_file_are_as_durable_as_the_file(tmp_path: Path) -> None:

@@ -7,16 +7,13 @@ import pytest
 
 from aeorsync.errors import StartupError
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from tests.promises.test_power_cuts_store import SEED, one_way
 from tests.tools.crashes.start import STORIES
-from tests.tools.crashes.stories import Story, cut_everywhere, record, scratch
+from tests.tools.crashes.stories import Story, cut_here_and_there
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 def test_what_somebody_was_told_holds_after_a_power_cut(story: Story) -> None:
-    with scratch() as folder:
-        recording = record(story, folder / "disk")
-        tally = cut_everywhere(story, recording, folder / "disk", SEED, one_way)
+    tally = cut_here_and_there(story, 0.1)
     assert tally.wrong == []
     assert tally.operations > 40
 

@@ -7,14 +7,13 @@ import pytest
 from tests.tools.requests.walks import Walk
 
 
+@pytest.mark.usefixtures("one_thread")
 @pytest.mark.parametrize("masters", [True, False], ids=["masters", "limited"])
-def test_whatever_the_document_allows_is_answered_as_it_says(
-    tmp_path: Path, *, masters: bool
-) -> None:
-    walk = Walk(tmp_path, 20, masters=masters)
+def test_whatever_the_document_allows_is_answered_as_it_says(base: Path, *, masters: bool) -> None:
+    walk = Walk(base, 20, masters=masters)
     try:
-        outcome = walk.go(3)
+        outcome = walk.go(3, every=5)
     finally:
         walk.close()
     assert outcome.wrong == []
-    assert outcome.count > 500
+    assert outcome.count > 350

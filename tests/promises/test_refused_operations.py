@@ -1,6 +1,11 @@
-"""The disk refuses an operation, whichever, for once or for a while; then all goes on."""
+"""The disk refuses an operation, whichever, for once or for a while; then all goes on.
 
-from collections.abc import Callable
+`./scripts/try-crashes` refuses every operation of every story in every way.
+"""
+
+from collections.abc import Callable, Sequence
+from itertools import cycle
+from pathlib import Path
 
 import pytest
 
@@ -9,9 +14,14 @@ from tests.tools.crashes import store
 from tests.tools.crashes.folder import FolderStory
 from tests.tools.crashes.refusals import Refusal, of_folder, of_store
 from tests.tools.crashes.store import SMALL, StoreStory
-from tests.tools.crashes.stories import scratch
 
-hows = pytest.mark.parametrize("how", Refusal, ids=lambda how: how.value)
+
+def in_turn(stories: Sequence[StoreStory | FolderStory]) -> list[object]:
+    """Each story with one of the ways to refuse."""
+    return [
+        pytest.param(story, how, id=f"{story.name}-{how.value}")
+        for story, how in zip(stories, cycle(Refusal))
+    ]
 
 
 def some(how: Refusal, step: int) -> Callable[[int], bool]:
@@ -20,23 +30,20 @@ def some(how: Refusal, step: int) -> Callable[[int], bool]:
     return lambda at: at % step == first
 
 
-@hows
-def test_a_store_tells_what_was_refused_and_goes_on(how: Refusal) -> None:
-    with scratch() as folder:
-        assert of_store(SMALL, folder, how, some(how, 24)) == []
+@pytest.mark.parametrize("how", Refusal, ids=lambda how: how.value)
+def test_a_store_tells_what_was_refused_and_goes_on(base: Path, how: Refusal) -> None:
+    assert of_store(SMALL, base, how, some(how, 40)) == []
 
 
-@hows
-@pytest.mark.parametrize("story", store.STORIES, ids=lambda story: story.name)
-def test_whatever_was_asked_for_is_done_in_the_end(story: StoreStory, how: Refusal) -> None:
-    with scratch() as folder:
-        assert of_store(story, folder, how, some(how, 200)) == []
-
-
-@hows
-@pytest.mark.parametrize("story", crash_folder.STORIES, ids=lambda story: story.name)
-def test_a_pass_that_was_refused_something_is_made_up_for(
-    story: FolderStory, how: Refusal
+@pytest.mark.parametrize(("story", "how"), in_turn(store.STORIES))
+def test_whatever_was_asked_for_is_done_in_the_end(
+    base: Path, story: StoreStory, how: Refusal
 ) -> None:
-    with scratch() as folder:
-        assert of_folder(story, folder, how, some(how, 80)) == []
+    assert of_store(story, base, how, some(how, 200)) == []
+
+
+@pytest.mark.parametrize(("story", "how"), in_turn(crash_folder.STORIES))
+def test_a_pass_that_was_refused_something_is_made_up_for(
+    base: Path, story: FolderStory, how: Refusal
+) -> None:
+    assert of_folder(story, base, how, some(how, 80)) == []

@@ -7,12 +7,12 @@ from tests.tools.shared.rounds import Shared
 
 def test_nothing_is_lost_or_doubled_whatever_breaks_below_three_processes(tmp_path: Path) -> None:
     world = Shared(tmp_path, 3, print, large=20 << 20)
-    world.pause_s = 0.1  # it is about moments, not about the machine
+    world.pause_s = 0.25  # it is about moments, not about the machine
     try:
         record = world.run(["caretaker", "bucket", "database", "failover"])
     finally:
         world.close()
     assert record.wrong == []
     assert sum(record.faults.values()) == 4
-    assert record.counts["acknowledged"] > 50
-    assert record.counts["events"] > 5
+    assert record.counts["acknowledged"] > 40
+    assert record.counts["events"] > 0

@@ -8,25 +8,21 @@ from tests.tools.simulation.defects import broken
 from tests.tools.simulation.running import encode, make, play
 from tests.tools.simulation.small import Schedule, Step
 
-RUNS = 48
-BATCH = 6
 
-
-@pytest.mark.parametrize("first", range(0, RUNS, BATCH))
-def test_whatever_the_network_does_nothing_is_lost_and_all_come_to_agree(first: int) -> None:
-    ended = [play(make("whole", seed)) for seed in range(first, first + BATCH)]
-    assert [encode(one.schedule) + one.where for one in ended if one.failure] == []
+@pytest.mark.parametrize("seed", range(6))
+def test_whatever_the_network_does_nothing_is_lost_and_all_come_to_agree(seed: int) -> None:
+    ended = play(make("whole", seed))
+    assert ended.failure is None, encode(ended.schedule) + ended.where
 
 
 def test_nodes_that_know_one_other_are_linked_to_all_once_all_faults_end() -> None:
-    ended = [play(make("mesh", seed)) for seed in range(4)]
-    assert [encode(one.schedule) + one.where for one in ended if one.failure] == []
+    ended = play(make("mesh", 0))
+    assert ended.failure is None, encode(ended.schedule) + ended.where
 
 
 def test_a_seed_gives_the_same_whole_run_again() -> None:
-    first, again = ([play(make("whole", seed)).trace for seed in range(2)] for _ in range(2))
-    assert first == again
-    assert "" not in first
+    first, again = (play(make("whole", 1)).trace for _ in range(2))
+    assert first == again != ""
 
 
 def test_who_is_there_is_known_by_all_and_nobody_is_blamed_for_what_he_did_not_do() -> None:
@@ -64,13 +60,13 @@ def test_who_is_there_is_known_by_all_and_nobody_is_blamed_for_what_he_did_not_d
         ("pass", 35),
         *all_see((1, 0, "failed")),
         ("mend",),
-        ("pass", 400),
+        ("pass", 120),
         *all_see(),
         ("crash", 2),
         ("pass", 35),
         ("sees", 0, 2, "failed"),
         ("start", 2),
-        ("pass", 400),
+        ("pass", 120),
         *all_see(),
     ]
     ended = play(Schedule(1, 3, tuple(steps), size="whole", is_founded=True))

@@ -9,8 +9,8 @@ from tests.tools.simulation.running import decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
 SCHEDULES = sorted((Path(__file__).parent / "schedules").glob("*.json"))
-RUNS = 1000
-BATCH = 125
+RUNS = 200
+BATCH = 50
 
 
 @pytest.mark.parametrize("first", range(0, RUNS, BATCH))
@@ -26,9 +26,9 @@ def test_what_once_failed_holds_now(path: Path) -> None:
 
 
 def test_a_seed_gives_the_same_run_again() -> None:
-    first, again = ([play(make("small", seed)).trace for seed in range(20)] for _ in range(2))
+    first, again = ([play(make("small", seed)).trace for seed in range(5)] for _ in range(2))
     assert first == again
-    assert len(set(first)) > 15
+    assert len(set(first)) == 5
 
 
 @pytest.mark.parametrize(

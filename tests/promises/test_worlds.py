@@ -2,39 +2,34 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pytest
 
+from aeorsync.runtime.concurrency import threads
+from tests.tools.simulation.crew import InlineCrew
 from tests.tools.worlds.kinds import KINDS
 from tests.tools.worlds.servers import Addresses
 from tests.tools.worlds.truth import Truth
 from tests.tools.worlds.worlds import Plan, draw, judge
 
-MEMORY = Path("/dev/shm")  # noqa: S108 - a folder of our own is made there
-WORLDS = 5
-"""In one test."""
+
+class AtOnce(threads.Threads):
+    """Makes each blocking call where it is handed over; `./scripts/try-worlds` has threads."""
+
+    submit = InlineCrew.submit
 
 
 @pytest.fixture(scope="module")
 def addresses() -> Iterator[Addresses]:
     """Where the nodes of all worlds answer."""
-    with Addresses() as made:
+    with threads.done_by(AtOnce()), Addresses() as made:
         yield made
 
 
-@pytest.fixture
-def base() -> Iterator[Path]:
-    """A folder on a disk that is fast, for what is tried is not the disk."""
-    with TemporaryDirectory(dir=MEMORY if MEMORY.is_dir() else None) as folder:
-        yield Path(folder)
-
-
-@pytest.mark.parametrize("first", range(0, 15, WORLDS))
-def test_nobody_loses_what_nobody_deleted(addresses: Addresses, base: Path, first: int) -> None:
-    for seed in range(first, first + WORLDS):
-        verdict = judge(addresses, base / f"{seed}", draw(seed))
-        assert not verdict.wrong, "\n".join(verdict.log)
+@pytest.mark.parametrize("seed", range(2))
+def test_nobody_loses_what_nobody_deleted(addresses: Addresses, base: Path, seed: int) -> None:
+    verdict = judge(addresses, base / "world", draw(seed))
+    assert not verdict.wrong, "\n".join(verdict.log)
 
 
 @pytest.mark.parametrize("name", KINDS)

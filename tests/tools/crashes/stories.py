@@ -120,8 +120,7 @@ def cut_everywhere(
     recording: Recording,
     folder: Path,
     seed: int,
-    ways: Callable[[Random], Sequence[Way]],
-    tell: Callable[[Tally], None] = lambda _: None,
+    ways: Callable[[int, Random], Sequence[Way]],
 ) -> Tally:
     """Cut the power after each operation of a story.
 
@@ -131,7 +130,6 @@ def cut_everywhere(
         folder: Where to build what is left, as it may tell by its path: where it was played.
         seed: Of all choices.
         ways: Which ways to try at a place.
-        tell: Is told how it goes.
     """
     cutter, tally = Cutter(recording.base, recording.operations), Tally()
     known: set[bytes] = set()
@@ -140,7 +138,7 @@ def cut_everywhere(
         cutter.go_on(at)
         ctimes.update({thing: time for place, thing, time in recording.ctimes if place == at})
         pick = Random(f"{seed}:{at}")
-        for number, way in enumerate(ways(pick)):
+        for number, way in enumerate(ways(at, pick)):
             state = cutter.state(way, Random(f"{seed}:{at}:{number}"))
             marks = _marks(recording, at, pick)
             digest = _digest(state, marks)
@@ -162,8 +160,24 @@ def cut_everywhere(
                 tally.wrong.append(_report(story, recording, at, way, error))
             shutil.rmtree(folder)
         tally.operations = at
-        tell(tally)
     return tally
+
+
+def cut_here_and_there(story: Story, share: float, seed: int = 5) -> Tally:
+    """The short form: a share of the places, in one way each.
+
+    Wherever something was just promised, and at the end, all is lost that was not synced.
+    """
+    with scratch() as folder:
+        recording = record(story, folder / "disk")
+        promised = {mark.at for mark in recording.marks if mark.is_promised}
+        promised.add(len(recording.operations))
+
+        def ways(at: int, pick: Random) -> Sequence[Way]:
+            some = [pick.choice(list(Way))] if pick.random() < share else []
+            return [*some, Way.NONE] if at in promised else some
+
+        return cut_everywhere(story, recording, folder / "disk", seed, ways)
 
 
 def _marks(recording: Recording, at: int, pick: Random) -> tuple[list[Any], list[Any], Any]:

@@ -21,7 +21,6 @@ from tests.tools.folders.trees import (
     digest,
     exchange,
     leaf_at,
-    link_name,
     move_new,
     original_of,
     walk,
@@ -458,6 +457,3 @@ def unpack(file: Path, folder: Path) -> None:
     """Do what `tar x` does."""
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "xf", file, "-C", folder], check=True)
-
-
-__all__ = ["Editor", "checkout", "link_name", "make_archive", "make_repository", "unpack"]

@@ -297,7 +297,6 @@ def squeeze_seed(plain: bytes) -> bytes:
 
 # Bodies
 
-PAGE: Final = [framing.Frame(*one) for one in framing.Decoder().feed(STREAM)]
 REMOTE: Final = peer.Remote.__new__(peer.Remote)
 REMOTE.address = "http://peer"
 FOREIGN: Final = remote_foreign.AeordbRemote.__new__(remote_foreign.AeordbRemote)

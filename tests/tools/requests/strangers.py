@@ -11,7 +11,7 @@ import json
 import random
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -36,6 +36,7 @@ Json = dict[str, Any]
 KEPT: Final = 40
 """Values remembered for each name of a field."""
 LONGEST: Final = 4096
+_NONSENSE: Final = ("", "x", "-1", "9" * 30, "\0", "../..")
 _ALIASES: Final = {
     "to": "path",
     "paths": "path",
@@ -188,20 +189,33 @@ class Maker:
     def __init__(self, document: Json, number: int) -> None:
         """Read a document; ``number`` is the seed."""
         self._document = json.dumps(document)
+        self._paths: dict[str, Json] = document["paths"]
         self._number = number
         self._chance = random.Random(number)
         self.memory = Memory(self._chance)
 
-    def requests(self, count: int) -> Iterator[Request]:
-        """So many requests of every operation, in a random order.
+    def requests(self, count: int, every: int = 1) -> Iterator[Request]:
+        """So many requests of every operation, or of every so many, in a random order.
 
         What is put in from memory is chosen when each is taken.
         """
-        cases = list(_cases(self._document, count, self._number))
+        cases = list(_cases(self._document, count, every, self._number))
         self._chance.shuffle(cases)
         self._number += 1
         for case in cases:
             yield self._request(case)
+
+    def spoiled(self, request: Request) -> Iterator[Request]:
+        """A request that is known to work, with nonsense in its query and in its body."""
+        operation = self._paths[request.route].get(request.method.lower(), {})
+        names = [
+            one["name"] for one in operation.get("parameters", ()) if one.get("in") == "query"
+        ]
+        if names:
+            query = {name: self._chance.choice(_NONSENSE) for name in names}
+            yield replace(request, url=f"{request.url.partition('?')[0]}?{_encoded(query)}")
+        if "requestBody" in operation:
+            yield replace(request, body=self._chance.choice((b"", b"{", b"[]", b"{}", b"\xff")))
 
     def _request(self, case: Any) -> Request:
         put, route = self.memory.instead, case.operation.path
@@ -221,8 +235,8 @@ class Maker:
 
 
 @lru_cache(maxsize=1)
-def _cases(document: str, count: int, number: int) -> tuple[Any, ...]:
-    """Draw so many cases of every operation.
+def _cases(document: str, count: int, every: int, number: int) -> tuple[Any, ...]:
+    """Draw so many cases of every so many operations.
 
     That takes longer than to ask them all, and whoever walks with the same seed asks the same.
     """
@@ -230,7 +244,8 @@ def _cases(document: str, count: int, number: int) -> tuple[Any, ...]:
     schema = schemathesis.openapi.from_dict(json.loads(document))
     for at, found in enumerate(schema.get_all_operations()):
         assert isinstance(found, Ok), found
-        cases += _drawn(found.ok(), count, number * 1009 + at)
+        if (at + number) % every == 0:
+            cases += _drawn(found.ok(), count, number * 1009 + at)
     return tuple(cases)
 
 
@@ -284,7 +299,16 @@ class Judge:
             secrets: Bytes that are in no answer to anybody: keys, and what they are made from.
         """
         self._paths: dict[str, Json] = document["paths"]
-        self._components = document["components"]
+        # One schema for all, since to compile the components takes longer than a request.
+        bodies = {
+            json.dumps(schema): schema
+            for operations in self._paths.values()
+            for operation in operations.values()
+            for told in operation["responses"].values()
+            if (schema := told.get("content", {}).get("application/json", {}).get("schema"))
+        }
+        whole = {"properties": bodies, "components": document["components"]}
+        self._bodies = jsonschema_rs.validator_for(whole)
         self._secrets = secrets
 
     def wrong(self, request: Request, answer: httpx.Response) -> Iterator[str]:
@@ -321,9 +345,9 @@ class Judge:
         elif kind not in content and "*/*" not in content:
             yield f"content type {kind!r} is not in the document"
         elif kind == "application/json" and "*/*" not in content:
-            schema = {**content[kind]["schema"], "components": self._components}
+            name = json.dumps(content[kind]["schema"])
             try:
-                jsonschema_rs.validate(schema, json.loads(answer.content))
+                self._bodies.validate({name: json.loads(answer.content)})
             except ValueError as error:
                 yield f"the body does not fit the document: {str(error)[:300]}"
 

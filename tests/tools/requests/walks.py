@@ -37,7 +37,6 @@ from tests.tools.requests.strangers import Judge, Maker, Request, may_succeed
 HUSH: Final = b"hush-5d1f0a77"
 """What is in the names and in the bytes of hidden files, and nowhere else."""
 SLOW_S: Final = 60.0
-NO_PATHS: Final = {"uses", "writes", "lists", "is denied"}
 
 
 @dataclass
@@ -128,12 +127,13 @@ class Walk:
         self._runner.run(self._context.__aexit__(None, None, None))
         self._runner.close()
 
-    def go(self, count: int) -> Outcome:
-        """Make about so many requests to every operation."""
+    def go(self, count: int, every: int = 1) -> Outcome:
+        """Call every operation, well and badly; of every so many, draw some requests more."""
         outcome = Outcome()
         rows = list(self._rows())
+        rows += [bad for row in rows for bad in self._maker.spoiled(row)]
         self._chance.shuffle(rows)
-        requests = [*rows, *self._maker.requests(count)]
+        requests = [*rows, *self._maker.requests(count, every)]
         for at, request in enumerate(requests):
             if at % 50 == 0:
                 self._renew()

@@ -91,6 +91,9 @@ class State:
 class Client(threading.Thread):
     """Sends requests to any process until there is an answer."""
 
+    pauses = 1
+    """How many of the stage's pauses it makes after each thing it does."""
+
     def __init__(self, stage: Stage, name: str, seed: int) -> None:
         super().__init__(name=name, daemon=True)
         self.stage = stage
@@ -105,7 +108,7 @@ class Client(threading.Thread):
             while not self.is_over.is_set():
                 self._began = self.stage.failovers
                 self.work()
-                time.sleep(self.stage.pause_s)
+                self.is_over.wait(self.stage.pause_s * self.pauses)
         except Exception as error:  # noqa: BLE001 - who died has seen nothing
             self.wrong(repr(error))
         finally:
@@ -301,6 +304,8 @@ class Writer(Client):
 
 class Carrier(Client):
     """Writes large files and reads them again, each of them once."""
+
+    pauses = 20
 
     def __init__(self, stage: Stage, seed: int, size: int) -> None:
         super().__init__(stage, "carrier", seed)

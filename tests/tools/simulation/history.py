@@ -21,7 +21,6 @@ from aeorsync.core.versions import Dot, Entry, Kind, Version, covers
 from aeorsync.storage.tree.views import is_system_key
 
 Seen = frozenset[Dot]
-NOTHING: Seen = frozenset()
 
 
 class BrokenError(AssertionError):

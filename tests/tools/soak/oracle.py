@@ -25,7 +25,6 @@ import blake3
 
 REMEMBERED: Final = 200
 """How many ended versions of a path are told from bytes that nobody wrote."""
-_LEAST: Final = 24
 _LINE: Final = 64
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 from unittest.mock import patch
 
-from typer.main import get_group
+from typer.main import get_command, get_group
 
 from aeorsync.cli.run import run as run_command
 from aeorsync.config.settings import Exit
@@ -28,8 +28,8 @@ from tests.tools.worlds.truth import Place, Truth, file_text, link_text
 
 TOP: Final = "/team"
 """The path on the server that all share."""
-_commands: Final = cache(get_group)
-"""Typer makes them anew for each call, which takes a quarter of the time of a pass."""
+_MADE_ONCE: Final = {"get_group": cache(get_group), "get_command": cache(get_command)}
+"""Typer makes commands anew for each call. Both are kept: the second adds options to the first."""
 SIDES: Final = {"local": "here", "remote": "on the server"}
 GONE: Final = (Exit.MASS_DELETION, Exit.FOLDER_GONE)
 """Exit codes that ask the user to decide: many deletions, or not the folder it was."""
@@ -251,7 +251,7 @@ class Person:
             return done.returncode, (done.stdout + done.stderr).decode(errors="replace")
         out, errors = StringIO(), StringIO()
         with (
-            patch("typer.main.get_group", _commands),
+            patch.multiple("typer.main", **_MADE_ONCE),
             _at_home(self.home),
             redirect_stdout(out),
             redirect_stderr(errors),
