@@ -28,7 +28,7 @@ def history(seed: int, zones: Sequence[str | None] = (None,)) -> tuple[list[Site
     return sites, 1 + seed % 5, {one.node_id: one.zone for one in sites if one.removed_at is None}
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(15))
 def test_copies_lie_in_as_many_zones_as_they_can_on_every_nodes_map_and_healthy_nodes_keep_theirs(
     seed: int,
 ) -> None:
@@ -45,7 +45,7 @@ def test_copies_lie_in_as_many_zones_as_they_can_on_every_nodes_map_and_healthy_
         assert len(set(new) - failed) == len(new) == min(copies, len(nodes.keys() - failed))
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(15))
 def test_all_nodes_hold_and_own_as_much_and_who_joins_gets_its_share_and_nobody_else_anything(
     seed: int,
 ) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from obstore.store import MemoryStore as Bucket
 
+from aeorsync.core.hashing import node_id
 from aeorsync.errors import CorruptError, StaleError
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import (
@@ -28,7 +29,7 @@ from tests.support.memory_store import MemoryStore
 
 A, B = chunk(b"a"), chunk(b"b")
 NONE, NAME = b"x" * 32, b"n" * 32
-NODES = {bytes((at,)) * 32: b"body %d" % at for at in range(1, 6)}
+NODES = dict(sorted((node_id(b"body %d" % at), b"body %d" % at) for at in range(5)))
 
 
 @pytest.fixture(params=["embedded", "memory", "shared"])
@@ -226,6 +227,7 @@ def test_nodes_of_no_head_can_be_put_and_asked_for(store: Movable) -> None:
     store.put_nodes(NODES)
     first, *rest = NODES
     assert store.missing_nodes([*NODES, NONE]) == {NONE}
+    assert store.node(first, rest) == NODES[first]  # the others may be read ahead
     assert {name: store.node(name) for name in NODES} == store.nodes(b"", 10) == NODES
     assert (store.node_names(b"", 10), store.node_names(first, 2)) == ([*NODES], rest[:2])
     assert store.nodes(first, 2) == {name: NODES[name] for name in rest[:2]}

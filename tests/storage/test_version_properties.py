@@ -14,7 +14,7 @@ from aeorsync.storage.snapshots import restore as restoring
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import kept_roots
-from tests.storage.shortcuts import alone, texts, tree_nodes
+from tests.storage.shortcuts import alone, snapshot, texts, tree_nodes
 from tests.support.repositories import do, entry_at, files, open_repository, put
 
 PATHS = ("/a", "/d/b", "/d/e/c", "/z")
@@ -159,3 +159,10 @@ def test_a_fork_that_is_gone_cannot_be_written(node: Repository) -> None:
     with pytest.raises(NotFoundError):
         put(fork, "/a", b"1", store=node)
     assert files(node) == {}
+
+
+def test_to_restore_what_is_as_it_was_writes_nothing(node: Repository) -> None:
+    put(node, "/d/b", b"1")
+    trees, head = snapshot(node, "s").trees, node.head
+    alone(node, restoring.restore_path, "/d", trees)
+    assert node.head == head

@@ -50,19 +50,9 @@ def test_a_record_survives_its_json(label: str | None) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "",
-        "aeor_k_",
-        TEXT[:-1],
-        TEXT + "0",
-        TEXT + "\n",
-        " " + TEXT,
-        TEXT.upper(),
-        TEXT.replace("aeor_k_", "aeor_r_"),
-        TEXT.replace("_660", "_x60"),
-        TEXT[:-1] + "g",
-        "aeor_ak_660e8400e29b41d4_" + SECRET.hex(),
-        "aeor_660e8400_" + SECRET.hex(),
-        "\ud800",
+        *("", "aeor_k_", "\ud800", TEXT[:-1], TEXT + "0", TEXT + "\n", " " + TEXT, TEXT.upper()),
+        *(TEXT.replace("_k_", "_r_"), TEXT.replace("_k_", "_ak_"), TEXT.replace("_660", "_x60")),
+        *(TEXT[:-1] + "g", "aeor_660e8400_" + SECRET.hex()),
     ],
 )
 def test_any_other_text_is_refused_like_a_wrong_key(text: str) -> None:

@@ -5,8 +5,6 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.versions import Version
@@ -92,22 +90,22 @@ def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
     assert len(sides(node)) == 1
 
 
-@settings(max_examples=40)
-@given(st.integers(2, 4), st.randoms(use_true_random=True))
-def test_whoever_keeps_one_version_each_never_loses_all(count: int, draw: Random) -> None:
+@pytest.mark.parametrize("count", [2, 3, 4])
+@pytest.mark.parametrize("seed", range(10))
+def test_whoever_keeps_one_version_each_never_loses_all(count: int, seed: int) -> None:
     """Each person saw one conflict, and keeps one version: by what a synced folder sends for that,
     or by picking it. Nodes sync between any two steps."""
-    clock = FakeClock()
+    clock, draw = FakeClock(), Random(seed)
     nodes = [memory_repository(number + 1, clock) for number in range(count)]
     for number, node in enumerate(nodes):
         put(node, "/f", b"by %d" % number)
     exchange(*nodes)
     seen, todo = sides(nodes[0]), []
     for keeps in draw.choices(seen, k=count):
-        tidying = [
-            (give_up if keeps is seen[0] else delete, one) for one in seen if one is not keeps
-        ]
-        todo.append(draw.choice([[(resolve, keeps)], tidying]))
+        how = give_up if keeps is seen[0] else delete
+        todo.append(
+            draw.choice([[(resolve, keeps)], [(how, one) for one in seen if one != keeps]])
+        )
     while any(todo):
         who, at = draw.choice([n for n, steps in enumerate(todo) if steps]), draw.choice(nodes)
         _do(at, *todo[who].pop(0), who + 1)

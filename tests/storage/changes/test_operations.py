@@ -4,6 +4,7 @@ import shutil
 from contextlib import closing
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -30,9 +31,9 @@ from aeorsync.storage.changes.operations import (
     restore,
 )
 from aeorsync.storage.changes.resolve import resolve
-from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS
+from aeorsync.storage.commit import draft
 from aeorsync.storage.repository import Repository
-from tests.storage.shortcuts import conflicts, sides, texts, winner
+from tests.storage.shortcuts import conflict, conflicts, sides, texts, winner
 from tests.support.clock import FakeClock
 from tests.support.repositories import (
     do,
@@ -70,19 +71,31 @@ def test_a_file_is_read_back_in_its_folders_whose_listings_skip_what_lies_deeper
     assert winner(node, "/b/x").kind == Kind.DIRECTORY
 
 
-def test_putting_the_same_again_changes_nothing(node: Repository) -> None:
-    first = put(node, "/a", b"x")
-    head = node.head
-    assert put(node, "/a", b"x") == first
-    assert node.head == head
-
-
-def test_an_overwrite_keeps_the_creation_time_and_the_mode(node: Repository) -> None:
+def test_an_overwrite_keeps_the_creation_time_and_the_mode_and_the_same_again_changes_nothing(
+    node: Repository,
+) -> None:
     first = put(node, "/a", b"x", executable=True, mtime=5)
-    second = put(node, "/a", b"y")
-    assert (second.created, second.executable) == (first.created, True)
+    second, head = put(node, "/a", b"y"), node.head
+    assert (second.created, second.executable, second.base) == (
+        first.created,
+        True,
+        content_hash(b"x"),
+    )
     assert second.mtime != 5
-    assert second.base == content_hash(b"x")
+    assert (put(node, "/a", b"y"), node.head) == (second, head)
+
+
+def test_a_folder_outlives_its_last_file_and_goes_with_all_in_it_only_when_asked(
+    node: Repository,
+) -> None:
+    put_many(node, ["/d/a", "/e/f/a"])
+    do(node, delete, "/d/a")
+    assert (names(node, "/"), names(node, "/d")) == (["/d", "/e"], [])
+    do(node, delete, "/d")
+    with pytest.raises(BadRequestError, match="not empty"):
+        do(node, delete, "/e")
+    do(node, delete, "/e", recursive=True)
+    assert (files(node), names(node, "/")) == ({}, [])
 
 
 def test_a_deleted_file_is_a_grave_and_can_be_restored_or_made_again(node: Repository) -> None:
@@ -96,23 +109,6 @@ def test_a_deleted_file_is_a_grave_and_can_be_restored_or_made_again(node: Repos
     do(node, delete, "/a")
     put(node, "/a", b"x")
     assert len(entry_at(node, "/a").versions) == 1
-
-
-def test_a_folder_stays_when_its_last_file_goes(node: Repository) -> None:
-    put(node, "/d/a", b"x")
-    do(node, delete, "/d/a")
-    assert (names(node, "/"), names(node, "/d")) == (["/d"], [])
-    do(node, delete, "/d")
-    assert names(node, "/") == []
-
-
-def test_a_folder_is_deleted_with_all_in_it_only_when_asked(node: Repository) -> None:
-    put(node, "/d/e/a", b"x")
-    with pytest.raises(BadRequestError, match="not empty"):
-        do(node, delete, "/d")
-    do(node, delete, "/d", recursive=True)
-    assert files(node) == {}
-    assert names(node, "/") == []
 
 
 def test_a_renamed_folder_takes_everything_along(node: Repository) -> None:
@@ -211,9 +207,9 @@ def test_conditions_are_checked_before_anything_is_written(node: Repository) -> 
     assert files(node) == {"/a": b"new", "/b": b"new"}
 
 
+@patch.object(draft, "MAX_OPEN_VERSIONS", 5)
 def test_versions_of_one_path_cannot_be_piled_up_without_end(node: Repository) -> None:
-    for number in range(MAX_OPEN_VERSIONS):
-        put(node, "/a", b"%d" % number, base=())
+    conflict(node, "/a", b"1", b"2", b"3", b"4", b"5")
     with pytest.raises(ConflictError, match="resolve them first"):
         put(node, "/a", b"one more", base=())
 

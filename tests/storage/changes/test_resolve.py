@@ -302,6 +302,7 @@ def test_of_a_file_and_a_folder_the_folder_stays_and_both_can_be_back(
     put(other, "/f/inside", b"inside")
     file = put(node, "/f", b"file")
     exchange(node, other)
+    assert conflicts(node) == ["/f"]
     with pytest.raises(ConflictError):
         keep(node, "/f", "g", file.id)
     if is_picked:

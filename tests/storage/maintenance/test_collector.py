@@ -218,6 +218,7 @@ def test_nothing_is_swept_while_a_snapshot_is_on_its_way_here(
     root = take_snapshot(node, "s")
     put(node, "/f0", b"other")
     leave(node)
+    node.store.put_nodes({b"n" * 32: GARBAGE})
     its_own = tree_nodes(node, root) - tree_nodes(node, node.head.root)
     node.store.sweep([min(its_own - {root})], (), 0)
     report = collect(node, clock)
@@ -370,7 +371,7 @@ def test_nothing_is_swept_while_somebody_reads_a_state_from_before(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/a", OLD)
-    with patch.object(collector, "_OLD_READERS_S", 0), node.view() as view:
+    with patch.object(collector, "_OLD_READERS_S", 1), node.view() as view:
         put(node, "/a", NEW)
         report = collect(node, clock)
         assert (report.chunks, report.nodes, "being read" in report.held_back) == (0, 0, True)

@@ -82,10 +82,10 @@ def in_snapshot(node: Repository) -> dict[str, bytes]:
     return files(PastRevision(node, kept.trees))
 
 
-def carry_out(node: Repository, clock: FakeClock, looks: int = 4) -> bool:
+def carry_out(node: Repository, clock: FakeClock) -> bool:
     """Have a node do its part, as its background task does."""
     purging = Purging(node, Collector(node, clock), clock, lambda: None)
-    return any(purging.carry_out() for _ in range(looks))
+    return any(purging.carry_out() for _ in range(4))
 
 
 def share(target: Repository, source: Repository) -> None:

@@ -108,11 +108,13 @@ def test_inactive_wins_whatever_the_other_node_did(a: Peer, b: Peer, user: UserR
         assert a.users.all()[0].is_active is is_active
 
 
+@pytest.mark.parametrize("is_changed", [False, True])
 def test_a_deletion_wins_over_a_change_and_over_a_key_that_were_made_meanwhile(
-    a: Peer, b: Peer, user: UserRecord
+    a: Peer, b: Peer, user: UserRecord, *, is_changed: bool
 ) -> None:
     a.remove_user(user.user_id).result(30)
-    b.edit(user, username="z")
+    if is_changed:
+        b.edit(user, username="z")
     text, record = new_root_key(1)
     b.add(replace(record, user_id=user.user_id)).result(30)
     sync(a, b)

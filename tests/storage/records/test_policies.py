@@ -1,5 +1,6 @@
 """What people say of folders is kept, follows changes, and is the same on all nodes."""
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -97,21 +98,16 @@ def test_a_policy_that_has_lost_its_bytes_is_in_nobodys_way(node: Repository) ->
 
 
 def test_a_node_whose_policy_has_lost_its_bytes_opens_all_the_same(tmp_path: Path) -> None:
-    node = open_repository(tmp_path)
-    node.policies.change(A, {"copies": 2}).result()
-    assert node.policies.at(A).copies == 2
-    lose_record(node, POLICIES)
-    node.policies.change(A, {"writers": (7,)}).result()
-    assert node.policies.at(A).copies == 2
-    lose_record(node, POLICIES)
-    node.close()
-    node = open_repository(tmp_path)
-    assert node.policies.unreadable
-    # Nobody knows what else it said, and that would be gone on all nodes.
-    with pytest.raises(ConflictError):
-        node.policies.change(A, {"writers": ()}).result()
-    node.policies.remove(A).result()
-    node.policies.change(A, {"writers": (7,)}).result()
-    assert not node.policies.unreadable
-    assert node.policies.at(A).writers == (7,)
-    node.close()
+    with closing(open_repository(tmp_path)) as node:
+        for said in ({"copies": 2}, {"writers": (7,)}):
+            node.policies.change(A, said).result()
+            assert node.policies.at(A).copies == 2
+            lose_record(node, POLICIES)
+    with closing(open_repository(tmp_path)) as node:
+        assert node.policies.unreadable
+        # Nobody knows what else it said, and that would be gone on all nodes.
+        with pytest.raises(ConflictError):
+            node.policies.change(A, {"writers": ()}).result()
+        node.policies.remove(A).result()
+        node.policies.change(A, {"writers": (7,)}).result()
+        assert (bool(node.policies.unreadable), node.policies.at(A).writers) == (False, (7,))

@@ -3,9 +3,11 @@
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from aeorsync.core.chunks import manifest
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
@@ -57,6 +59,7 @@ def world(tmp_path: Path, place: Place) -> World:
     return World(place, tmp_path)
 
 
+@patch.object(manifest, "INLINE", 2)  # the list of its chunks is a chunk, too
 def save(repository: Repository, body: bytes = FILM) -> None:
     """Do as an upload of ``/film`` does, up to its 201."""
     upload = repository.upload()

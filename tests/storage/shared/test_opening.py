@@ -43,38 +43,27 @@ def test_the_name_of_a_bucket_may_be_a_part_of_that_of_its_host(
             assert server.keys() == names
 
 
-def test_a_server_on_another_machine_has_to_prove_its_name(
+def test_a_server_on_another_machine_has_to_prove_its_name_and_this_machine_need_not(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    assert PROVEN in _encrypted("host=db.example")
-    assert PROVEN in _encrypted("postgresql://db.example/aeorsync")
-    assert PROVEN in _encrypted("service=files")
+    for conninfo in ("host=db.example", "postgresql://db.example/aeorsync", "service=files"):
+        assert PROVEN in _encrypted(conninfo)
+    for conninfo in ("dbname=aeorsync", "host=localhost", "host=/run/postgresql"):
+        assert _encrypted(conninfo) == conninfo
     monkeypatch.setenv("PGHOST", "db.example")
     assert PROVEN in _encrypted("dbname=aeorsync")
 
 
-def test_this_machine_need_not() -> None:
-    for conninfo in ("dbname=aeorsync", "host=localhost", "host=/run/postgresql"):
-        assert _encrypted(conninfo) == conninfo
-
-
-def test_what_somebody_says_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(opening, "_ROOTS", tmp_path / "root.crt")
-    assert "sslmode=require" in _encrypted("host=db.example sslmode=require")
-    assert "sslrootcert" not in _encrypted("host=db.example sslmode=require")
-    assert "sslrootcert=/ca" in _encrypted("host=db.example sslrootcert=/ca")
-
-
-def test_a_public_certificate_needs_no_file_of_authorities(
+def test_the_authorities_of_the_system_count_unless_somebody_says_otherwise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    roots = tmp_path / "root.crt"
-    monkeypatch.setattr(opening, "_ROOTS", roots)
+    monkeypatch.setattr(opening, "_ROOTS", roots := tmp_path / "root.crt")
     assert "sslrootcert=system" in _encrypted("host=db.example")
-    monkeypatch.setattr(opening, "version", lambda: 15_00_04)
-    assert "sslrootcert" not in _encrypted("host=db.example")
-    monkeypatch.undo()
-    monkeypatch.setattr(opening, "_ROOTS", roots)
+    assert "sslrootcert=/ca" in _encrypted("host=db.example sslrootcert=/ca")
+    assert "sslmode=require" in _encrypted("host=db.example sslmode=require")
+    assert "sslrootcert" not in _encrypted("host=db.example sslmode=require")
+    with patch.object(opening, "version", return_value=15_00_04):
+        assert "sslrootcert" not in _encrypted("host=db.example")
     roots.touch()
     assert "sslrootcert" not in _encrypted("host=db.example")
 

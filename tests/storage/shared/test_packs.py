@@ -5,7 +5,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from obstore.exceptions import GenericError
@@ -83,31 +83,28 @@ def _answer(status: str, code: str) -> str:
     )
 
 
-def test_a_bucket_that_refuses_is_told_from_one_that_does_not_answer(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize(
+    ("kind", "status", "code", "said"),
+    [
+        (GenericError, "403 Forbidden", "SignatureDoesNotMatch", r"refuses.*\(403 Forbidden, Sig"),
+        (FileNotFoundError, "404 Not Found", "NoSuchBucket", "NoSuchBucket"),
+        (GenericError, "503 Slow Down", "SlowDown", "does not answer"),
+    ],
+)
+def test_a_bucket_that_refuses_is_told_from_one_that_does_not_answer_or_lacks_a_pack(
+    kind: type[Exception], status: str, code: str, said: str
 ) -> None:
-    packs = packs_in(MemoryStore())
-
-    def fail(*_: object, **__: object) -> None:
-        raise error
-
-    for name in ("get_range", "put", "list"):
-        monkeypatch.setattr(bucket_module.obstore, name, fail)
-    calls = (lambda: packs.has(1), lambda: packs.put(chunks(1, 1)), lambda: list(packs.sizes()))
-    for call in calls:
-        error: Exception = GenericError(_answer("403 Forbidden", "SignatureDoesNotMatch"))
-        with pytest.raises(
-            UnavailableError, match=r"refuses.*\(403 Forbidden, SignatureDoesNotMatch\)"
+    packs, fail = packs_in(MemoryStore()), Mock(side_effect=kind(_answer(status, code)))
+    with patch.multiple(bucket_module.obstore, get_range=fail, put=fail, list=fail):
+        for call in (
+            lambda: packs.has(1),
+            lambda: packs.put(chunks(1, 1)),
+            lambda: [*packs.sizes()],
         ):
-            call()
-        error = FileNotFoundError(_answer("404 Not Found", "NoSuchBucket"))
-        with pytest.raises(UnavailableError, match="NoSuchBucket"):
-            call()
-        error = GenericError(_answer("503 Slow Down", "SlowDown"))
-        with pytest.raises(UnavailableError, match="does not answer"):
-            call()
-    error = FileNotFoundError(_answer("404 Not Found", "NoSuchKey"))
-    assert not packs.has(1)
+            with pytest.raises(UnavailableError, match=said):
+                call()
+        fail.side_effect = FileNotFoundError(_answer("404 Not Found", "NoSuchKey"))
+        assert not packs.has(1)
 
 
 class Busy(threads.Threads):

@@ -97,20 +97,18 @@ def test_a_write_that_found_no_room_gives_back_what_it_took(tmp_path: Path) -> N
 
 
 def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
-    repository = open_repository(small / "data")
-    repository.store.room.keep()
-    put(repository, "/a", b"a")
-    fill(small / "others")
-    repository.close()
+    with closing(open_repository(small / "data")) as node:
+        node.store.room.keep()
+        put(node, "/a", b"a")
+        fill(small / "others")
     fill(small / "others")
     assert Disk.of(small).free == 0
-    repository = open_repository(small / "data")
-    assert files(repository) == {"/a": b"a"}
-    remove(repository, "/a")
-    empty(small / "others")
-    repository.store.room.keep()
-    put(repository, "/b", noise(MIB))
-    repository.close()
+    with closing(open_repository(small / "data")) as node:
+        assert files(node) == {"/a": b"a"}
+        remove(node, "/a")
+        empty(small / "others")
+        node.store.room.keep()
+        put(node, "/b", noise(MIB))
     assert (small / "data" / "reserve").stat().st_size == Disk.of(small).total // 32
 
 
@@ -118,23 +116,19 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
 def test_what_was_never_committed_goes_when_nothing_else_makes_room(
     small: Path, *, was_killed: bool
 ) -> None:
-    repository = open_repository(small / "data")
-    put(repository, "/a", noise(MIB))
-    other = sqlite3.connect(small / "data" / "meta.sqlite3")
-    if was_killed:
-        other.execute("SELECT count(*) FROM notes").fetchall()  # so its log stays
-    repository.close()
+    with closing(open_repository(small / "data")) as node:
+        put(node, "/a", noise(MIB))
+        other = sqlite3.connect(small / "data" / "meta.sqlite3")
+        if was_killed:
+            other.execute("SELECT count(*) FROM notes").fetchall()  # so its log stays
     assert (small / "data" / "meta.sqlite3-wal").exists() == was_killed
     [pack] = pack_files(small / "data")
     end = pack.stat().st_size
     fill(pack)  # as an older version did, when a file did not fit
-    repository = open_repository(small / "data")
-    assert pack.stat().st_size == end
-    assert files(repository) == {"/a": noise(MIB)}
-    put(repository, "/b", b"b")
-    assert verify(repository).count == 0
-    repository.close()
-    other.close()
+    with closing(other), closing(open_repository(small / "data")) as node:
+        assert (pack.stat().st_size, files(node)) == (end, {"/a": noise(MIB)})
+        put(node, "/b", b"b")
+        assert verify(node).count == 0
 
 
 def test_what_a_quota_keeps_from_us_does_not_count_as_free(

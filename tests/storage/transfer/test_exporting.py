@@ -5,6 +5,7 @@ import re
 from collections.abc import Collection
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -23,6 +24,7 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.transfer import exporting, importing
 from aeorsync.storage.transfer.archive import MAGIC, ArchiveReader, ArchiveWriter, Header
 from aeorsync.storage.transfer.exporting import export, stream
 from aeorsync.storage.transfer.importing import import_archive
@@ -81,12 +83,15 @@ def test_a_whole_store_comes_back_whole_and_once_and_the_two_go_on_as_one_cluste
     assert (get(source, "/d1/f1"), source.head.root) == (b"edited there", other.head.root)
 
 
-def test_what_was_changed_on_both_sides_becomes_a_conflict(
+@patch.multiple(exporting, _PAGE_ITEMS=5, _BATCH_BYTES=400_000)
+@patch.object(importing, "_BATCH_BYTES", 400_000)
+def test_what_was_changed_on_both_sides_becomes_a_conflict_and_all_else_comes_page_by_page(
     source: Repository, other: Repository, tmp_path: Path
 ) -> None:
     put_many(other, ["/d1/f1", "/mine"], b"mine")
     assert import_archive(other, write(source, tmp_path)).conflicts == 2
-    assert (conflicts(other), get(other, "/mine")) == (["/both", "/d1/f1"], b"mine")
+    assert conflicts(other) == ["/both", "/d1/f1"]
+    assert files(other) == files(source) | {"/d1/f1": b"mine", "/mine": b"mine"}
     assert set(texts(other, "/d1/f1")) == {b"mine", b"1 " * 100}
 
 
