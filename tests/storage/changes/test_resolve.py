@@ -299,8 +299,8 @@ def test_a_copy_that_somebody_changed_stays(nodes: list[Repository]) -> None:
 def test_of_a_file_and_a_folder_the_folder_stays_and_both_can_be_back(
     node: Repository, other: Repository, *, is_picked: bool
 ) -> None:
-    put(other, "/f/inside", b"inside")
     file = put(node, "/f", b"file")
+    put(other, "/f/inside", b"inside")
     exchange(node, other)
     assert conflicts(node) == ["/f"]
     with pytest.raises(ConflictError):
