@@ -15,18 +15,15 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency import threads
 
 
-def test_a_call_runs_in_a_thread_with_the_callers_context() -> None:
+async def test_a_call_runs_in_a_thread_with_the_callers_context() -> None:
     variable = contextvars.ContextVar("variable", default="")
 
     def work(first: int, *, second: int) -> tuple[int, str, bool]:
         return first + second, variable.get(), threading.current_thread() is main
 
-    async def caller() -> None:
-        variable.set("mine")
-        assert await bridge.run(work, 1, second=2) == (3, "mine", False)
-
     main = threading.current_thread()
-    asyncio.run(caller())
+    variable.set("mine")
+    assert await bridge.run(work, 1, second=2) == (3, "mine", False)
 
 
 @pytest.mark.parametrize("error", [ValueError("why"), KeyError("what"), OSError(5, "io")])
@@ -39,12 +36,9 @@ def test_what_the_call_raises_reaches_the_caller(error: Exception) -> None:
     assert caught.value is error
 
 
-def test_a_stop_iteration_does_not_leave_the_caller_waiting() -> None:
-    async def caller() -> None:
-        with pytest.raises(RuntimeError):
-            await asyncio.wait_for(bridge.run(next, iter(())), 5)
-
-    asyncio.run(caller())
+async def test_a_stop_iteration_does_not_leave_the_caller_waiting() -> None:
+    with pytest.raises(RuntimeError):
+        await asyncio.wait_for(bridge.run(next, iter(())), 5)
 
 
 async def _cancel_by_asyncio(work: Callable[[], None], started: threading.Event) -> None:
@@ -66,26 +60,20 @@ async def _cancel_by_anyio(work: Callable[[], None], started: threading.Event) -
 
 @pytest.mark.parametrize("cancel", [_cancel_by_asyncio, _cancel_by_anyio])
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_cancelled_caller_goes_on_only_when_the_thread_is_done(
-    cancel: Callable[[Callable[[], None], threading.Event], "asyncio.Future[None]"],
-    *,
-    fails: bool,
+async def test_a_cancelled_caller_goes_on_only_when_the_thread_is_done(
+    cancel: Callable[[Callable[[], None], threading.Event], "asyncio.Future[None]"], *, fails: bool
 ) -> None:
     started, done = threading.Event(), threading.Event()
 
     def work() -> None:
         started.set()
-        time.sleep(0.3)  # is cancelled meanwhile
+        time.sleep(0.1)  # is cancelled meanwhile
         done.set()
         if fails:
-            message = "too late to matter"
-            raise ValueError(message)
+            raise ValueError("too late to matter")
 
-    async def caller() -> None:
-        await cancel(work, started)
-        assert done.is_set()
-
-    asyncio.run(caller())
+    await cancel(work, started)
+    assert done.is_set()
 
 
 def test_waiting_for_the_thread_costs_no_time_of_the_processor() -> None:
@@ -104,66 +92,42 @@ def test_waiting_for_the_thread_costs_no_time_of_the_processor() -> None:
     assert time.process_time() - began < 0.15
 
 
-def test_a_call_cancelled_before_its_turn_is_never_made() -> None:
-    release = threading.Event()
-    made: list[int] = []
-
-    async def caller() -> None:
-        busy = [
-            asyncio.create_task(bridge.run(release.wait, 5)) for _ in range(threads.MAX_WORKING)
-        ]
-        await asyncio.sleep(0)
-        waiting = asyncio.create_task(bridge.run(made.append, 1))
-        await asyncio.sleep(0)
-        waiting.cancel()
-        with pytest.raises(asyncio.CancelledError):
-            await waiting
-        release.set()
-        await asyncio.gather(*busy)
-        await bridge.run(made.append, 2)
-
-    asyncio.run(caller())
+async def test_a_call_cancelled_before_its_turn_is_never_made() -> None:
+    release, made = threading.Event(), list[int]()
+    busy = [asyncio.create_task(bridge.run(release.wait, 5)) for _ in range(threads.MAX_WORKING)]
+    await asyncio.sleep(0)
+    waiting = asyncio.create_task(bridge.run(made.append, 1))
+    await asyncio.sleep(0)
+    waiting.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await waiting
+    release.set()
+    await asyncio.gather(*busy)
+    await bridge.run(made.append, 2)
     assert made == [2]
 
 
-def test_a_future_of_another_thread_is_awaited() -> None:
+async def test_a_future_is_awaited_and_not_cancelled_with_one_who_waits() -> None:
     future: Future[str] = Future()
 
-    async def caller() -> None:
-        asyncio.get_running_loop().call_later(0.01, future.set_result, "done")
-        assert await bridge.await_result(future) == "done"
-        assert await bridge.await_result(future) == "done"
+    task = asyncio.create_task(bridge.await_result(future))
+    other = asyncio.create_task(bridge.await_result(future))
+    await asyncio.sleep(0)
+    task.cancel()
+    await asyncio.sleep(0.01)
+    assert not task.done()
+    future.set_result("done")
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert await other == await bridge.await_result(future) == "done"
 
-    asyncio.run(caller())
 
-
-def test_cancelling_one_who_waits_does_not_cancel_the_future() -> None:
+async def test_a_future_that_was_given_up_is_an_error_and_no_cancellation() -> None:
     future: Future[str] = Future()
 
-    async def caller() -> None:
-        task = asyncio.create_task(bridge.await_result(future))
-        other = asyncio.create_task(bridge.await_result(future))
-        await asyncio.sleep(0)
-        task.cancel()
-        await asyncio.sleep(0.01)
-        assert not task.done()
-        future.set_result("done")
-        with pytest.raises(asyncio.CancelledError):
-            await task
-        assert await other == "done"
-
-    asyncio.run(caller())
-
-
-def test_a_future_that_was_given_up_is_an_error_and_no_cancellation() -> None:
-    future: Future[str] = Future()
-
-    async def caller() -> None:
-        asyncio.get_running_loop().call_later(0.01, future.cancel)
-        with pytest.raises(UnavailableError):
-            await bridge.await_result(future)
-
-    asyncio.run(caller())
+    asyncio.get_running_loop().call_later(0.01, future.cancel)
+    with pytest.raises(UnavailableError):
+        await bridge.await_result(future)
 
 
 def test_a_long_call_ends_as_soon_as_nobody_waits_for_it() -> None:

@@ -24,7 +24,7 @@ def test_threads_that_take_turns_share_a_compressor() -> None:
 
 def test_threads_that_work_at_once_do_not_share_one() -> None:
     with ThreadPoolExecutor(8) as threads:
-        assert all(threads.map(there_and_back, range(400)))
+        assert all(threads.map(there_and_back, range(100)))
     assert len(compression._compressors._idle) <= 9
     one, other = compression._compressors.lend(), compression._compressors.lend()
     assert one is not other

@@ -78,42 +78,30 @@ def test_no_surrounding_text_uncovers_a_key(before: str, after: str) -> None:
     assert "0f" * 32 not in redact(f"{before}{KEY}{after}")
 
 
-def test_a_long_text_is_cut() -> None:
-    assert len(redact("x" * 10 * TEXT_MAX)) < TEXT_MAX + 10
-
-
 @pytest.mark.parametrize(
     "name",
     ["token", "api_key", "join_token", "signing_key", "authorization", "Authorization", "API-Key"],
 )
+def test_a_field_with_a_secret_name_is_masked_whatever_it_holds(name: str) -> None:
+    for value in ("hunter2", b"hunter2", 7, ["hunter2"], {"x": "hunter2"}):
+        assert redact_value(name, value) == MASK
+        assert redact_value("headers", {name: value}) == {name: MASK}
+        assert redact_value("list", [{name: value}]) == [{name: MASK}]
+
+
 @pytest.mark.parametrize(
-    "value", ["hunter2", b"hunter2", 7, ["hunter2"], {"x": "hunter2"}], ids=repr
+    ("name", "value"), [("token", None), ("token", False), ("n", 7), ("rate", 0.5), ("ok", True)]
 )
-def test_a_field_with_a_secret_name_is_masked_whatever_it_holds(name: str, value: object) -> None:
-    assert redact_value(name, value) == MASK
-    assert redact_value("headers", {name: value}) == {name: MASK}
-    assert redact_value("list", [{name: value}]) == [{name: MASK}]
+def test_absent_secrets_and_plain_values_stay_as_they_are(name: str, value: object) -> None:
+    assert redact_value(name, value) is value
 
 
-def test_an_absent_secret_is_shown_as_absent() -> None:
-    assert redact_value("token", None) is None
-    assert redact_value("token", value=False) is False
-
-
-def test_plain_values_keep_their_type() -> None:
-    assert redact_value("n", 7) == 7
-    assert redact_value("rate", 0.5) == 0.5
-    assert redact_value("ok", value=True) is True
-
-
-def test_objects_are_shown_without_their_secrets() -> None:
-    assert KEY not in str(redact_value("error", ValueError(f"bad key {KEY}")))
-
-
-def test_a_value_that_holds_itself_ends() -> None:
+def test_what_is_long_or_holds_itself_is_cut_and_objects_are_shown_without_secrets() -> None:
     loop: list[object] = []
     loop.append(loop)
     assert str(redact_value("loop", loop)).count("[") <= DEPTH_MAX + 3
+    assert len(redact("x" * 10 * TEXT_MAX)) < TEXT_MAX + 10
+    assert KEY not in str(redact_value("error", ValueError(f"bad key {KEY}")))
 
 
 @pytest.mark.parametrize("log_format", ["pretty", "json"])
@@ -164,13 +152,6 @@ def test_the_standard_librarys_loggers_come_out_the_same_way() -> None:
     assert brought.getvalue() == ""
 
 
-def test_requests_of_our_own_client_are_not_logged_one_by_one() -> None:
-    stream = io.StringIO()
-    log.set_up("json", stream)
-    logging.getLogger("httpx").info("HTTP Request: GET http://a")
-    assert stream.getvalue() == ""
-
-
 def fail() -> None:
     raise ValueError(f"evil {KEY}\x1b[2J\n2026-01-01T00:00:00Z [info] forged")
 
@@ -182,10 +163,7 @@ def test_a_traceback_is_kept_but_cannot_forge_a_line(through: str) -> None:
     try:
         fail()
     except ValueError:
-        if through == "structlog":
-            log.get_logger("x").exception("failed")
-        else:
-            logging.getLogger("x").exception("failed")
+        (log.get_logger if through == "structlog" else logging.getLogger)("x").exception("failed")
     first, *rest = stream.getvalue().splitlines()
     assert "failed" in first
     assert any("Traceback" in line for line in rest)
@@ -193,27 +171,14 @@ def test_a_traceback_is_kept_but_cannot_forge_a_line(through: str) -> None:
     assert KEY not in stream.getvalue()
 
 
-def test_setting_up_twice_logs_once() -> None:
+def test_only_the_last_set_up_logs_and_its_level_holds_back_what_is_below() -> None:
     first, second = io.StringIO(), io.StringIO()
+    assert not log.is_set_up()
     log.set_up("json", first)
-    log.set_up("json", second)
-    log.get_logger("x").info("hello")
-    assert first.getvalue() == ""
-    assert len(second.getvalue().splitlines()) == 1
-
-
-def test_the_level_holds_back_what_is_below() -> None:
-    stream = io.StringIO()
-    log.set_up("json", stream)
+    assert log.is_set_up()
     log.get_logger("x").debug("hidden")
     logging.getLogger("x").debug("hidden")
-    assert stream.getvalue() == ""
-    log.set_up("json", stream, level=logging.DEBUG)
+    logging.getLogger("httpx").info("requests of our own client are not logged one by one")
+    log.set_up("json", second, level=logging.DEBUG)
     log.get_logger("x").debug("shown")
-    assert "shown" in stream.getvalue()
-
-
-def test_whether_it_was_set_up_is_known() -> None:
-    assert not log.is_set_up()
-    log.set_up("json", io.StringIO())
-    assert log.is_set_up()
+    assert (first.getvalue(), json.loads(second.getvalue())["event"]) == ("", "shown")

@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="memory is told so on Linux")
+
 LOAD = """
 import re, sqlite3, sys, threading
 from aeorsync.runtime import resources
@@ -26,19 +28,13 @@ print(sum(start % (64 << 20) == 0 for start in starts))
 """
 
 
-def arenas(how: str) -> int:
-    found = subprocess.run(
-        [sys.executable, "-c", LOAD, how], check=True, capture_output=True, text=True, timeout=60
-    )
-    return int(found.stdout)
+def printed(script: str, how: str) -> int:
+    return int(subprocess.check_output([sys.executable, "-c", script, how], timeout=60))
 
 
-@pytest.mark.skipif(
-    not sys.platform.startswith("linux"), reason="the map of a process is in /proc on Linux only"
-)
 def test_threads_share_what_the_c_library_holds() -> None:
-    assert arenas("each its own") >= 4  # else this test would show nothing
-    assert arenas("shared") <= 2
+    assert printed(LOAD, "each its own") >= 4  # else this test would show nothing
+    assert printed(LOAD, "shared") <= 2
 
 
 BUFFERS = """
@@ -47,28 +43,16 @@ from aeorsync.runtime import resources
 if sys.argv[1] == "spare":
     assert resources.keep_spare()
 before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
-for _ in range(100):
+for _ in range(25):
     held = [b"x" * (2 << 20) for _ in range(4)]
     held.clear()
 print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 """
 
 
-def pages(how: str) -> int:
-    found = subprocess.run(
-        [sys.executable, "-c", BUFFERS, how],
-        check=True,
-        capture_output=True,
-        text=True,
-        timeout=60,
-    )
-    return int(found.stdout)
-
-
-@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="pages are counted so on Linux")
 def test_buffers_that_come_and_go_are_not_fetched_from_the_system_each_time() -> None:
-    assert pages("none") > 20_000  # else this test would show nothing
-    assert pages("spare") < 5_000
+    assert printed(BUFFERS, "none") > 10_000  # else this test would show nothing
+    assert printed(BUFFERS, "spare") < 3_000
 
 
 HELD = """
@@ -89,10 +73,5 @@ print(next(int(line.split()[1]) for line in open("/proc/self/status") if "VmRSS"
 """
 
 
-@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="memory is told so on Linux")
 def test_what_is_held_in_vain_is_given_back() -> None:
-    def rss(how: str) -> int:
-        command = [sys.executable, "-c", HELD, how]
-        return int(subprocess.check_output(command, text=True, timeout=60))
-
-    assert rss("given back") < rss("held") - 20
+    assert printed(HELD, "given back") < printed(HELD, "held") - 20

@@ -14,8 +14,9 @@ from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_question
 from aeorsync.storage.repository import Repository
+from tests.runtime.conftest import pytest_pyfunc_call  # noqa: F401  # tests may be coroutines
 from tests.support.clock import FakeClock
-from tests.support.repositories import memory_repository
+from tests.support.repositories import memory_repository, put
 
 
 class OwnWorker:
@@ -67,6 +68,12 @@ class Kept:
         while self.follower.step():
             pass
         self.follower.count()
+
+    def take_in(self, files: dict[str, bytes]) -> None:
+        """Write files, and bring the index up to date."""
+        for path, data in files.items():
+            put(self.repository, path, data)
+        self.follow()
 
     def begin_again(self) -> None:
         """Go on as after a restart."""

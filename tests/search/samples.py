@@ -40,7 +40,7 @@ def docx(*paragraphs: str, note: str = "") -> bytes:
             "<w:instrText>PAGE hidden</w:instrText></w:r></w:p></w:body></w:document>",
             "word/footnotes.xml": f'<w:footnotes xmlns:w="{_WORD}"><w:footnote><w:p><w:r>'
             f"<w:t>{note}</w:t></w:r></w:p></w:footnote></w:footnotes>",
-        },
+        }
     )
 
 

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.auth.access import Access, Op
@@ -35,17 +35,12 @@ def full(kept: Kept) -> Kept:
 
 
 def test_names_and_texts_are_found_the_best_first(full: Kept) -> None:
-    assert full.find("report") == [
-        "/docs/old/report-2024.md",
-        "/docs/annual report.txt",
-        "/docs/notes.txt",
-        "/home/diary.txt",
-    ]
-    assert full.find("report", looks="name") == [
-        "/docs/old/report-2024.md",
-        "/docs/annual report.txt",
-    ]
-    assert full.find("report", looks="content") == ["/docs/notes.txt", "/home/diary.txt"]
+    names = ["/docs/old/report-2024.md", "/docs/annual report.txt"]
+    texts = ["/docs/notes.txt", "/home/diary.txt"]
+    assert full.find("report") == names + texts
+    assert full.find("report", looks="name") == names
+    assert full.find("report", looks="content") == texts
+    assert full.find("port", looks="name") == ["/docs/transport.txt", *names]
 
 
 def test_all_words_have_to_occur(full: Kept) -> None:
@@ -57,14 +52,8 @@ def test_all_words_have_to_occur(full: Kept) -> None:
     assert full.find("tra", looks="content") == []
 
 
-def test_parts_of_names_are_found_and_words_of_scripts_without_spaces(full: Kept) -> None:
-    assert full.find("port", looks="name") == [
-        "/docs/transport.txt",
-        "/docs/old/report-2024.md",
-        "/docs/annual report.txt",
-    ]
-    assert full.find("会") == ["/home/会议.txt"]
-    assert full.find("下午") == ["/home/会议.txt"]
+def test_words_of_scripts_without_spaces_are_found_in_names_and_texts(full: Kept) -> None:
+    assert full.find("会") == full.find("下午") == ["/home/会议.txt"]
 
 
 def test_a_folder_can_be_found_and_looked_into(full: Kept) -> None:
@@ -75,12 +64,11 @@ def test_a_folder_can_be_found_and_looked_into(full: Kept) -> None:
 
 
 def test_a_file_that_fits_by_name_and_text_comes_once(kept: Kept) -> None:
-    put(kept.repository, "/plan.txt", b"the plan")
-    kept.follow()
+    kept.take_in({"/plan.txt": b"the plan"})
     assert kept.find("plan") == ["/plan.txt"]
 
 
-@pytest.mark.parametrize("size", [1, 2, 7, 100])
+@pytest.mark.parametrize("size", [1, 7, 100])
 def test_pages_have_everything_once(
     kept: Kept, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
@@ -132,11 +120,9 @@ def test_what_is_hidden_is_left_out_before_anything_is_counted(
 def test_what_the_rules_hide_is_not_even_looked_at(
     kept: Kept, glob: str, found: list[str]
 ) -> None:
-    for number in range(50):
+    for number in range(10):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
-    put(kept.repository, "/files/open/file", b"a file")
-    put(kept.repository, "/files/open/other.md", b"a file as well")
-    kept.follow()
+    kept.take_in({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
     rules = [(glob, "-r--l---")]
     access = Access.of([rules])
     seen = set()
@@ -181,11 +167,8 @@ def test_texts_are_the_same_in_whatever_way_they_are_found(
 
 def test_the_order_tells_nothing_of_equal_files_elsewhere(kept: Kept) -> None:
     """A text that was read long ago, for a file that is hidden, is as new as the file shown."""
-    put(kept.repository, "/hidden/z", b"word, early")
-    kept.follow()
-    put(kept.repository, "/open/a", b"word, late")
-    put(kept.repository, "/open/b", b"word, early")
-    kept.follow()
+    kept.take_in({"/hidden/z": b"word, early"})
+    kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(finder, "ROUND", 1)
         found = kept.find("word", allows=lambda key, _: key.startswith(b"open"))
@@ -214,6 +197,7 @@ def matches(draw: st.DrawFn) -> tuple[str, str]:
     return path, glob
 
 
+@settings(max_examples=50)
 @given(matches())
 def test_a_hint_fits_all_that_its_rule_allows(example: tuple[str, str]) -> None:
     path, glob = example

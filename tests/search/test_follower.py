@@ -8,6 +8,7 @@ from aeorsync.search.database import Counts
 from aeorsync.search.follower import LATER_MS
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.changes.operations import delete, rename
+from tests.search import samples
 from tests.search.conftest import Kept
 from tests.support.repositories import exchange, memory_repository, put
 
@@ -23,9 +24,7 @@ def test_a_tree_is_taken_in_step_by_step_and_then_followed(
     for number in range(10):
         put(kept.repository, f"/a/{number}.txt", f"text {number}".encode())
     assert kept.follower.step()
-    put(kept.repository, "/a/0.txt", b"changed meanwhile")
-    put(kept.repository, "/a/00.txt", b"came meanwhile")
-    kept.follow()
+    kept.take_in({"/a/0.txt": b"changed meanwhile", "/a/00.txt": b"came meanwhile"})
     assert kept.find("text", looks="content") == [f"/a/{number}.txt" for number in range(1, 10)]
     assert kept.find("meanwhile") == ["/a/0.txt", "/a/00.txt"]
     put(kept.repository, "/a/late.txt", b"late")
@@ -37,8 +36,7 @@ def test_a_tree_is_taken_in_step_by_step_and_then_followed(
 def test_a_change_that_the_feed_has_before_the_head_is_taken_in_with_the_head(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    put(kept.repository, "/a.txt", b"early")
-    kept.follow()
+    kept.take_in({"/a.txt": b"early"})
     put(kept.repository, "/b.txt", b"a word")
     before = kept.repository.head
     put(kept.repository, "/c.txt", b"a word")
@@ -63,8 +61,7 @@ def test_a_walk_goes_on_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPa
 
 
 def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) -> None:
-    put(kept.repository, "/a/b.txt", b"some words")
-    kept.follow()
+    kept.take_in({"/a/b.txt": b"some words"})
     kept.worker.calls.clear()
     change(kept, lambda draft: rename(draft, parse("/a"), parse("/c")))
     kept.follow()
@@ -78,9 +75,7 @@ def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) ->
 
 
 def test_equal_files_are_read_once(kept: Kept) -> None:
-    for number in range(5):
-        put(kept.repository, f"/{number}.txt", b"equal")
-    kept.follow()
+    kept.take_in({f"/{number}.txt": b"equal" for number in range(5)})
     assert kept.worker.calls.count("read") == 1
     assert len(kept.find("equal")) == 5
     assert kept.follower.counts == Counts(entries=5, texts=1)
@@ -98,9 +93,7 @@ def test_of_a_conflict_the_winner_counts(kept: Kept) -> None:
 
 
 def test_a_feed_that_was_cut_leads_to_a_comparison(kept: Kept) -> None:
-    for number in range(20):
-        put(kept.repository, f"/{number}.txt", f"text {number}".encode())
-    kept.follow()
+    kept.take_in({f"/{number}.txt": f"text {number}".encode() for number in range(20)})
     change(kept, lambda draft: delete(draft, parse("/3.txt")))
     put(kept.repository, "/4.txt", b"other words")
     kept.repository.store.trim_feed(kept.repository.head.seq)
@@ -112,8 +105,7 @@ def test_a_feed_that_was_cut_leads_to_a_comparison(kept: Kept) -> None:
 
 
 def test_an_index_that_somebody_removed_is_begun_anew(kept: Kept) -> None:
-    put(kept.repository, "/a.txt", b"text")
-    kept.follow()
+    kept.take_in({"/a.txt": b"text"})
     kept.worker.index.close()
     for file in kept.path.parent.glob(f"{kept.path.name}*"):
         file.unlink()
@@ -126,8 +118,7 @@ def test_an_index_that_somebody_removed_is_begun_anew(kept: Kept) -> None:
 def test_an_index_that_had_to_be_replaced_while_nobody_used_it_gets_all_files_again(
     kept: Kept, harm: str
 ) -> None:
-    put(kept.repository, "/a.txt", b"text")
-    kept.follow()
+    kept.take_in({"/a.txt": b"text"})
     if harm == "damaged":
         kept.worker.index.close()
         kept.path.write_bytes(b"no database" * 1000)
@@ -135,8 +126,7 @@ def test_an_index_that_had_to_be_replaced_while_nobody_used_it_gets_all_files_ag
         kept.worker.index._db.execute("PRAGMA user_version=1")
         kept.worker.index.close()
     del kept.worker.index  # the process ended, and begins again
-    put(kept.repository, "/b.txt", b"text")
-    kept.follow()
+    kept.take_in({"/b.txt": b"text"})
     assert kept.find("text") == ["/a.txt", "/b.txt"]
 
 
@@ -159,30 +149,22 @@ def test_a_content_that_is_not_here_is_looked_for_later_and_nothing_else_happens
     assert kept.find("text") == ["/a.txt"]
 
 
-def test_a_file_that_cannot_be_read_is_counted_and_named(kept: Kept) -> None:
-    put(kept.repository, "/broken.docx", b"no archive")
-    put(kept.repository, "/a.txt", b"text")
-    kept.follow()
-    assert kept.follower.counts == Counts(entries=2, texts=2, failed=1)
-    assert kept.find("broken") == ["/broken.docx"]
-    assert kept.find("text") == ["/a.txt"]
-
-
-def test_a_file_that_is_too_large_to_read_whole_is_named(
+def test_a_file_that_cannot_be_read_or_is_too_large_for_it_is_counted_and_named(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(follower.kinds, "MAX_WHOLE", 100)
-    put(kept.repository, "/large.pdf", b"x" * 101)
-    kept.follow()
-    assert kept.follower.counts.failed == 1
+    whole = samples.pdf("text")
+    monkeypatch.setattr(follower.kinds, "MAX_WHOLE", len(whole) - 1)
+    kept.take_in({"/broken.docx": b"no archive", "/large.pdf": whole, "/a.txt": b"text"})
+    assert kept.follower.counts == Counts(entries=3, texts=3, failed=2)
+    assert kept.find("broken") == ["/broken.docx"]
+    assert kept.find("text") == ["/a.txt"]
 
 
 def test_pdfs_are_read_once_their_library_is_there(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(follower.kinds, "missing", lambda: ["pdf"])
-    put(kept.repository, "/a.pdf", b"%PDF")
-    kept.follow()
+    kept.take_in({"/a.pdf": b"%PDF"})
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
     kept.worker.is_lost = True  # the process begins again
@@ -206,8 +188,7 @@ def test_files_are_read_whose_kind_an_earlier_edition_did_not_know(
 
 
 def test_records_of_the_system_are_not_found(kept: Kept) -> None:
-    put(kept.repository, "/.aeordb-other/a.txt", b"text")
-    kept.follow()
+    kept.take_in({"/.aeordb-other/a.txt": b"text"})
     assert kept.follower.counts == Counts()
 
 
@@ -227,9 +208,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
         return call(name, *arguments)
 
     monkeypatch.setattr(kept.worker, "call", slowly)
-    put(kept.repository, "/a.txt", b"easy")
-    put(kept.repository, "/b.html", b"hard")
-    kept.follow()
+    kept.take_in({"/a.txt": b"easy", "/b.html": b"hard"})
     assert read == [("page", 1), ("text", 1), ("text", 1), ("page", 5)]
     is_read = needs_s < 5
     assert (kept.find("hard"), kept.follower.counts.failed) == (["/b.html"] * is_read, not is_read)

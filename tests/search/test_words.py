@@ -19,12 +19,10 @@ from aeorsync.search.words import (
 
 
 @given(st.text())
-def test_a_folded_text_is_as_long_as_the_text(text: str) -> None:
+def test_a_folded_text_is_as_long_as_the_text_and_stays_as_it_is_when_folded_again(
+    text: str,
+) -> None:
     assert len(fold(text)) == len(text)
-
-
-@given(st.text())
-def test_folding_again_changes_nothing(text: str) -> None:
     assert fold(fold(text)) == fold(text)
 
 

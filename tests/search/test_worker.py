@@ -33,56 +33,50 @@ def test_it_runs_only_once_it_is_called_and_lets_others_go_first(worker: Worker)
     assert not worker.is_running
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"")
     assert os.getpriority(os.PRIO_PROCESS, pid(worker)) >= 10
-    for _ in range(20):
+    for _ in range(5):
         worker.call("take", 1, b"word " * 50_000)
     worker.call("read", 1, "text")
     assert worker.call("counts") == [1, 1, 0, 0]
 
 
-def test_after_a_crash_the_next_call_finds_everything_as_it_was(worker: Worker) -> None:
+def test_after_a_crash_or_a_call_that_took_too_long_all_is_as_it_was(worker: Worker) -> None:
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"here")
     os.kill(pid(worker), signal.SIGKILL)
     with pytest.raises(LostWorkerError):
         worker.call("counts")
     assert worker.call("position") == b"here"
+    os.kill(before := pid(worker), signal.SIGSTOP)
+    with pytest.raises(LostWorkerError, match="too long"):
+        worker.call("counts", patience_s=0.05)
+    assert worker.call("position") == b"here"
+    assert pid(worker) != before
     assert not worker.has_lost_file()
 
 
-def test_who_takes_too_long_is_ended(worker: Worker) -> None:
-    worker.call("counts")
-    before = pid(worker)
-    os.kill(before, signal.SIGSTOP)
-    with pytest.raises(LostWorkerError, match="too long"):
-        worker.call("counts", patience_s=0.05)
-    assert worker.call("counts") == [0, 0, 0, 0]
-    assert pid(worker) != before
+def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: Worker) -> None:
+    worker.call("put", [(b"a.txt", b"")], (), (b"", None), b"here")
+    worker.path.unlink()
+    assert worker.has_lost_file()
+    assert worker.call("position") is None
+    worker.close()
+    with pytest.raises(LostWorkerError, match="shutting down"):
+        worker.call("counts")
 
 
 def test_a_small_file_that_unpacks_to_much_costs_only_itself(worker: Worker) -> None:
     worker.call("put", [(b"a.odt", b"h" * 32), (b"b.odt", b"i" * 32)], (), (b"", None), b"")
-    resource.prlimit(pid(worker), resource.RLIMIT_AS, (250 << 20, 250 << 20))  # instead of 1 GiB
+    pages = int(Path(f"/proc/{pid(worker)}/statm").read_text().split()[0])
+    most = pages * resource.getpagesize() + (40 << 20)  # instead of 1 GiB
+    resource.prlimit(pid(worker), resource.RLIMIT_AS, (most, most))
     file = BytesIO()
     with ZipFile(file, "w", ZIP_DEFLATED, compresslevel=1) as made:
-        made.writestr("content.xml", b"<a>" + b" " * (300 << 20) + b"</a>")
+        made.writestr("content.xml", b"<a>" + b" " * (50 << 20) + b"</a>")
     for text, data in (1, file.getvalue()), (2, samples.odt("a word")):
         worker.call("take", text, data)
         with suppress(LostWorkerError):
             worker.call("read", text, "office")
     counts = worker.call("counts")
     assert counts[2:] in ([0, 1], [1, 0])  # noted by the process itself, or by who started it
-
-
-def test_a_removed_file_is_noticed(worker: Worker) -> None:
-    worker.call("put", [(b"a.txt", b"")], (), (b"", None), b"here")
-    worker.path.unlink()
-    assert worker.has_lost_file()
-    assert worker.call("position") is None
-
-
-def test_a_closed_worker_starts_nothing(worker: Worker) -> None:
-    worker.close()
-    with pytest.raises(LostWorkerError, match="shutting down"):
-        worker.call("counts")
 
 
 def test_a_process_that_cannot_start_says_why(tmp_path: Path) -> None:

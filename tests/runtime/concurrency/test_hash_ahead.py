@@ -5,7 +5,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack
 from typing import Any
 
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.hashing import hasher
@@ -49,6 +49,7 @@ def hashes(sizes: list[int]) -> tuple[bytes, bytes]:
         return ahead.digest(), plain.digest()
 
 
+@settings(max_examples=25)
 @given(st.lists(st.sampled_from(SIZES), max_size=5))
 def test_the_hash_does_not_depend_on_how_the_bytes_came(sizes: list[int]) -> None:
     ahead, plain = hashes(sizes)

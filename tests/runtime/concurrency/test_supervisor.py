@@ -35,29 +35,25 @@ def _supervisor() -> Supervisor:
     return Supervisor(jitter=lambda: 0.0, base=0.001, cap=0.002)
 
 
-def test_a_loop_that_fails_is_called_again() -> None:
-    async def main() -> None:
-        calls: list[int] = []
-        recovered = asyncio.Event()
+async def test_a_loop_that_fails_is_called_again() -> None:
+    calls: list[int] = []
+    recovered = asyncio.Event()
 
-        async def loop() -> None:
-            calls.append(1)
-            if len(calls) == 2:
-                raise asyncio.CancelledError  # of something it waited for
-            if len(calls) < 4:
-                message = "again"
-                raise ValueError(message)
-            recovered.set()
-            await _for_ever()
+    async def loop() -> None:
+        calls.append(1)
+        if len(calls) == 2:
+            raise asyncio.CancelledError  # of something it waited for
+        if len(calls) < 4:
+            raise ValueError("again")
+        recovered.set()
+        await _for_ever()
 
-        async with _supervisor() as supervisor:
-            supervisor.start("loop", loop)
-            await asyncio.wait_for(recovered.wait(), 5)
-            assert supervisor.names == ["loop"]
-        assert supervisor.names == []
-        assert len(calls) == 4
-
-    asyncio.run(main())
+    async with _supervisor() as supervisor:
+        supervisor.start("loop", loop)
+        await asyncio.wait_for(recovered.wait(), 5)
+        assert supervisor.names == ["loop"]
+    assert supervisor.names == []
+    assert len(calls) == 4
 
 
 def test_pauses_grow_while_a_loop_fails_and_start_again_after_a_long_run(
@@ -76,8 +72,7 @@ def test_pauses_grow_while_a_loop_fails_and_start_again_after_a_long_run(
         async def loop() -> None:
             if len(counts) == 3:
                 await asyncio.sleep(0.01)  # longer than the cap
-            message = "again"
-            raise ValueError(message)
+            raise ValueError("again")
 
         async with _supervisor() as supervisor:
             supervisor.start("loop", loop)
@@ -88,78 +83,55 @@ def test_pauses_grow_while_a_loop_fails_and_start_again_after_a_long_run(
     assert counts[:5] == [1, 2, 3, 1, 2]
 
 
-def test_a_loop_that_returns_is_done() -> None:
-    async def main() -> None:
-        calls: list[int] = []
+async def test_a_loop_that_returns_is_done() -> None:
+    calls: list[int] = []
 
-        async def loop() -> None:
-            calls.append(1)
+    async def loop() -> None:
+        calls.append(1)
 
-        async with _supervisor() as supervisor:
-            supervisor.start("loop", loop)
-            await asyncio.sleep(0.01)
-            assert calls == [1]
-            assert supervisor.names == []
-            supervisor.start("loop", loop)
-
-    asyncio.run(main())
+    async with _supervisor() as supervisor:
+        supervisor.start("loop", loop)
+        await asyncio.sleep(0.01)
+        assert calls == [1]
+        assert supervisor.names == []
+        supervisor.start("loop", loop)
 
 
-def test_one_name_runs_once() -> None:
-    async def main() -> None:
-        async with _supervisor() as supervisor:
+async def test_a_name_is_taken_until_its_loop_is_stopped_and_has_cleaned_up() -> None:
+    cleaned: list[str] = []
+
+    async def loop() -> None:
+        try:
+            await _for_ever()
+        finally:
+            await asyncio.sleep(0.005)
+            cleaned.append("loop")
+
+    async with _supervisor() as supervisor:
+        supervisor.start("other", _for_ever)
+        supervisor.start("loop", loop)
+        with pytest.raises(ValueError, match="loop"):
             supervisor.start("loop", _for_ever)
-            with pytest.raises(ValueError, match="loop"):
-                supervisor.start("loop", _for_ever)
-
-    asyncio.run(main())
-
-
-def test_a_stopped_loop_has_cleaned_up_and_its_name_is_free() -> None:
-    async def main() -> None:
-        cleaned: list[str] = []
-
-        async def loop() -> None:
-            try:
-                await _for_ever()
-            finally:
-                await asyncio.sleep(0.005)
-                cleaned.append("loop")
-
-        async with _supervisor() as supervisor:
-            supervisor.start("other", _for_ever)
-            supervisor.start("loop", loop)
-            await asyncio.sleep(0)
-            await supervisor.stop("loop")
-            assert cleaned == ["loop"]
-            assert supervisor.names == ["other"]
-            await supervisor.stop("loop")
-            supervisor.start("loop", loop)
-            await asyncio.sleep(0)
-        assert cleaned == ["loop", "loop"]
-
-    asyncio.run(main())
+        await asyncio.sleep(0)
+        await supervisor.stop("loop")
+        assert cleaned == ["loop"]
+        assert supervisor.names == ["other"]
+        await supervisor.stop("loop")
+        supervisor.start("loop", loop)
+        await asyncio.sleep(0)
+    assert cleaned == ["loop", "loop"]
 
 
-def test_a_loop_is_stopped_also_while_it_pauses() -> None:
-    async def main() -> None:
-        async def loop() -> None:
-            message = "always"
-            raise ValueError(message)
+async def test_an_error_of_the_owner_stops_the_loops_also_while_they_pause_and_goes_on() -> None:
+    async def fails() -> None:
+        raise ValueError("always")
 
+    async def owner() -> None:
         async with Supervisor(jitter=lambda: 1.0, base=60, cap=60) as supervisor:
-            supervisor.start("loop", loop)
+            supervisor.start("runs", _for_ever)
+            supervisor.start("pauses", fails)
             await asyncio.sleep(0.001)
-
-    asyncio.run(asyncio.wait_for(main(), 5))
-
-
-def test_an_error_of_the_owner_stops_the_loops_and_goes_on() -> None:
-    async def main() -> None:
-        message = "mine"
-        async with _supervisor() as supervisor:
-            supervisor.start("loop", _for_ever)
-            raise KeyError(message)
+            raise KeyError("mine")
 
     with pytest.raises(KeyError, match="mine"):
-        asyncio.run(main())
+        await asyncio.wait_for(owner(), 5)

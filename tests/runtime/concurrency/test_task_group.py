@@ -30,47 +30,31 @@ def test_all_of_it_is_done() -> None:
     assert sorted(done) == [1, 2, 3]
 
 
-def test_the_first_failure_ends_the_others_and_comes_out_as_it_is() -> None:
-    async def main() -> None:
-        with pytest.raises(UnavailableError, match="no"):
-            await task_group(sleep_for_ever(), fail(), fail())
-        assert len(asyncio.all_tasks()) == 1
-
-    run(main())
+async def test_the_first_failure_ends_the_others_and_comes_out_as_it_is() -> None:
+    with pytest.raises(UnavailableError, match="no"):
+        await task_group(sleep_for_ever(), fail(), fail())
+    assert asyncio.current_task().cancelling() == 0
+    assert len(asyncio.all_tasks()) == 1
 
 
-def test_a_cancellation_that_meets_a_failure_is_not_lost() -> None:
-    async def main() -> None:
-        tasks: list[asyncio.Task[None]] = []
+async def test_a_cancellation_that_meets_a_failure_is_not_lost() -> None:
+    tasks: list[asyncio.Task[None]] = []
 
-        async def stubborn() -> None:
-            try:
-                await asyncio.Event().wait()
-            finally:
-                # While this cleans up, the work has failed already; now comes the cancellation.
-                tasks[0].cancel()
-                await asyncio.sleep(0)
+    async def stubborn() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            # While this cleans up, the work has failed already; now comes the cancellation.
+            tasks[0].cancel()
+            await asyncio.sleep(0)
 
-        tasks.append(asyncio.create_task(task_group(stubborn(), fail())))
-        with pytest.raises(asyncio.CancelledError):
-            await tasks[0]
-        assert len(asyncio.all_tasks()) == 1
-
-    run(main())
+    tasks.append(asyncio.create_task(task_group(stubborn(), fail())))
+    with pytest.raises(asyncio.CancelledError):
+        await tasks[0]
+    assert len(asyncio.all_tasks()) == 1
 
 
-def test_a_failure_does_not_leave_the_caller_cancelled() -> None:
-    async def main() -> None:
-        with pytest.raises(UnavailableError):
-            await task_group(sleep_for_ever(), fail())
-        task = asyncio.current_task()
-        assert task is not None
-        assert task.cancelling() == 0
-
-    run(main())
-
-
-def test_the_next_one_is_made_while_one_is_used_and_no_more_than_that() -> None:
+async def test_the_next_one_is_made_while_one_is_used_and_no_more_than_that() -> None:
     made: list[int] = []
 
     async def items() -> AsyncGenerator[int, None]:
@@ -79,41 +63,35 @@ def test_the_next_one_is_made_while_one_is_used_and_no_more_than_that() -> None:
             made.append(number)
             yield number
 
-    async def main() -> None:
-        used = []
-        async with aclosing(prepared(items())) as numbers:
-            async for number in numbers:
-                for _ in range(9):
-                    await asyncio.sleep(0)
-                assert made[-1] == min(number + 1, 4)
-                used.append(number)
-        assert used == [0, 1, 2, 3, 4]
-
-    run(main())
+    used = []
+    async with aclosing(prepared(items())) as numbers:
+        async for number in numbers:
+            for _ in range(9):
+                await asyncio.sleep(0)
+            assert made[-1] == min(number + 1, 4)
+            used.append(number)
+    assert used == [0, 1, 2, 3, 4]
 
 
-def test_what_cannot_be_made_is_told_after_those_before_it_were_used() -> None:
+async def test_what_cannot_be_made_is_told_after_those_before_it_were_used() -> None:
     async def items() -> AsyncGenerator[int, None]:
         yield 1
         raise UnavailableError("no")
 
-    async def main() -> None:
-        used = []
+    used = []
 
-        async def use() -> None:
-            async for number in prepared(items()):
-                await asyncio.sleep(0.001)
-                used.append(number)
+    async def use() -> None:
+        async for number in prepared(items()):
+            await asyncio.sleep(0.001)
+            used.append(number)
 
-        with pytest.raises(UnavailableError, match="no"):
-            await use()
-        assert used == [1]
-        assert len(asyncio.all_tasks()) == 1
-
-    run(main())
+    with pytest.raises(UnavailableError, match="no"):
+        await use()
+    assert used == [1]
+    assert len(asyncio.all_tasks()) == 1
 
 
-def test_who_stops_half_way_ends_what_is_being_made() -> None:
+async def test_who_stops_half_way_ends_what_is_being_made() -> None:
     ended: list[str] = []
 
     async def items() -> AsyncGenerator[int, None]:
@@ -123,12 +101,9 @@ def test_who_stops_half_way_ends_what_is_being_made() -> None:
         finally:
             ended.append("items")
 
-    async def main() -> None:
-        async with aclosing(prepared(items())) as numbers:
-            async for _ in numbers:
-                await asyncio.sleep(0)
-                break
-        assert ended == ["items"]
-        assert len(asyncio.all_tasks()) == 1
-
-    run(main())
+    async with aclosing(prepared(items())) as numbers:
+        async for _ in numbers:
+            await asyncio.sleep(0)
+            break
+    assert ended == ["items"]
+    assert len(asyncio.all_tasks()) == 1

@@ -3,13 +3,13 @@
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import wait
 
 import pytest
 
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.concurrency.threads import MAX_WORKING, Workers, waiting
+from tests.support.nodes import wait_until
 
 
 @pytest.fixture
@@ -17,36 +17,21 @@ def pool() -> Workers:
     return Workers("test")
 
 
-def test_whoever_waits_elsewhere_holds_up_nobody(pool: Workers) -> None:
+def ask(answer: threading.Event) -> None:
+    with waiting():
+        answer.wait(20)
+
+
+def test_whoever_waits_elsewhere_holds_up_nobody_and_who_was_too_many_ends(pool: Workers) -> None:
     answer = threading.Event()
-
-    def ask() -> None:
-        with waiting():
-            answer.wait(20)
-
-    asking = [pool.submit(ask) for _ in range(3 * MAX_WORKING)]
+    asking = [pool.submit(lambda: ask(answer)) for _ in range(3 * MAX_WORKING)]
     assert pool.submit(lambda: "a login").result(10) == "a login"
+    wait_until(lambda: pool._waiting == len(asking))
+    assert pool._threads >= len(asking)
     assert not any(one.done() for one in asking)
     answer.set()
     wait(asking, 10)
-    assert pool.submit(lambda: 1).result(10) == 1
-
-
-def test_who_was_one_too_many_ends(pool: Workers) -> None:
-    answer = threading.Event()
-
-    def ask() -> None:
-        with waiting():
-            answer.wait(20)
-
-    asking = [pool.submit(ask) for _ in range(3 * MAX_WORKING)]
-    while pool._waiting < len(asking):
-        time.sleep(0.01)
-    assert pool._threads >= len(asking)
-    answer.set()
-    wait(asking, 10)
-    while pool._threads > MAX_WORKING:
-        time.sleep(0.01)
+    wait_until(lambda: pool._threads <= MAX_WORKING)
     assert pool.submit(lambda: 1).result(10) == 1
 
 
@@ -55,13 +40,8 @@ def test_there_is_an_end_to_taking_the_place_of_others(
 ) -> None:
     monkeypatch.setattr(threads, "_MAX_THREADS", 20)
     answer = threading.Event()
-
-    def ask() -> None:
-        with waiting():
-            answer.wait(20)
-
-    asking = [pool.submit(ask) for _ in range(50)]
-    time.sleep(0.05)
+    asking = [pool.submit(lambda: ask(answer)) for _ in range(50)]
+    wait_until(lambda: pool._waiting >= 20)
     assert pool._threads == 20
     answer.set()
     assert not wait(asking, 10).not_done

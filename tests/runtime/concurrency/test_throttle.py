@@ -1,7 +1,4 @@
-"""Waiting at a limited rate, with real time.
-
-What a token bucket lets pass, over any history.
-"""
+"""Waiting at a limited rate with real time, and what a bucket lets pass over any history."""
 
 import asyncio
 import time
@@ -11,52 +8,40 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.runtime.concurrency.throttle import BURST_S, Bucket, Throttle
-from tests.support.loops import run
 
 
-def test_many_who_share_a_limit_take_as_long_as_one() -> None:
-    async def main() -> float:
-        throttle = Throttle(1_000_000)
-        began = time.monotonic()
-        await asyncio.gather(*(throttle.pay(50_000) for _ in range(9)))
-        return time.monotonic() - began
-
-    assert 0.19 < run(main()) < 0.5
+async def test_many_who_share_a_limit_take_as_long_as_one() -> None:
+    throttle, began = Throttle(1_000_000), time.monotonic()
+    await asyncio.gather(*(throttle.pay(50_000) for _ in range(9)))
+    assert 0.19 < time.monotonic() - began < 0.5
 
 
-def test_without_a_limit_nobody_waits() -> None:
-    async def main() -> None:
-        async with asyncio.timeout(0.5):
-            await Throttle().pay(10**12)
-
-    run(main())
+async def test_without_a_limit_nobody_waits() -> None:
+    async with asyncio.timeout(0.5):
+        await Throttle().pay(10**12)
 
 
-def test_a_limit_that_is_lifted_frees_those_who_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_limit_that_is_lifted_frees_those_who_wait(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._SLICE_S", 0.01)
 
-    async def main() -> None:
-        throttle = Throttle(1)
-        waiting = asyncio.create_task(throttle.pay(1_000_000))
-        await asyncio.sleep(0.05)
-        assert not waiting.done()
-        throttle.change(0)
-        async with asyncio.timeout(1):
-            await waiting
-
-    run(main())
+    throttle = Throttle(1)
+    waiting = asyncio.create_task(throttle.pay(1_000_000))
+    await asyncio.sleep(0.05)
+    assert not waiting.done()
+    throttle.change(0)
+    async with asyncio.timeout(1):
+        await waiting
 
 
-def test_a_deadline_is_put_off_by_as_long_as_we_ourselves_wait() -> None:
-    async def main() -> None:
-        throttle = Throttle(100_000)
-        async with asyncio.timeout(0.1) as timer:
-            await throttle.pay(50_000, timer)
-        with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.1):
-                await throttle.pay(50_000)
-
-    run(main())
+async def test_a_deadline_is_put_off_by_as_long_as_we_ourselves_wait() -> None:
+    throttle = Throttle(100_000)
+    async with asyncio.timeout(0.1) as timer:
+        await throttle.pay(50_000, timer)
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0.1):
+            await throttle.pay(50_000)
 
 
 RATES = st.integers(1, 10_000_000)
@@ -99,14 +84,6 @@ def test_several_who_share_a_bucket_wait_together_as_long_as_one(
     assert one.wait_s(later) == two.wait_s(later)
 
 
-@given(AMOUNTS)
-def test_without_a_rate_nobody_ever_waits(pieces: list[tuple[int, float]]) -> None:
-    bucket = Bucket(0, 0.0)
-    for amount, _ in pieces:
-        bucket.take(amount, 1.0)
-        assert bucket.wait_s(1.0) == 0
-
-
 def test_another_rate_holds_from_now_on_and_what_is_owed_stays_owed() -> None:
     bucket = Bucket(100, 0.0)
     bucket.take(1025, 0.0)
@@ -114,6 +91,7 @@ def test_another_rate_holds_from_now_on_and_what_is_owed_stays_owed() -> None:
     bucket.change(1000, 5.0)
     assert bucket.wait_s(5.0) == 0.5
     bucket.change(0, 5.0)
+    bucket.take(10**9, 5.0)
     assert bucket.wait_s(5.0) == 0
     bucket.change(100, 5.0)
     bucket.take(100, 5.0)

@@ -3,39 +3,27 @@
 import os
 import stat
 from pathlib import Path
-from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from aeorsync.runtime.disk import durable
 
 
-def test_a_file_written_once_is_there_whole_with_its_mode(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("umask", "given"), [(0, {}), (0o777, {"mode": 0o644})])
+def test_a_file_written_once_replaces_the_old_whole_with_its_mode_whatever_the_umask(
+    tmp_path: Path, umask: int, given: dict[str, int]
+) -> None:
     path = tmp_path / "key"
-    old = os.umask(0)
+    path.write_bytes(b"old")
+    old = os.umask(umask)
     try:
-        durable.write_once(path, b"secret")
+        durable.write_once(path, b"secret", **given)
     finally:
         os.umask(old)
     assert path.read_bytes() == b"secret"
-    assert stat.S_IMODE(path.stat().st_mode) == 0o600
+    assert stat.S_IMODE(path.stat().st_mode) == given.get("mode", 0o600)
     assert list(tmp_path.iterdir()) == [path]
-
-
-def test_the_mode_does_not_depend_on_the_umask(tmp_path: Path) -> None:
-    old = os.umask(0o777)
-    try:
-        durable.write_once(tmp_path / "public", b"", mode=0o644)
-    finally:
-        os.umask(old)
-    assert stat.S_IMODE((tmp_path / "public").stat().st_mode) == 0o644
-
-
-def test_writing_again_replaces_the_file(tmp_path: Path) -> None:
-    path = tmp_path / "file"
-    durable.write_once(path, b"old")
-    durable.write_once(path, b"new")
-    assert path.read_bytes() == b"new"
 
 
 def test_a_link_is_replaced_and_not_followed(tmp_path: Path) -> None:
@@ -54,11 +42,7 @@ def test_a_failure_before_the_rename_leaves_the_old_file_alone(
 ) -> None:
     path = tmp_path / "file"
     durable.write_once(path, b"old")
-
-    def fail(*_: object) -> None:
-        raise OSError(28, "No space left on device")
-
-    monkeypatch.setattr(os, step, fail)
+    monkeypatch.setattr(os, step, Mock(side_effect=OSError(28, "No space left on device")))
     with pytest.raises(OSError, match="No space"):
         durable.write_once(path, b"new")
     assert path.read_bytes() == b"old"
@@ -68,21 +52,12 @@ def test_a_failure_before_the_rename_leaves_the_old_file_alone(
 def test_data_is_durable_before_its_name_and_the_name_before_the_return(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    steps: list[str] = []
+    steps = Mock()
     for name in ("write", "fdatasync", "replace", "fsync"):
-        _record(monkeypatch, name, steps)
+        getattr(steps, name).side_effect = getattr(os, name)
+        monkeypatch.setattr(os, name, getattr(steps, name))
     durable.write_once(tmp_path / "file", b"new")
-    assert steps == ["write", "fdatasync", "replace", "fsync"]
-
-
-def _record(monkeypatch: pytest.MonkeyPatch, name: str, steps: list[str]) -> None:
-    real = getattr(os, name)
-
-    def step(*args: Any) -> Any:  # stands for any of the calls
-        steps.append(name)
-        return real(*args)
-
-    monkeypatch.setattr(os, name, step)
+    assert [name for name, *_ in steps.mock_calls] == ["write", "fdatasync", "replace", "fsync"]
 
 
 def test_appending_goes_on_after_a_short_write(
