@@ -3,613 +3,387 @@
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager
-from functools import partial
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
-from aeorsync.core.reconcile import Direction
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Why
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import renewal
 from aeorsync.folder.scan import listing
+from aeorsync.runtime.disk import mounts
 from aeorsync.storage.maintenance.collector import Collector
-from tests.folder.test_local_state import drop
-from tests.folder.test_put_back import Folder
+from tests.folder.stories import PULL, PUSH, Make, Person, share, sync
 from tests.support.clock import PassingClock
 from tests.support.hosts import Host
 
-Run = Callable[[Coroutine[Any, Any, None]], None]
-ANY = DeleteLimit.parse("100%")
+
+@pytest.fixture
+def host(hosts: Callable[..., Host]) -> Host:
+    """Two seconds pass before each pass, so it keeps every version."""
+    return hosts(1, wall=PassingClock())
 
 
 @pytest.fixture
-def run() -> Iterator[Run]:
-    with asyncio.Runner() as runner:
-        yield lambda work: runner.run(asyncio.wait_for(work, 30))
-
-
-@asynccontextmanager
-async def people(tmp_path: Path, *names: str) -> AsyncIterator[tuple[Folder, ...]]:
-    """Folders that are kept equal to one server."""
-    async with Host(tmp_path / "node", 1, PassingClock()) as host:
-        yield tuple(Folder(tmp_path, name, host) for name in names)
-
-
-async def sync(*folders: Folder, options: Options | None = None) -> None:
-    for folder in folders:
-        if isinstance(folder.host.wall, PassingClock):
-            folder.host.wall.pass_s(2)
-        outcome = await folder.sync(options or Options(max_delete=ANY))
-        assert outcome is not None
+def person(hosted: Make) -> Make:
+    return hosted
 
 
 # A deletion is of a version
-
-
 @pytest.mark.parametrize("text", ["tax", ""])
 def test_what_somebody_brought_back_meanwhile_is_not_deleted_again(
-    tmp_path: Path, run: Run, text: str
+    a: Person, b: Person, loop: asyncio.Runner, text: str
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob", "cy") as (ada, bob, cy):
-            ada.write("x", text)
-            await sync(ada, bob, cy)
-            (bob.path / "x").unlink()
-            (ada.path / "x").unlink()
-            await sync(ada, cy)
-            async with cy.host.client() as client:
-                await client.undelete("/x")
-            await sync(cy, bob, ada, cy)
-            assert ada.texts == bob.texts == cy.texts == {"x": text}
+    async def undelete() -> None:
+        async with a.client() as client:
+            await client.undelete("/x")
 
-    run(story())
+    a.write("x", text)
+    sync(a, b)
+    b.delete("x")
+    a.delete("x")
+    a.sync()
+    loop.run(undelete())
+    sync(b, a)
+    assert a.texts == b.texts == {"x": text}
 
 
-def test_a_new_file_like_the_old_one_is_not_deleted_with_it(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            ada.write("__init__.py", "")
-            await sync(ada, bob)
-            (bob.path / "__init__.py").unlink()
-            (ada.path / "__init__.py").unlink()
-            ada.write("__init__.py", "")
-            await sync(bob, ada, bob)
-            assert ada.texts == bob.texts == {"__init__.py": ""}
-
-    run(story())
+def test_a_new_file_like_the_old_one_is_not_deleted_with_it(a: Person, b: Person) -> None:
+    a.write("__init__.py", "")
+    sync(a, b)
+    b.delete("__init__.py")
+    a.delete("__init__.py")
+    a.write("__init__.py", "")
+    sync(b, a, b)
+    assert a.texts == b.texts == {"__init__.py": ""}
 
 
 # Records and folder belong to one moment
-
-
-def copied(folder: Path, to: Path) -> None:
-    shutil.rmtree(to, ignore_errors=True)
-    shutil.copytree(folder, to, symlinks=True)
-
-
-def put_back(copy: Path, folder: Path) -> None:
+def put_back(snapshot: Path, who: Person) -> None:
     """Put back what is in a folder, as a snapshot of its disk does: the folder stays the same."""
-    for entry in folder.iterdir():
-        shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
-    shutil.copytree(copy, folder, symlinks=True, dirs_exist_ok=True)
-    for name in os.listxattr(folder):
-        os.removexattr(folder, name)
-    for name in os.listxattr(copy):
-        os.setxattr(folder, name, os.getxattr(copy, name))
+    who.delete(*who.names)
+    for name in os.listxattr(who.path):
+        os.removexattr(who.path, name)
+    shutil.copytree(snapshot, who.path, dirs_exist_ok=True)  # with its attributes
 
 
-def test_a_folder_that_was_put_back_deletes_and_undoes_nothing(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for name in ("old", "older", "gone", "same"):
-                ada.write(name, f"{name} 1")
-            await sync(ada, bob, ada)
-            copied(ada.path, tmp_path / "snapshot")
-            bob.write("old", "old 2")
-            bob.write("new", "n")
-            bob.write("older", "older 2")
-            (bob.path / "gone").unlink()
-            await sync(bob, ada)
-            bob.write("older", "older 3")
-            await sync(bob, ada)
-            put_back(tmp_path / "snapshot", ada.path)
-            await sync(ada, bob, ada, bob)
-            wanted = {"old": "old 2", "older": "older 3", "new": "n", "same": "same 1"}
-            assert ada.texts == bob.texts == wanted
-
-    run(story())
-
-
-def test_records_that_were_put_back_bring_back_and_delete_nothing(
-    tmp_path: Path, run: Run
+def test_a_folder_that_was_put_back_deletes_and_undoes_nothing(
+    a: Person, b: Person, tmp_path: Path
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for name in ("gone", "again", "edited"):
-                ada.write(name, "1")
-            await sync(ada, bob, ada)
-            (ada.path / "again").unlink()
-            await sync(ada, bob)
-            shutil.copy(ada.ledger, tmp_path / "records")
-            (bob.path / "gone").unlink()
-            bob.write("again", "2")
-            bob.write("edited", "2")
-            await sync(bob, ada)
-            drop(ada.ledger)
-            shutil.copy(tmp_path / "records", ada.ledger)
-            await sync(ada, bob, ada)
-            assert ada.texts == bob.texts == {"again": "2", "edited": "2"}
-
-    run(story())
+    share(a, b, "old", "older", "gone", "same")
+    a.sync()
+    shutil.copytree(a.path, tmp_path / "snapshot")
+    b.write("old", "old 2")
+    b.write("older", "older 2")
+    b.delete("gone")
+    share(b, a, "new")
+    b.write("older", "older 3")
+    sync(b, a)
+    put_back(tmp_path / "snapshot", a)
+    sync(a, b, a)
+    assert a.texts == b.texts == {"old": "old 2", "older": "older 3", "new": "new", "same": "same"}
 
 
-def test_a_disk_that_is_carried_between_two_computers_is_no_reason_to_delete(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "disk", "bob") as (disk, bob):
-            records = tmp_path / "one.ledger", tmp_path / "two.ledger"
-            disk.write("x", "1")
-            disk.ledger = records[0]
-            await sync(disk, bob)
-            disk.ledger = records[1]
-            await sync(disk)
-            (disk.path / "x").unlink()
-            await sync(disk, bob)
-            bob.write("x", "1")
-            await sync(bob, disk)
-            disk.ledger = records[0]
-            disk.write("y", "2")
-            await sync(disk, bob, disk)
-            assert disk.texts == bob.texts == {"x": "1", "y": "2"}
-            bob.write("y", "3")
-            disk.ledger = records[1]
-            await sync(bob, disk)
-            bob.write("y", "4")
-            disk.ledger = records[0]
-            await sync(bob, disk, bob)
-            assert disk.texts == bob.texts == {"x": "1", "y": "4"}
-
-    run(story())
+def test_records_that_were_put_back_bring_back_and_delete_nothing(a: Person, b: Person) -> None:
+    share(a, b, "gone", "again", "edited")
+    a.delete("again")
+    sync(a, b)
+    records = a.ledger.read_bytes()
+    b.delete("gone")
+    b.write("again", "2")
+    b.write("edited", "2")
+    sync(b, a)
+    a.ledger.write_bytes(records)
+    sync(a, b, a)
+    assert a.texts == b.texts == {"again": "2", "edited": "2"}
 
 
-def test_after_another_computer_has_synced_a_disk_the_next_deletion_counts(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "disk", "bob") as (disk, bob):
-            records = tmp_path / "one.ledger", tmp_path / "two.ledger"
-            disk.write("x", "1")
-            for disk.ledger in (*records, records[0]):
-                await sync(disk)
-            (disk.path / "x").unlink()
-            await sync(disk, bob)
-            assert disk.texts == bob.texts == {}
-
-    run(story())
+# Who begins with an old copy
+def versions(who: Person, *texts: str) -> None:
+    """``x`` holds one text after the other, and each is sent."""
+    for text in texts:
+        who.write("x", text)
+        who.sync()
 
 
 def test_who_begins_with_an_old_copy_gets_what_is_newer_and_no_conflict(
-    tmp_path: Path, run: Run
+    a: Person, b: Person
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for text in ("1", "2", "3"):
-                ada.write("x", text)
-                await sync(ada)
-            bob.write("x", "1")
-            bob.write("y", "y")
-            await sync(bob, ada)
-            assert ada.texts == bob.texts == {"x": "3", "y": "y"}
-            bob.write("x", "2")  # back to what it was: that is an edit
-            await sync(bob, ada)
-            assert ada.texts == bob.texts == {"x": "2", "y": "y"}
-
-    run(story())
+    versions(a, "1", "2", "3")
+    b.write("x", "1")
+    share(b, a, "y")
+    assert a.texts == b.texts == {"x": "3", "y": "y"}
+    b.write("x", "2")  # back to what it was: that is an edit
+    sync(b, a)
+    assert a.texts == b.texts == {"x": "2", "y": "y"}
 
 
-def test_who_only_sends_sends_an_older_text_too(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for text in ("1", "2", "3"):
-                ada.write("x", text)
-                await sync(ada)
-            bob.write("x", "1")
-            await sync(bob, options=Options(direction=Direction.PUSH))
-            await sync(ada)
-            assert sorted(ada.texts.values()) == ["1", "3"]
-
-    run(story())
+def test_who_only_sends_sends_an_older_text_too(a: Person, b: Person) -> None:
+    versions(a, "1", "2")
+    b.write("x", "1")
+    b.sync(PUSH)
+    a.sync()
+    assert a.held == ["1", "2"]
 
 
-def test_an_old_copy_stays_beside_the_newest_version_where_the_server_does_not_keep_it(
-    tmp_path: Path, run: Run
+@pytest.mark.parametrize("server", ["keeps no versions", "has only its name"])
+def test_an_old_copy_stays_beside_the_newest_where_nobody_else_has_it(
+    a: Person, b: Person, host: Host, server: str
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            policies = ada.host.repository.policies
-            policies.change(parse("/"), {"keep_versions": 0}).result(10)
-            for text in ("1", "2"):
-                ada.write("x", text)
-                await sync(ada)
-            bob.write("x", "1")  # nobody else has it any more
-            await sync(bob, ada)
-            assert ada.texts == bob.texts
-            assert sorted(ada.texts.values()) == ["1", "2"]
-
-    run(story())
+    if server == "keeps no versions":
+        host.repository.policies.change(parse("/"), {"keep_versions": 0}).result(10)
+    versions(a, "1", "2")
+    if server == "has only its name":
+        Collector(host.repository, host.wall).run(deleted=True, at_once=True)
+    b.write("x", "1")
+    sync(b, a)
+    assert a.texts == b.texts
+    assert a.held == ["1", "2"]
 
 
-def test_an_old_copy_stays_where_the_server_has_only_the_name_of_what_is_in_it(
-    tmp_path: Path, run: Run
+# A disk that is carried between two computers
+@pytest.fixture
+def at_work(a: Person, person: Make) -> Person:
+    """Another computer, with records of its own, that syncs the folder of ``a``."""
+    other = person("at work")
+    other.path = a.path
+    other.ledger = other.ledger.with_name("elsewhere")  # else it is a pair of the same computer
+    return other
+
+
+def test_a_disk_that_is_carried_between_two_computers_is_no_reason_to_delete(
+    a: Person, at_work: Person, b: Person
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for text in ("1", "2"):
-                ada.write("x", text)
-                await sync(ada)
-            collector = Collector(ada.host.repository, ada.host.wall)
-            await asyncio.to_thread(partial(collector.run, deleted=True, at_once=True))
-            bob.write("x", "1")
-            await sync(bob, ada)
-            assert sorted(ada.texts.values()) == sorted(bob.texts.values()) == ["1", "2"]
+    share(a, b, "x")
+    at_work.sync()
+    a.delete("x")
+    sync(at_work, b)
+    share(b, at_work, "x")
+    share(a, b, "y")
+    a.sync()
+    assert a.texts == b.texts == {"x": "x", "y": "y"}
+    b.write("y", "3")
+    sync(b, at_work)
+    b.write("y", "4")
+    sync(b, a, b)
+    assert a.texts == b.texts == {"x": "x", "y": "4"}
 
-    run(story())
+
+def test_after_another_computer_has_synced_a_disk_the_next_deletion_counts(
+    a: Person, at_work: Person, b: Person
+) -> None:
+    share(a, at_work, "x")
+    a.sync()
+    a.delete("x")
+    sync(a, b)
+    assert a.texts == b.texts == {}
 
 
 def test_who_goes_back_to_an_older_text_edits_it_whatever_computer_syncs_the_disk(
-    tmp_path: Path, run: Run
+    a: Person, at_work: Person, b: Person
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "disk", "bob") as (disk, bob):
-            records = tmp_path / "one.ledger", tmp_path / "two.ledger"
-            for text in ("1", "2"):
-                disk.write("x", text)
-                for disk.ledger in records:
-                    await sync(disk)
-            disk.write("x", "1")
-            disk.ledger = records[0]
-            await sync(disk, bob)
-            assert disk.texts == bob.texts == {"x": "1"}
-
-    run(story())
+    for text in ("1", "2"):
+        a.write("x", text)
+        sync(a, at_work)
+    a.write("x", "1")
+    sync(a, b)
+    assert a.texts == b.texts == {"x": "1"}
 
 
 def test_what_others_deleted_goes_from_a_disk_whatever_computer_had_fetched_it(
-    tmp_path: Path, run: Run
+    a: Person, at_work: Person, b: Person
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "disk", "bob") as (disk, bob):
-            records = tmp_path / "one.ledger", tmp_path / "two.ledger"
-            bob.write("x", "1")
-            await sync(bob)
-            for disk.ledger in records:
-                await sync(disk)
-            bob.write("x", "2")
-            await sync(bob, disk)
-            (bob.path / "x").unlink()
-            await sync(bob)
-            disk.ledger = records[0]
-            await sync(disk, bob)
-            assert disk.texts == bob.texts == {}
-
-    run(story())
+    share(b, a, "x")
+    at_work.sync()
+    b.write("x", "2")
+    sync(b, at_work)
+    b.delete("x")
+    sync(b, a, b)
+    assert a.texts == b.texts == {}
 
 
 def test_a_disk_that_one_computer_sees_as_a_share_is_known_to_both(
-    tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
+    a: Person, at_work: Person, b: Person
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "disk", "bob") as (disk, bob):
-            for number in range(6):
-                bob.write("x", f"{number}")
-                await sync(bob)
-                disk.ledger = tmp_path / f"{number % 2}.ledger"
-                with monkeypatch.context() as patch:
-                    if number % 2:
-                        patch.setattr("aeorsync.runtime.disk.mounts.kind", lambda _: "nfs4")
-                        patch.setattr(renewal, "_ATTRIBUTE", "user.unseen.")
-                    await sync(disk)
-                assert {
-                    name: disk.texts[name] for name in disk.texts if name[0] != "."
-                } == bob.texts
-
-    run(story())
+    for number in "02":
+        versions(b, number)
+        a.sync()
+        assert [text for name, text in a.texts.items() if name[0] != "."] == [number]
+        versions(b, f"after {number}")
+        with (
+            patch.object(mounts, "kind", lambda _: "nfs4"),
+            patch.object(renewal, "_ATTRIBUTE", "user.unseen."),
+        ):
+            at_work.sync()
+        assert [text for name, text in a.texts.items() if name[0] != "."] == [f"after {number}"]
 
 
 def test_a_copy_of_a_conflict_that_was_settled_elsewhere_is_no_new_file(
-    tmp_path: Path, run: Run
+    a: Person, at_work: Person, b: Person
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "disk", "bob") as (disk, bob):
-            records = tmp_path / "one.ledger", tmp_path / "two.ledger"
-            disk.write("x", "0")
-            for disk.ledger in records:
-                await sync(disk)
-            await sync(bob)
-            disk.write("x", "1")
-            bob.write("x", "2")
-            await sync(bob, disk, bob)
-            assert len(disk.texts) == len(bob.texts) == 2
-            (copy,) = [name for name in bob.texts if "conflict" in name]
-            (bob.path / copy).unlink()
-            bob.write("x", "3")
-            await sync(bob)
-            disk.ledger = records[0]  # these do not know the copy that the others have written
-            await sync(disk, bob)
-            assert disk.texts == bob.texts == {"x": "3"}
-
-    run(story())
+    share(a, at_work, "x")
+    b.sync()
+    a.write("x", "1")
+    b.write("x", "2")
+    sync(b, at_work, b)
+    assert a.held == b.held == ["1", "2"]
+    b.delete(*b.copies)
+    b.write("x", "3")
+    sync(b, a, b)  # the records of a do not know the copy that the others have written
+    assert a.texts == b.texts == {"x": "3"}
 
 
 # What goes out of sight leaves the records
+def key_without(host: Host, hidden: str) -> str:
+    denied = KeyRule(f"{hidden}/**", "--------"), KeyRule(hidden, "--------")
+    return host.here.make_key(
+        rules=(*denied, KeyRule("/**", "crudlify"), KeyRule("/", "crudlify"))
+    )[0]
 
 
-def test_what_was_hidden_meanwhile_is_not_deleted_when_it_is_seen_again(
-    tmp_path: Path, run: Run
+@pytest.mark.parametrize("by", ["who does not see it", "another"])
+def test_a_hidden_folder_that_was_deleted_goes_only_if_another_did_it(
+    a: Person, b: Person, host: Host, by: str
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("secret/x", "s")
-            bob.write("open", "o")
-            await sync(bob, ada)
-            everything = KeyRule("/**", "crudlify"), KeyRule("/", "crudlify")
-            denied = KeyRule("/secret/**", "--------"), KeyRule("/secret", "--------")
-            ada.token, _ = ada.host.here.make_key(rules=(*denied, *everything))
-            await sync(ada)
-            assert ada.texts == {"x": "s", "open": "o"}
-            shutil.rmtree(ada.path / "secret")
-            ada.token = None
-            await sync(ada, bob)
-            assert ada.texts == bob.texts == {"x": "s", "open": "o"}
-
-    run(story())
+    share(b, a, "secret/deep/x", "open")
+    before, a.token = a.names, key_without(host, "/secret")
+    a.sync()
+    assert a.names == before
+    if by == "another":
+        b.delete("secret")
+        sync(b, a)
+    else:
+        a.delete("secret")
+    a.token = None
+    sync(a, b)
+    assert a.names == b.names == (["open"] if by == "another" else before)
 
 
 def test_what_others_did_while_it_was_hidden_counts_when_it_is_seen_again(
-    tmp_path: Path, run: Run
+    a: Person, b: Person, host: Host
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for name in ("edited", "deleted", "removed", "mine", "same"):
-                bob.write(f"secret/{name}", "1")
-            await sync(bob, ada)
-            everything = KeyRule("/**", "crudlify"), KeyRule("/", "crudlify")
-            denied = KeyRule("/secret/**", "--------"), KeyRule("/secret", "--------")
-            limited, _ = ada.host.here.make_key(rules=(*denied, *everything))
-            for number in ("2", "3"):
-                ada.token = limited
-                await sync(ada)
-                bob.write("secret/edited", number)
-                (bob.path / "secret/deleted").unlink(missing_ok=True)
-                ada.write("secret/mine", number)
-                (ada.path / "secret/removed").unlink()
-                await sync(bob, ada)
-                ada.token = None
-                await sync(ada, bob)
-                wanted = {"edited": number, "mine": number, "removed": "1", "same": "1"}
-                assert ada.texts == bob.texts == wanted
-
-    run(story())
-
-
-def test_a_folder_that_others_deleted_while_it_was_hidden_goes_when_it_is_seen_again(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("secret/deep/x", "s")
-            bob.write("open", "o")
-            await sync(bob, ada)
-            everything = KeyRule("/**", "crudlify"), KeyRule("/", "crudlify")
-            denied = KeyRule("/secret/**", "--------"), KeyRule("/secret", "--------")
-            ada.token, _ = ada.host.here.make_key(rules=(*denied, *everything))
-            await sync(ada)
-            shutil.rmtree(bob.path / "secret")
-            await sync(bob, ada)
-            ada.token = None
-            await sync(ada, bob)
-            for who in (ada, bob):
-                assert [path.name for path in who.path.iterdir()] == ["open"]
-
-    run(story())
+    share(b, a, *(f"secret/{name}" for name in ("edited", "deleted", "removed", "mine", "same")))
+    limited = key_without(host, "/secret")
+    for number in ("2", "3"):
+        a.token = limited
+        a.sync()
+        b.write("secret/edited", number)
+        (b.path / "secret/deleted").unlink(missing_ok=True)
+        a.write("secret/mine", number)
+        a.delete("secret/removed")
+        sync(b, a)
+        a.token = None
+        sync(a, b)
+        wanted = {"secret/edited": number, "secret/mine": number}
+        assert (
+            a.texts
+            == b.texts
+            == wanted | {name: name for name in ("secret/removed", "secret/same")}
+        )
 
 
 def test_what_left_sight_twice_is_not_deleted_when_it_takes_part_again(
-    tmp_path: Path, run: Run
+    a: Person, b: Person, host: Host
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("secret/x", "s")
-            bob.write("secret/y", "s")
-            await sync(bob, ada)
-            everything = KeyRule("/**", "crudlify"), KeyRule("/", "crudlify")
-            denied = KeyRule("/secret/**", "--------"), KeyRule("/secret", "--------")
-            ada.token, _ = ada.host.here.make_key(rules=(*denied, *everything))
-            await sync(ada)
-            ada.token = None
-            ignoring = Options(max_delete=ANY, exclude=("secret",))
-            await sync(ada, options=ignoring)
-            (ada.path / "secret/x").unlink()
-            await sync(ada, bob)
-            assert ada.texts == bob.texts == {"x": "s", "y": "s"}
-
-    run(story())
+    share(b, a, "secret/x", "secret/y")
+    a.token = key_without(host, "/secret")
+    a.sync()
+    a.token = None
+    a.sync(Options(exclude=("secret",)))
+    a.delete("secret/x")
+    sync(a, b)
+    assert a.held == b.held == ["secret/x", "secret/y"]
 
 
-def test_what_was_hidden_is_not_sent_under_another_name(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("team/secret/x", "s")
-            bob.write("team/open", "o")
-            await sync(bob, ada)
-            everything = KeyRule("/**", "crudlify"), KeyRule("/", "crudlify")
-            denied = (
-                KeyRule("/team/secret/**", "--------"),
-                KeyRule("/team/secret", "--------"),
-            )
-            ada.token, _ = ada.host.here.make_key(rules=(*denied, *everything))
-            (ada.path / "team").rename(ada.path / "crew")
-            for _ in range(2):
-                outcome = await ada.sync(Options(max_delete=ANY))
-                assert outcome is not None
-                assert [one.path for one in outcome.failures] == ["crew/secret/x"]
-            await sync(bob)
-            assert (bob.path / "crew/open").read_text() == "o"
-            assert not (bob.path / "crew/secret/x").exists()
-            assert (bob.path / "team/secret/x").read_text() == "s"
-
-    run(story())
+def test_what_was_hidden_is_not_sent_under_another_name(a: Person, b: Person, host: Host) -> None:
+    share(b, a, "team/secret/x", "team/open")
+    a.token = key_without(host, "/team/secret")
+    a.move("team", "crew")
+    for _ in range(2):
+        assert [one.path for one in a.sync().failures] == ["crew/secret/x"]
+    b.sync()
+    assert b.texts == {"crew/open": "team/open", "team/secret/x": "team/secret/x"}
 
 
-@pytest.mark.parametrize(
-    "before", [Options(direction=Direction.PULL), Options(delete_remote=False)]
-)
+HOLDING = {
+    "only pulls": PULL,
+    "none there": Options(delete_remote=False),
+    "none here": Options(delete_local=False),
+}
+
+
+@pytest.mark.parametrize("is_older", [False, True], ids=["this client", "an older client"])
+@pytest.mark.parametrize("before", HOLDING.values(), ids=HOLDING)
 def test_deletions_that_were_not_to_travel_do_not_travel_later(
-    tmp_path: Path, run: Run, before: Options
+    a: Person, b: Person, before: Options, *, is_older: bool
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("x", "x")
-            bob.write("y", "y")
-            await sync(bob)
-            await sync(ada, options=before)
-            (ada.path / "x").unlink()
-            await sync(ada, options=before)
-            assert ada.texts == {"y": "y"}
-            await sync(ada, bob)
-            assert ada.texts == bob.texts == {"x": "x", "y": "y"}
-
-    run(story())
+    b.make("x", "y")
+    b.sync()
+    a.sync(before if before.delete_local and not is_older else None)
+    if before.delete_local:
+        a.delete("x")
+    else:
+        b.delete("x")
+        b.sync()
+    a.sync(before)
+    assert a.names == (["y"] if before.delete_local else ["x", "y"])
+    if is_older:
+        with Ledger(a.ledger) as ledger:
+            ledger.journal.deletions = None  # it did not note that
+    sync(a, b)
+    assert a.texts == b.texts == {"x": "x", "y": "y"}
 
 
 @pytest.mark.parametrize(
     "before",
-    [Options(direction=Direction.PULL), Options(delete_remote=False), Options(delete_local=False)],
+    [Options(exclude=("notes/",)), Options(delete_remote=False), PULL],
+    ids=["excluded", "no deletions", "only pulls"],
 )
-def test_deletions_that_an_older_client_held_back_do_not_travel_after_the_upgrade(
-    tmp_path: Path, run: Run, before: Options
+def test_a_conflict_copy_that_went_while_it_took_no_part_gives_nothing_up(
+    a: Person, b: Person, before: Options
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("x", "x")
-            bob.write("y", "y")
-            await sync(bob)
-            await sync(ada)
-            ((ada if before.delete_local else bob).path / "x").unlink()
-            await sync(*([] if before.delete_local else [bob]))
-            await sync(ada, options=before)
-            with Ledger(ada.ledger) as ledger:
-                ledger.journal.deletions = None  # an older client does not note it
-            await sync(ada, bob)
-            assert ada.texts == bob.texts == {"x": "x", "y": "y"}
-
-    run(story())
-
-
-def test_files_that_were_kept_here_on_purpose_are_not_deleted_later(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            bob.write("x", "x")
-            bob.write("y", "y")
-            await sync(bob, ada)
-            (bob.path / "x").unlink()
-            await sync(bob)
-            await sync(ada, options=Options(delete_local=False))
-            assert ada.texts == {"x": "x", "y": "y"}
-            await sync(ada, bob)
-            assert ada.texts == bob.texts == {"x": "x", "y": "y"}
-
-    run(story())
+    a.write("notes/x", "by a")
+    b.write("notes/x", "by b")
+    sync(b, a)
+    a.sync(before)
+    (copy,) = a.copies
+    a.delete(copy)
+    a.sync(before)
+    sync(a, b)
+    assert a.held == b.held == ["by a", "by b"]
 
 
 # A listing is what a disk says
+def sync_seeing(who: Person, listed: set[str]) -> None:
+    """A pass on a disk that lists only some names: it says so, and deletes nothing."""
+    real = listing.entries
+    with patch.object(
+        listing, "entries", lambda it: (one for one in real(it) if one.name in listed)
+    ):
+        outcome = who.sync()
+    assert (outcome.deleted_remote, {one.why for one in outcome.failures}) == (0, {Why.DISK})
 
 
-@pytest.mark.parametrize("listed", [set(), {"a"}])
+@pytest.mark.parametrize("listed", [set(), {"a"}], ids=["none", "one"])
 def test_a_listing_that_lacks_names_deletes_nothing(
-    tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch, listed: set[str]
+    a: Person, b: Person, listed: set[str]
 ) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            for name in ("a", "b", "d/c"):
-                ada.write(name, name)
-            await sync(ada, bob)
-            before = bob.texts
-            real = listing.entries
-            with monkeypatch.context() as patch:
-                patch.setattr(
-                    listing, "entries", lambda it: (one for one in real(it) if one.name in listed)
-                )
-                outcome = await ada.sync(Options(max_delete=ANY))
-                assert outcome is not None
-                assert outcome.deleted_remote == 0
-                assert {problem.why for problem in outcome.failures} == {Why.DISK}
-            await sync(bob, ada)
-            assert ada.texts == bob.texts == before
-
-    run(story())
+    share(a, b, "a", "b", "d/c")
+    sync_seeing(a, listed)
+    sync(b, a)
+    assert a.held == b.held == ["a", "b", "d/c"]
 
 
-def test_a_conflict_copy_that_a_listing_lacks_was_not_deleted(
-    tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            ada.write("a", "ada's")
-            bob.write("a", "bob's")
-            await sync(ada, bob, ada)
-            before = ada.texts
-            assert sorted(before.values()) == ["ada's", "bob's"]
-            real = listing.entries
-            with monkeypatch.context() as patch:
-                patch.setattr(
-                    listing, "entries", lambda it: (one for one in real(it) if one.name == "a")
-                )
-                outcome = await ada.sync()
-                assert outcome is not None
-                assert {problem.why for problem in outcome.failures} == {Why.DISK}
-            await sync(bob, ada)
-            assert ada.texts == before
-            assert sorted(bob.texts.values()) == ["ada's", "bob's"]
-
-    run(story())
-
-
-@pytest.mark.parametrize(
-    "before",
-    [
-        Options(exclude=("notes/",)),
-        Options(delete_remote=False),
-        Options(direction=Direction.PULL),
-    ],
-)
-def test_a_conflict_copy_that_went_while_it_took_no_part_gives_nothing_up(
-    tmp_path: Path, run: Run, before: Options
-) -> None:
-    async def story() -> None:
-        async with people(tmp_path, "ada", "bob") as (ada, bob):
-            ada.write("notes/x", "old")
-            await sync(ada, bob)
-            ada.write("notes/x", "by ada")
-            bob.write("notes/x", "by bob")
-            await sync(ada, bob, ada)
-            both = {"by ada", "by bob"}
-            assert set(ada.texts.values()) == both
-            await sync(ada, options=before)
-            (copy,) = (ada.path / "notes").glob("*conflict*")
-            copy.unlink()
-            await sync(ada, options=before)
-            await sync(ada, bob, ada)
-            assert set(ada.texts.values()) == set(bob.texts.values()) == both
-
-    run(story())
+def test_a_conflict_copy_that_a_listing_lacks_was_not_deleted(a: Person, b: Person) -> None:
+    a.write("a", "by a")
+    b.write("a", "by b")
+    sync(a, b, a)
+    before = a.texts
+    sync_seeing(a, {"a"})
+    sync(b, a)
+    assert (a.texts, b.held) == (before, ["by a", "by b"])

@@ -1,13 +1,67 @@
-"""The process is killed at any moment; the next run loses nothing of the user's."""
+"""A client that is killed at any moment goes on where it was: nothing lost, nothing twice."""
 
+import random
+import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.disk.leftovers import sweep
+from aeorsync.folder.disk import temp_names
+from aeorsync.folder.disk.leftovers import end_needless, sweep
+from aeorsync.folder.ledger.ledger import Part
+from aeorsync.runtime.clock import SystemClock
+from tests.folder.stories import Person, are_equal
+from tests.support.cycles import noise
 from tests.support.folders import World
+
+
+def started(who: Person, *stop: str) -> subprocess.Popen[bytes]:
+    """Sync in a process of its own, which has opened the folder."""
+    command = [sys.executable, "-m", "tests.support.one_pass", who.node.url, who.key()]
+    command += [str(who.path), who.remote, str(who.ledger), *stop]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    assert process.stdout.readline() == b"open\n"
+    return process
+
+
+def test_killed_while_pushing_and_while_pulling(a: Person, b: Person) -> None:
+    pick = random.Random(0)
+    for number in range(3):
+        # Many small files and a large one; some are deleted, some moved.
+        for index in range(30):
+            a.write(f"d{index % 5}/{index}", f"{number} {pick.random()} " * pick.randrange(1, 300))
+        a.write("large", pick.randbytes(3_000_000))
+        if number:
+            a.delete("d1")
+            a.move("d2", f"moved{number}")
+        for who in (a, b):
+            for _ in range(2):
+                with started(who) as process:
+                    time.sleep(pick.uniform(0, 0.2))
+                    process.kill()
+            assert not who.sync().problems
+        assert are_equal(a, b)
+        assert a.sync().changes == 0
+        assert not a.status().conflicts
+
+
+def test_an_interrupted_upload_is_gone_on_with_and_so_is_a_download(a: Person, b: Person) -> None:
+    size = 8_000_000
+    a.write("large", noise(size, 77))
+    with started(a, "SIGINT") as process:
+        assert process.wait(60) != 0
+    outcome = a.sync()
+    assert outcome.uploaded == 1
+    assert outcome.bytes_sent < size
+    with started(b, "SIGKILL") as process:
+        assert process.wait(60) == -signal.SIGKILL
+    (part,) = b.path.glob(".aeorsync-tmp-*")
+    arrived = part.stat().st_size
+    assert b.sync().bytes_received <= size - arrived // 2 < size
+    assert are_equal(a, b)
 
 
 @pytest.mark.parametrize("swaps", [1, 0], ids=["swap", "no swap"])
@@ -54,15 +108,13 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
     kept = ".aeorsync-tmp-0123abcd-s-0000000000000001"
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"
-    for name in (kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003"):
-        (world.path / name).write_text("x")
-    world.ledger.begin_part(world.part("large", kept))
+    world.make(kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003")
+    world.ledger.begin_part(Part("large", kept, b"", b""))
     scan = world.look()
     assert list(scan.all()) == []
-    now = type(world.clock).__mro__[1]()
-    assert sweep(world.root, world.ledger, scan.temps, now) == []
+    assert sweep(world.root, world.ledger, scan.temps, SystemClock()) == []
     assert {path.name for path in world.path.iterdir()} == {kept, foreign, odd}
-    assert list(world.look().all()) == []
+    assert world.scan() == {}
 
 
 def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> None:
@@ -72,3 +124,14 @@ def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> N
     [trouble] = sweep(world.root, world.ledger, scan.temps, world.clock)
     assert (world.path / trouble.path).read_text() == "mine"
     assert list(world.scan()) == [trouble.path]
+
+
+def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> None:
+    names = {path: temp_names.staged(world.root.tag) for path in ("needless", "awaited", "moving")}
+    for path, name in names.items():
+        world.make(name)
+        world.ledger.begin_part(Part(path, name, b"", b""))
+    world.ledger.postpone({"awaited": b"what the server told"})
+    end_needless(world.root, world.ledger, lambda path: path == "moving")
+    assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}
+    assert {path.name for path in world.path.iterdir()} == {names["awaited"], names["moving"]}

@@ -1,22 +1,27 @@
-"""Folders on the disks that people have: sticks, other systems' disks, network folders."""
+"""Folders on the disks that people have: sticks, network folders, and those with odd habits."""
 
+import fcntl
+import mmap
 import os
 import shutil
+import struct
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import Why
-from aeorsync.folder.model.options import DeleteLimit, Options
-from tests.support.mounts import Disk, disk
-from tests.support.nodes import NodeProcess
-from tests.support.people import Synced
+from aeorsync.folder.model.local import is_young
+from aeorsync.folder.sync_pass import LookScope
+from aeorsync.runtime.disk import mounts
+from tests.folder.stories import Make, Person, share, sync, told
+from tests.support.mounts import disk, run
+from tests.support.nodes import wait_until
+from tests.support.odd_disk import odd_disk
 from tests.support.small_disk import fill, tmpfs
-
-ANY = Options(max_delete=DeleteLimit.parse("100%"))
 
 
 def contents(folder: Path) -> dict[str, bytes | None]:
@@ -28,118 +33,296 @@ def contents(folder: Path) -> dict[str, bytes | None]:
     }
 
 
-@pytest.fixture(params=["xfs", "exfat", "ntfs", "sshfs"])
-def stick(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Disk]:
-    with disk(request.param, tmp_path / "disk") as made:
-        yield made
-
-
 @pytest.fixture
-def home(node: NodeProcess, tmp_path: Path) -> Synced:
+def home(a: Person) -> Person:
     """A folder with some files, which are on the server."""
-    home = Synced(tmp_path / "home", node, f"/{tmp_path.name}", ANY)
-    home.write("a.txt", "one")
-    home.write("sub/b.txt", "b")
-    home.write("run.sh", "echo")
+    a.write("vault", "secret 1")
+    a.make("notes/é.txt")
+    a.sync()
+    return a
+
+
+@pytest.mark.parametrize("kind", ["xfs", "exfat", "ntfs", "sshfs"])
+def test_files_are_edited_on_a_disk_and_at_home_and_it_is_known_again_after_it_was_away(
+    home: Person, b: Person, tmp_path: Path, kind: str
+) -> None:
+    home.make("run.sh")
     (home.path / "run.sh").chmod(0o755)
     home.sync()
-    return home
-
-
-@pytest.fixture
-def there(home: Synced, tmp_path: Path, stick: Disk) -> Synced:
-    """The same files on the disk."""
-    there = Synced(tmp_path / "there", home.node, home.remote, ANY)
-    there.path = stick.path
-    assert not there.sync().problems
-    assert contents(there.path) == contents(home.path)
-    return there
-
-
-def test_files_are_edited_on_the_disk_and_at_home(home: Synced, there: Synced) -> None:
-    time.sleep(1.1)
-    there.write("a.txt", "edited there")
-    there.write("run.sh", "echo, edited there")
-    there.write("new.txt", "new there")
-    (there.path / "sub/b.txt").rename(there.path / "sub/moved.txt")
-    assert not there.sync().problems
-    home.sync()
-    assert home.read("a.txt") == "edited there"
-    assert contents(home.path) == contents(there.path)
-    # A disk that shows every file as a program says nothing of that.
-    modes = {path.name: path.stat().st_mode & 0o777 for path in home.path.glob("*.*")}
-    assert modes == {"a.txt": 0o644, "new.txt": 0o644, "run.sh": 0o755}
-    home.write("a.txt", "edited at home")
-    (home.path / "new.txt").unlink()
-    home.sync()
-    assert not there.sync().problems
-    assert there.read("a.txt") == "edited at home"
-    assert contents(there.path) == contents(home.path)
-
-
-def test_a_disk_that_was_away_is_known_again(home: Synced, there: Synced, stick: Disk) -> None:
-    stick.pull_out()
-    assert not list(stick.path.iterdir())
-    with pytest.raises(RootGoneError):
-        there.sync()
-    stick.plug_in()
-    assert there.sync().changes == 0
-    assert home.sync().changes == 0
-    assert len(contents(home.path)) == 4
+    with disk(kind, tmp_path / "disk") as stick:
+        b.path = stick.path
+        assert not b.sync().problems
+        assert contents(b.path) == contents(home.path)
+        stick.pull_out()
+        with pytest.raises(RootGoneError):
+            b.sync()
+        stick.plug_in()
+        assert b.sync().changes == 0
+        time.sleep(1.1)
+        for name in ("vault", "run.sh", "new.txt"):
+            b.write(name, "edited there")
+        b.move("notes/é.txt", "notes/moved.txt")
+        assert not b.sync().problems
+        home.sync()
+        assert home.read("vault") == "edited there"
+        assert contents(home.path) == contents(b.path)
+        # A disk that shows every file as a program says nothing of that.
+        modes = [
+            (home.path / name).stat().st_mode & 0o777 for name in ("vault", "new.txt", "run.sh")
+        ]
+        assert modes == [0o644, 0o644, 0o755]
+        home.write("vault", "edited at home")
+        home.delete("new.txt")
+        home.sync()
+        assert not b.sync().problems
+        assert b.read("vault") == "edited at home"
+        assert contents(b.path) == contents(home.path)
 
 
 def test_what_a_disk_cannot_hold_is_told_and_stays_on_the_server(
-    node: NodeProcess, tmp_path: Path
+    a: Person, b: Person, tmp_path: Path
 ) -> None:
-    options = Options()
-    home = Synced(tmp_path / "home", node, "/names", options)
-    for name in ("a:b", "case", "Case", "plain"):
-        home.write(name, name)
-    (home.path / "link").symlink_to("plain")
-    home.sync()
+    a.make("a:b", "case", "Case", "plain")
+    (a.path / "link").symlink_to("plain")
+    a.sync()
     with disk("exfat", tmp_path / "disk") as stick:
-        there = Synced(tmp_path / "there", node, "/names", options)
-        there.path = stick.path
+        b.path = stick.path
         for _ in range(2):
-            told = {problem.path: problem.why for problem in there.sync().problems}
-            assert told.pop("case", None) or told.pop("Case") is Why.CLASH
-            assert told == {"a:b": Why.NAME, "link": Why.DISK}
-        assert home.sync().changes == 0
-    assert len(contents(home.path)) == 5
+            problems = {problem.path.lower(): problem.why for problem in b.sync().problems}
+            assert problems == {"a:b": Why.NAME, "case": Why.CLASH, "link": Why.DISK}
+    assert (a.sync().changes, len(a.names)) == (0, 5)
 
 
 def test_what_has_no_room_is_a_problem_and_is_not_fetched_before_there_is_some(
-    home: Synced, tmp_path: Path
+    home: Person, b: Person, tmp_path: Path
 ) -> None:
     with tmpfs(tmp_path / "small", "1m") as small:
-        there = Synced(small, home.node, home.remote, ANY)
-        there.ledger = tmp_path / "ledger.sqlite3"
-        there.sync()
+        b.path = small / "folder"
+        b.path.mkdir()
+        b.sync()
         fill(small / "others")
         for name in "xyz":
             home.write(name, name * 5000)
         home.write("empty", "")
         home.sync()
-        outcome = there.sync()
-        assert {(one.path, one.why) for one in outcome.problems} == {(n, Why.DISK) for n in "xyz"}
+        outcome = b.sync()
+        assert told(outcome.problems) == [(name, Why.DISK) for name in "xyz"]
         assert "No space left" in outcome.problems[0].message
-        assert outcome.bytes_received == 0
-        assert (there.path / "empty").exists()
+        assert (outcome.bytes_received, b.read("empty")) == (0, "")
         (small / "others").unlink()
+        assert not b.sync().problems
+        assert contents(b.path) == contents(home.path)
+
+
+# Disks that date, name and sync in other ways: what they say is not all there is
+@pytest.fixture
+def there(home: Person, person: Make, tmp_path: Path, habit: str) -> Iterator[Person]:
+    """The same files as at home, on a disk with the habit that the test names."""
+    there = person("there", home.options)
+    with odd_disk(tmp_path / "disk", habit) as there.path:
         assert not there.sync().problems
-        assert contents(there.path) == contents(home.path)
+        yield there
 
 
-def test_a_copy_of_a_folder_in_its_place_stops(node: NodeProcess, tmp_path: Path) -> None:
-    """A backup that is put back would undo what came after it, on all machines."""
-    who = Synced(tmp_path / "who", node, "/copy", Options())
-    who.write("a", "old")
+def visible(who: Person) -> list[str]:
+    return [name for name in who.names if name[0] != "."]
+
+
+def edit_without_a_date(who: Person) -> None:
+    """Write over a file and set its old date again, as programs do that hide what they did."""
+    time.sleep(2.2)  # until everything on the disk is old enough to be sure of
     who.sync()
-    shutil.copytree(who.path, tmp_path / "backup")
-    who.write("a", "new")
-    who.sync()
-    shutil.rmtree(who.path)
-    (tmp_path / "backup").rename(who.path)
-    assert os.listxattr(who.path)
-    with pytest.raises(RootGoneError, match="backup"):
-        who.sync()
+    vault = who.path / "vault"
+    before = vault.stat()
+    with vault.open("r+") as file:
+        file.write("secret 2")
+    os.utime(vault, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert (vault.stat().st_mtime_ns, vault.stat().st_size) == (before.st_mtime_ns, before.st_size)
+
+
+@pytest.mark.parametrize("habit", ["late=0"])
+def test_an_edit_that_left_no_date_is_not_replaced(home: Person, there: Person) -> None:
+    edit_without_a_date(there)
+    home.write("vault", "secret 3")
+    sync(home, there, home)
+    for who in (home, there):
+        assert {who.read(name) for name in ("vault", *who.copies)} == {"secret 2", "secret 3"}
+
+
+@pytest.mark.parametrize("habit", ["late=0"])
+def test_an_edit_that_left_no_date_is_not_deleted(home: Person, there: Person) -> None:
+    edit_without_a_date(there)
+    home.move("vault", "moved")
+    sync(home, there, home)
+    for who in (home, there):
+        assert (who.read("vault"), who.read("moved")) == ("secret 2", "secret 1")
+
+
+@pytest.mark.parametrize("habit", ["late=0"])
+def test_an_edit_that_left_no_date_is_sent_while_the_disk_is_watched(
+    home: Person, there: Person
+) -> None:
+    edit_without_a_date(there)
+    there.look(LookScope("local", frozenset({"vault"})))
+    home.sync()
+    assert home.read("vault") == "secret 2"
+
+
+@pytest.mark.parametrize("habit", ["late=6", "late=-6"])
+def test_a_second_save_within_a_second_is_sent_whatever_clock_the_disk_has(
+    home: Person, there: Person
+) -> None:
+    vault = there.path / "vault"
+    for number in range(2):
+        time.sleep(1.05 - time.time() % 1)  # both saves get the same date
+        vault.write_text(f"first {number}")
+        before = vault.stat()
+        there.sync()
+        vault.write_text(f"later {number}")
+        os.utime(vault, ns=(before.st_atime_ns, before.st_mtime_ns))
+        sync(there, home)
+        assert home.read("vault") == f"later {number}"
+
+
+@pytest.mark.parametrize("name", ["Ü/é.txt", "Ü/e\N{COMBINING ACUTE ACCENT}.txt"])
+@pytest.mark.parametrize("habit", ["decomposed"])
+def test_a_name_that_the_disk_lists_in_another_form_is_the_same(
+    home: Person, there: Person, name: str
+) -> None:
+    home.make(name)
+    home.sync()
+    assert there.sync().problems == there.sync().problems == ()
+    assert home.sync().changes == 0
+    home.write(name, "edited at home")
+    home.sync()
+    assert not there.sync().problems
+    assert there.read(name) == "edited at home"
+    there.write(name, "edited there")
+    share(there, home, "Ö.txt")
+    assert home.names == ["notes", "notes/é.txt", "vault", "Ö.txt", "Ü", name]
+    assert home.read(name) == "edited there"
+    there.delete(name)
+    sync(there, home)
+    assert home.names[-2:] == ["Ö.txt", "Ü"]
+
+
+@pytest.mark.parametrize("habit", ["no-sync"])
+def test_a_disk_that_cannot_sync_its_folders_is_kept_like_others(
+    home: Person, there: Person
+) -> None:
+    home.make("new/folder/file", "vault")
+    home.delete("notes/é.txt")
+    home.sync()
+    assert not there.sync().problems
+    assert contents(there.path) == contents(home.path)
+
+
+@pytest.mark.parametrize("habit", ["one-case"])
+def test_a_folder_whose_name_changes_its_case_is_renamed_on_either_side(
+    home: Person, there: Person
+) -> None:
+    share(home, there, "notes/Deep/b.txt")
+    home.move("notes", "Notes")
+    home.move("Notes/Deep", "Notes/deep")
+    home.delete("Notes/é.txt")
+    home.make("Notes/new.txt")
+    home.sync()
+    assert not there.sync().problems
+    wanted = ["Notes", "Notes/deep", "Notes/deep/b.txt", "Notes/new.txt", "vault"]
+    assert visible(there) == wanted
+    assert there.sync().changes == 0
+    there.move("Notes", "NOTES")
+    assert not there.sync().problems
+    home.sync()
+    assert home.names == [name.replace("Notes", "NOTES") for name in wanted]
+
+
+@pytest.mark.parametrize("habit", ["one-case"])
+def test_nothing_of_a_folder_gets_into_another_that_the_disk_takes_for_it(
+    home: Person, there: Person
+) -> None:
+    home.make("NOTES/é.txt", "NOTES/deep/a", "New/b", "new/deep/c")
+    home.sync()
+    for _ in range(2):
+        assert {one.path for one in there.sync().problems} == {"NOTES", "new"}
+    assert home.sync().changes == 0
+    assert visible(there) == ["New", "New/b", "notes", "notes/é.txt", "vault"]
+
+
+def test_a_second_write_to_a_mapped_page_is_sent(a: Person, b: Person) -> None:
+    with SafeRoot(a.path, "0" * 8) as root, root.folder() as top:
+        if mounts.kind(top.handle) == "tmpfs":
+            pytest.skip("a disk in memory never dates such a write")
+    a.write("table", "0")
+    with (a.path / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:
+        page[:] = b"1"
+        wait_until(lambda: not is_young((a.path / "table").stat().st_ctime_ns, time.time_ns()))
+        a.sync()
+        page[:] = b"2"
+    sync(a, b)
+    assert b.read("table") == "2"
+
+
+# An encrypted folder in the synced one, as fscrypt makes it, that is locked now and then
+ADD_KEY, REMOVE_KEY, SET_POLICY = 0xC0506617, 0xC0406618, 0x800C6613
+
+
+def control(place: Path, what: int, given: bytes) -> bytes:
+    handle = os.open(place, os.O_RDONLY)
+    try:
+        return fcntl.ioctl(handle, what, given)
+    finally:
+        os.close(handle)
+
+
+def unlock(top: Path) -> bytes:
+    """Add the key to a disk; return its name."""
+    return control(top, ADD_KEY, struct.pack("II32xII32x", 2, 0, 64, 0) + bytes(range(64)))[8:24]
+
+
+@pytest.fixture
+def encrypting(a: Person, tmp_path: Path) -> Iterator[None]:
+    """The folder of ``a`` is a disk whose folders can be encrypted."""
+    if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
+        pytest.skip("an encrypted disk needs root and mkfs.ext4")
+    make = ["mkfs.ext4", "-q", "-O", "encrypt", tmp_path / "image", "32m"]
+    mount = ["mount", "-o", "loop", tmp_path / "image", a.path]
+    if any(subprocess.run(command, check=False).returncode for command in (make, mount)):
+        pytest.skip("an encrypted disk needs a loop device and a kernel with fscrypt")
+    yield
+    run("umount", "--lazy", a.path)
+
+
+@pytest.mark.usefixtures("encrypting")
+def test_a_folder_that_is_locked_is_deleted_for_nobody(a: Person, b: Person) -> None:
+    key, secret = unlock(a.path), a.path / "secret"
+    secret.mkdir()
+    control(secret, SET_POLICY, struct.pack("BBBB4x16s", 2, 1, 4, 3, key))
+    (secret / "link").symlink_to("plan")
+    share(a, b, "secret/plan", "secret/deep/plan", "open")
+    run("sync", "--file-system", a.path)
+    control(a.path, REMOVE_KEY, struct.pack("II16s40x", 2, 0, key))
+    assert not (secret / "plan").exists()
+    b.make("secret/new")
+    b.delete("secret/plan")
+    b.sync()
+    (problem,) = a.sync().problems
+    assert (problem.path, problem.why) == ("secret", Why.UNREADABLE)
+    assert "unlock" in problem.message
+    b.sync()
+    assert {path.name for path in (b.path / "secret").iterdir()} == {"deep", "link", "new"}
+    unlock(a.path)
+    assert not a.sync().problems
+    assert a.names == b.names
+
+
+def test_a_new_folder_that_may_not_be_read_is_a_problem_from_the_first_pass_on(
+    a: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_locked(handle: int) -> bool:
+        return Path(f"/proc/self/fd/{handle}").readlink().name == "closed"
+
+    monkeypatch.setattr("aeorsync.folder.scan.scan.encryption.is_locked", is_locked)
+    a.make("closed/plan.txt")
+    for _ in range(2):
+        assert [problem.path for problem in a.sync().problems] == ["closed"]

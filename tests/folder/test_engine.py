@@ -2,159 +2,90 @@
 
 import os
 import shutil
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from aeorsync import AsyncClient
-from aeorsync.client.calls.syncing import SyncCalls
-from aeorsync.core.reconcile import Direction
-from aeorsync.core.versions import Kind
-from aeorsync.errors import AeorError, NotFoundError, UnavailableError
-from aeorsync.folder.context import PassContext, agreed_by
-from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.download.placing import Done
-from aeorsync.folder.download.pull import _Pull, pull
-from aeorsync.folder.model.events import Deleted, Mended, Moved, Planned, Side, Why
-from aeorsync.folder.model.local import Agreed
-from aeorsync.folder.model.options import DeleteLimit, Options
-from aeorsync.folder.model.remote import Scope
-from aeorsync.folder.model.steps import Download, Plan, Sent
-from aeorsync.folder.observe.changes import OtherClusterError
+from aeorsync.errors import AeorError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.download.pull import pull
+from aeorsync.folder.model.events import Deleted, Mended, Planned, Side, Why
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import LookScope, Pass
+from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime.clock import WallClock
-from aeorsync.wire.blobs import CommitReply, Committed
+from tests.folder.stories import ANY, PULL, PUSH, Person, are_equal, share, sync, told
 from tests.support.cycles import noise
-from tests.support.folding import fold_case
-from tests.support.loops import run
-from tests.support.nodes import NodeProcess
-from tests.support.people import Synced, tree
-
-Make = Callable[..., Synced]
-BIG = 20_000_000
+from tests.support.people import Model
 
 
-@pytest.fixture
-def two(person: Make) -> tuple[Synced, Synced]:
-    return person("a"), person("b")
-
-
-def test_files_folders_links_modes_and_times_come_to_the_other_side(
-    two: tuple[Synced, Synced],
-) -> None:
-    a, b = two
-    a.write("docs/hello.txt", "hello")
-    a.write("run", "#!/bin/sh")
+def test_files_folders_links_modes_and_times_come_to_the_other_side(a: Person, b: Person) -> None:
+    a.make("docs/hello.txt", "run")
     (a.path / "run").chmod(0o755)
     (a.path / "empty").mkdir()
     (a.path / "link").symlink_to("docs/hello.txt")
-    (a.path / "big").write_bytes(noise(BIG))
     os.utime(a.path / "run", ns=(1, 1_234_567_890_123_456_789))
-    assert a.sync().uploaded == 6
-    assert b.sync().downloaded == 6
-    assert tree(a.path) == tree(b.path)
-    for who in two:
-        assert who.sync().changes == 0
+    assert a.sync().uploaded == b.sync().downloaded == 5
+    assert are_equal(a, b)
+    assert a.sync().changes == b.sync().changes == 0
 
 
-def test_edits_travel_both_ways_in_one_pass(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("one", "1")
-    a.write("two", "2")
-    a.sync()
-    b.sync()
-    a.write("one", "1 by a")
-    b.write("two", "2 by b")
-    a.sync()
-    b.sync()
-    a.sync()
-    assert tree(a.path) == tree(b.path)
-    assert (a.read("one"), a.read("two")) == ("1 by a", "2 by b")
+def test_edits_travel_both_ways_in_one_pass_and_beat_deletions(a: Person, b: Person) -> None:
+    share(a, b, "one", "two", "b deletes", "a deletes")
+    edits = {"one": "by a", "b deletes": "edited by a", "two": "by b", "a deletes": "edited by b"}
+    for who, (name, text) in zip((a, a, b, b), edits.items(), strict=True):
+        who.write(name, text)
+    a.delete("a deletes")
+    b.delete("b deletes")
+    sync(a, b, a)
+    assert a.texts == edits
+    assert are_equal(a, b)
 
 
-def test_a_byte_in_a_large_file_moves_a_chunk(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    data = noise(BIG)
-    (a.path / "big").write_bytes(data)
-    a.sync()
-    b.sync()
-    (a.path / "big").write_bytes(b"!" + data)
-    assert a.sync().bytes_sent < 600_000
-    assert b.sync().bytes_received < 600_000
+def test_a_byte_in_a_large_file_moves_a_chunk(a: Person, b: Person) -> None:
+    """With the limits as they are."""
+    data = noise(12_000_000, 12)
+    a.write("big", data)
+    sync(a, b)
+    a.write("big", b"!" + data)
+    assert a.sync().bytes_sent < 60_000
+    assert b.sync().bytes_received < 3000
     assert (b.path / "big").read_bytes() == b"!" + data
 
 
-def test_a_renamed_folder_moves_no_content(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    for number in range(300):
-        a.write(f"old/deep/{number}", f"content {number} " * 20)
-    a.sync()
-    b.sync()
-    (a.path / "old").rename(a.path / "new")
-    outcome = a.sync()
-    assert (outcome.moved, outcome.bytes_sent) == (300, 0)
-    assert Moved("old/deep/7", "new/deep/7", Side.REMOTE) in a.events
-    outcome = b.sync()
-    assert (outcome.moved, outcome.bytes_received) == (300, 0)
-    assert tree(a.path) == tree(b.path)
-    assert not (b.path / "old").exists()
-
-
-def test_a_copy_of_a_file_is_not_fetched(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    (a.path / "one").write_bytes(noise(1_000_000))
-    a.sync()
-    b.sync()
+def test_a_copy_a_touch_and_a_mode_travel_without_bytes(a: Person, b: Person) -> None:
+    a.write("one", noise(200_000, 11))
+    share(a, b, "f")
     shutil.copy2(a.path / "one", a.path / "two")
     assert a.sync().bytes_sent == 0
-    assert b.sync().bytes_received == 0
-    assert tree(a.path) == tree(b.path)
-
-
-def test_what_is_deleted_goes_and_stays_away(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("d/x", "x")
-    a.write("d/y", "y")
+    (a.path / "f").chmod(0o755)
+    os.utime(a.path / "f", ns=(5, 1_000_000_007))
     a.sync()
-    b.sync()
-    shutil.rmtree(b.path / "d")
+    assert b.sync().bytes_received == 0
+    assert are_equal(a, b)
+
+
+def test_what_is_deleted_goes_and_stays_away_though_its_maker_has_not_looked_since(
+    a: Person, b: Person
+) -> None:
+    b.make("other")
+    sync(b, a)
+    share(a, b, "d/x", "d/y")
+    b.delete("d")
     assert b.sync().deleted_remote == 3
     assert Deleted("d/x", Side.REMOTE) in b.events
     assert a.sync().deleted_local == 3
-    assert a.names == b.names == []
-    for who in (*two, *two):
-        assert who.sync().changes == 0
-
-
-def test_what_was_made_and_deleted_by_another_before_we_looked_again_is_gone(
-    two: tuple[Synced, Synced],
-) -> None:
-    a, b = two
-    b.write("other", "o")
-    b.sync()
-    a.sync()
-    a.write("short", "lived")
-    a.sync()
-    b.sync()
-    (b.path / "short").unlink()
-    b.sync()
-    a.sync()
+    assert b.sync().changes == a.sync().changes == 0
     assert a.names == b.names == ["other"]
 
 
 def test_a_folder_that_goes_here_while_something_in_it_is_deleted_stays_gone(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a, b = two
-    a.write("d/x", "x")
-    a.write("d/y", "y")
-    a.sync()
-    b.sync()
-    (a.path / "d/x").unlink()
+    share(a, b, "d/x", "d/y")
+    a.delete("d/x")
     a.sync()
 
     async def late(work: PassContext, plan: Plan, clock: WallClock) -> None:
@@ -162,698 +93,203 @@ def test_a_folder_that_goes_here_while_something_in_it_is_deleted_stays_gone(
         await pull(work, plan, clock)
 
     monkeypatch.setattr("aeorsync.folder.sync_pass.pull", late)
-    b.sync()
-    assert b.names == []
-    a.sync()
+    sync(b, a)
     assert a.names == b.names == []
 
 
-def test_an_edit_beats_a_deletion_both_ways(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("mine", "old")
-    a.write("theirs", "old")
-    a.sync()
-    b.sync()
-    a.write("mine", "edited by a")
-    (a.path / "theirs").unlink()
-    (b.path / "mine").unlink()
-    b.write("theirs", "edited by b")
-    for who in (a, b, a, b):
-        who.sync()
-    assert tree(a.path) == tree(b.path)
-    assert (b.read("mine"), a.read("theirs")) == ("edited by a", "edited by b")
-
-
-def test_a_file_may_become_a_folder_and_a_folder_a_file(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("one", "file")
-    a.write("two/inner", "folder")
-    a.sync()
-    b.sync()
-    (a.path / "one").unlink()
-    a.write("one/inner", "now a folder")
-    shutil.rmtree(a.path / "two")
-    a.write("two", "now a file")
-    a.sync()
-    b.sync()
-    assert tree(a.path) == tree(b.path)
+def test_a_file_may_become_a_folder_and_a_folder_a_file(a: Person, b: Person) -> None:
+    share(a, b, "one", "two/inner")
+    a.delete("one", "two")
+    share(a, b, "one/inner", "two")
+    assert are_equal(a, b)
     assert b.status().conflicts == ()
 
 
-def test_a_folder_deleted_here_stays_for_what_is_new_in_it_there(
-    two: tuple[Synced, Synced],
-) -> None:
-    a, b = two
-    a.write("d/old", "old")
-    a.sync()
-    b.sync()
-    shutil.rmtree(a.path / "d")
-    b.write("d/new", "new")
-    for who in (b, a, b, a):
-        who.sync()
-    assert tree(a.path) == tree(b.path)
+def test_a_folder_deleted_here_stays_for_what_is_new_in_it_there(a: Person, b: Person) -> None:
+    share(a, b, "d/old")
+    a.delete("d")
+    b.make("d/new")
+    sync(b, a, b)
     assert a.names == ["d", "d/new"]
+    assert are_equal(a, b)
 
 
-def test_a_lost_ledger_makes_no_conflicts_and_brings_nothing_twice(
-    two: tuple[Synced, Synced],
+@pytest.mark.parametrize("how", ["deleted", "deleted by another", "moved"])
+def test_what_was_away_and_is_back_as_it_was_can_be_edited(a: Person, b: Person, how: str) -> None:
+    share(a, b, "f")
+    if how == "moved":
+        a.move("f", "g")
+    else:
+        (a if how == "deleted" else b).delete("f")
+    sync(b, a)
+    a.move("g", "f") if how == "moved" else a.make("f")
+    a.sync()
+    a.write("f", "edited")
+    assert a.sync().conflicts == b.sync().conflicts == 0
+    assert b.texts == {"f": "edited"}
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_whatever_two_people_do_nothing_is_lost_and_nothing_comes_back(
+    a: Person, b: Person, seed: int
 ) -> None:
-    a, b = two
-    for number in range(20):
-        a.write(f"d/{number}", f"content {number}")
-    a.sync()
-    b.sync()
-    b.ledger.unlink()
-    b.write("d/new", "made meanwhile")
-    outcome = b.sync()
-    assert (outcome.uploaded, outcome.downloaded, outcome.conflicts) == (1, 0, 0)
-    a.sync()
-    assert tree(a.path) == tree(b.path)
-
-
-def test_a_touch_and_a_mode_travel_without_bytes(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("f", "content")
-    a.sync()
-    b.sync()
-    (a.path / "f").chmod(0o755)
-    os.utime(a.path / "f", ns=(5, 1_000_000_007))
-    a.sync()
-    assert b.sync().bytes_received == 0
-    assert tree(a.path) == tree(b.path)
+    model = Model([a, b], seed)
+    try:
+        for _ in range(3):
+            for _ in range(20):
+                model.step()
+            model.settle()
+            model.check()
+    except AssertionError:
+        print("\n".join(model.log))  # noqa: T201  # what led here
+        raise
 
 
 # Directions and limits
-
-
-def test_a_folder_that_only_pulls_keeps_what_was_changed_in_it(person: Make) -> None:
-    a, b = person("a"), person("b", Options(direction=Direction.PULL))
-    a.write("f", "one")
-    a.write("g", "one")
-    a.sync()
-    b.sync()
+def test_a_folder_that_only_pulls_keeps_what_was_changed_in_it(a: Person, b: Person) -> None:
+    b.options = PULL
+    share(a, b, "f", "g")
     b.write("f", "edited where nobody should")
-    b.write("new", "new")
-    (b.path / "g").unlink()
+    b.make("new")
+    b.delete("g")
     a.write("f", "two")
     a.sync()
     outcome = b.sync()
     assert outcome.uploaded == outcome.deleted_remote == 0
-    assert {problem.path for problem in outcome.problems} == {"f", "g", "new"}
-    assert {problem.why for problem in outcome.problems} == {Why.LOCAL_CHANGE}
+    assert told(outcome.problems) == [(name, Why.LOCAL_CHANGE) for name in ("f", "g", "new")]
     assert outcome.failures == ()
     assert b.read("f") == "edited where nobody should"
     assert a.sync().changes == 0
 
 
-def test_a_folder_that_only_pushes_takes_nothing(person: Make) -> None:
-    a, b = person("a"), person("b", Options(direction=Direction.PUSH))
-    b.write("f", "one")
-    b.sync()
-    a.sync()
+def test_a_folder_that_only_pushes_takes_nothing(a: Person, b: Person) -> None:
+    b.options = PUSH
+    share(b, a, "f")
     a.write("f", "edited there")
-    a.write("new", "new")
+    a.make("new")
     a.sync()
     outcome = b.sync()
-    assert outcome.downloaded == 0
+    assert (outcome.downloaded, b.texts) == (0, {"f": "f"})
     assert {problem.path for problem in outcome.problems} == {"f", "new"}
-    assert b.read("f") == "one"
 
 
-def test_deletions_may_be_kept_from_travelling(person: Make) -> None:
-    keeping = Options(delete_local=False, delete_remote=False)
-    a, b = person("a"), person("b", keeping)
-    for name in ("x", "y"):
-        a.write(name, name)
-    a.sync()
-    b.sync()
-    (a.path / "x").unlink()
-    (b.path / "y").unlink()
+def test_deletions_may_be_kept_from_travelling(a: Person, b: Person) -> None:
+    b.options = Options(delete_local=False, delete_remote=False)
+    share(a, b, "x", "y")
+    a.delete("x")
+    b.delete("y")
     a.sync()
     assert b.sync().changes == 0
     assert (a.names, b.names) == (["y"], ["x"])
 
 
-def test_a_mass_deletion_changes_nothing_until_it_is_allowed(person: Make) -> None:
-    a, b = person("a"), person("b", Options())
-    for number in range(30):
-        a.write(f"{number}", f"{number}")
-    a.sync()
-    b.sync()
-    for number in range(20):
-        (b.path / f"{number}").unlink()
+def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Person) -> None:
+    b.options = Options()
+    names = [f"{number}" for number in range(20)]
+    share(a, b, *names)
+    b.delete(*names[:11])
     b.write("new", "not sent either")
-    with pytest.raises(MassDeletionError, match="20 of 30"):
+    with pytest.raises(MassDeletionError, match="11 of 20") as refused:
         b.sync()
+    assert "on the server" in refused.value.message
+    dry = b.sync(Options(dry_run=True))
+    assert (dry.deleted_remote, [problem.why for problem in dry.problems]) == (11, [Why.HELD])
+    assert {one.path for one in b.events if isinstance(one, Planned)} == {"new", *names[:11]}
     assert a.sync().changes == 0
-    b.sync(Options(max_delete=DeleteLimit.parse("100%")))
+    b.sync(ANY)
     a.sync()
-    assert tree(a.path) == tree(b.path)
+    assert are_equal(a, b)
 
 
-def test_moving_everything_is_no_mass_deletion(person: Make) -> None:
-    a = person("a", Options())
-    for number in range(30):
-        a.write(f"old/{number}", f"{number}")
+def test_a_dry_run_says_what_it_would_do_and_does_nothing(a: Person, b: Person) -> None:
+    a.make("there")
     a.sync()
-    (a.path / "old").rename(a.path / "new")
-    assert a.sync().moved == 30
-
-
-def test_another_folder_in_its_place_stops_before_anything_is_changed(person: Make) -> None:
-    a = person("a")
-    a.write("f", "f")
-    a.sync()
-    a.path.rename(a.path.with_name("unmounted"))
-    a.path.mkdir()
-    with pytest.raises(RootGoneError):
-        a.sync()
-    shutil.rmtree(a.path)
-    with pytest.raises(RootGoneError):
-        a.sync()
-
-
-def test_another_folder_after_a_first_pass_that_broke_off_stops_as_well(
-    person: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    a = person("a")
-    a.write("x", "x")
-    with monkeypatch.context() as patch:
-        patch.setattr(FolderSync, "_store_problems", broken_off)
-        with pytest.raises(KeyboardInterrupt):
-            a.sync()
-    a.path.rename(a.path.with_name("elsewhere"))
-    a.path.mkdir()
-    with pytest.raises(RootGoneError):
-        a.sync()
-
-
-def test_what_was_placed_and_not_written_down_goes_if_it_was_deleted_meanwhile(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    a, b = two
-    a.write("old", "there before")
-    a.sync()
-    b.sync()
-    a.write("new", "placed")
-    a.sync()
-
-    def refused(*_: object) -> None:
-        raise UnavailableError("the disk refused the ledger")
-
-    with monkeypatch.context() as patch:
-        patch.setattr(_Pull, "_record_done", refused)
-        with pytest.raises(UnavailableError):
-            b.sync()
-    assert b.read("new") == "placed"
-    (a.path / "new").rename(a.path / "moved")
-    a.sync()
-    scan = Pass._scan
-
-    def scan_late(self: Pass) -> object:
-        time.sleep(0.3)  # the deletion is read before
-        return scan(self)
-
-    monkeypatch.setattr(Pass, "_scan", scan_late)
-    b.sync()
-    assert tree(b.path) == tree(a.path)
-
-
-@pytest.mark.parametrize("was_there", [False, True])
-@pytest.mark.parametrize("kind", [Kind.FILE, Kind.SYMLINK])
-def test_what_was_placed_and_not_written_down_is_in_no_conflict_with_what_comes_later(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch, kind: Kind, *, was_there: bool
-) -> None:
-    a, b = two
-    whole = _Pull._record_done
-
-    def refused(self: _Pull, takes: list[Download], done: Done) -> None:
-        if any(take.told.kind == kind for take in takes):
-            raise UnavailableError("the disk refused the ledger")
-        whole(self, takes, done)
-
-    def write(what: str) -> None:
-        for name in "abc":
-            a.write(name, f"{what} {name}")
-        (a.path / "link").unlink(missing_ok=True)
-        (a.path / "link").symlink_to(what)
-        a.sync()
-
-    if was_there:
-        write("before")
-        b.sync()
-    write("first")
-    with monkeypatch.context() as patch:
-        patch.setattr(_Pull, "_record_done", refused)
-        with pytest.raises(UnavailableError):
-            b.sync()
-    placed = "link" if kind is Kind.SYMLINK else "a"
-    assert tree(a.path)[placed] == tree(b.path)[placed]
-    write("second")
-    if kind is Kind.FILE:
-        b.write("c", "somebody wrote there before the next pass")
-    assert b.sync().conflicts == (kind is Kind.FILE)
-    assert (b.read("a"), b.read("b")) == ("second a", "second b")
-    assert (b.path / "link").readlink() == Path("second")
-
-
-def test_a_name_that_waits_since_the_disk_takes_it_for_another_is_not_what_lies_there(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    a, b = two
-    for name in ("Note", "note"):
-        a.write(name, "the same")
-        os.utime(a.path / name, ns=(1, 1_234_567_890_123_456_789))
-    a.sync()
-    fold_case(monkeypatch)
-    for _ in range(3):
-        b.sync()
-    monkeypatch.undo()
-    assert len(list(b.path.glob("[Nn]ote"))) == 1
-    b.sync()
-    a.sync()
-    assert sorted(path.name for path in a.path.iterdir()) == ["Note", "note"]
-
-
-def broken_off(*_: object) -> None:
-    raise KeyboardInterrupt
-
-
-def test_a_dry_run_says_what_it_would_do_and_does_nothing(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("there", "there")
-    a.sync()
-    b.write("here", "here")
-    outcome = b.sync(Options(dry_run=True))
-    assert outcome.is_dry
+    b.make("here")
+    assert b.sync(Options(dry_run=True)).is_dry
     assert {event.path for event in b.events if isinstance(event, Planned)} == {"here", "there"}
     assert b.names == ["here"]
     assert a.sync().changes == 0
 
 
-def test_what_is_ignored_stays_where_it_is_until_it_is_not(two: tuple[Synced, Synced]) -> None:
-    a, b = two
-    a.write("keep.txt", "k")
-    a.write("skip.log", "s")
-    a.write(".aeorsyncignore", "*.log\n")
-    a.sync()
-    b.sync()
-    assert b.names == [".aeorsyncignore", "keep.txt"]
-    b.write("own.log", "b")
-    b.sync()
-    a.sync()
-    assert "own.log" not in a.names
-    a.write(".aeorsyncignore", "")
-    for who in (a, b, a):
-        who.sync()
-    assert tree(a.path) == tree(b.path)
-    assert "own.log" in a.names
-
-
-def test_what_cannot_travel_is_listed_and_the_rest_goes_on(two: tuple[Synced, Synced]) -> None:
-    a, b = two
+# Problems
+def test_what_cannot_travel_is_listed_and_the_rest_goes_on(a: Person, b: Person) -> None:
     os.mkfifo(a.path / "pipe")
-    a.write("line\nbreak", "x")
-    a.write("fine", "fine")
-    outcome = a.sync()
-    assert {problem.why for problem in outcome.problems} == {Why.SPECIAL, Why.NAME}
+    a.make("line\nbreak", "fine")
+    assert {problem.why for problem in a.sync().problems} == {Why.SPECIAL, Why.NAME}
     b.sync()
     assert b.names == ["fine"]
 
 
-def test_a_folder_here_and_a_file_there_are_a_clash_that_is_left_alone(
-    two: tuple[Synced, Synced],
-) -> None:
-    a, b = two
-    a.write("x", "file")
-    a.sync()
-    b.write("x/inner", "folder")
-    outcome = b.sync()
-    assert Why.CLASH in {problem.why for problem in outcome.problems}
-    assert b.read("x/inner") == "folder"
-    b.write("y", "goes on")
-    b.sync()
-    a.sync()
-    assert a.read("y") == "goes on"
-    (b.path / "x").rename(b.path / "z")
-    for who in (b, a, b):
-        who.sync()
-    assert tree(a.path) == tree(b.path)
-
-
-# The server
-
-
-def test_a_key_the_server_does_not_know_is_a_clear_error(person: Make) -> None:
-    a = person("a")
-    a.write("f", "f")
-    key, a.node.key = a.node.key, "aeor_k_" + "0" * 16 + "_" + "0" * 64
-    try:
-        with pytest.raises(AeorError, match="401"):
-            a.sync()
-    finally:
-        a.node.key = key
-
-
-def test_a_path_that_is_a_file_on_the_server_is_no_folder(
-    person: Make, node: NodeProcess, tmp_path: Path
-) -> None:
-    a = person("a")
-    a.write("file", "f")
-    a.sync()
-    other = Synced(tmp_path / "other", node, f"{a.remote}/file", Options())
-    with pytest.raises(AeorError, match="not a folder"):
-        other.sync()
-
-
-def test_another_server_in_its_place_changes_nothing_until_the_first_is_forgotten(
-    tmp_path: Path,
-) -> None:
-    with NodeProcess(tmp_path / "node") as node:
-        a = Synced(tmp_path / "a", node, "/", Options())
-        a.write("one", "1")
-        a.write("both", "of the first")
-        a.sync()
-        node.kill()
-    with NodeProcess(tmp_path / "fresh") as fresh:
-        b = Synced(tmp_path / "b", fresh, "/", Options())
-        b.write("both", "of the second")
-        b.sync()
-        a.node = fresh
-        for options in (Options(), Options(max_delete=DeleteLimit.parse("100%"))):
-            with pytest.raises(OtherClusterError, match="another cluster"):
-                a.sync(options)
-            assert (a.read("one"), a.read("both")) == ("1", "of the first")
-        a.ledger.unlink()
-        for who in (a, b):
-            who.sync()
-            shown = {who.read(name) for name in who.names}
-            assert shown == {"1", "of the first", "of the second"}
-
-
-def test_a_server_put_back_to_an_older_copy_gets_what_it_forgot(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "node") as node:
-        a = Synced(tmp_path / "a", node, "/", Options())
-        a.write("edited", "before")
-        a.write("deleted", "d")
-        a.sync()
-        node.kill()
-    key = node.key
-    shutil.copytree(tmp_path / "node", tmp_path / "copy")
-    with NodeProcess(tmp_path / "node") as node:
-        a.node, node.key = node, key
-        a.write("edited", "after")
-        a.write("new", "n")
-        (a.path / "deleted").unlink()
-        a.sync()
-        node.kill()
-    with NodeProcess(tmp_path / "copy") as older:
-        a.node, older.key = older, key
-        a.sync()
-        b = Synced(tmp_path / "b", older, "/", Options())
-        b.sync()
-        assert tree(a.path) == tree(b.path)
-    assert {name: a.read(name) for name in a.names} == {"edited": "after", "new": "n"}
-
-
-def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    a, b = two
-    for path in ("d/x", "d/y"):
-        a.write(path, path)
-    a.sync()
-    b.sync()
-    before = {path: (a.path / path).stat() for path in ("d/x", "d/y")}
-    shutil.rmtree(a.path / "d")
-    a.sync()
-    with monkeypatch.context() as patch:
-        patch.setattr(
-            PassContext, "record_agreed", killed_after_deleting(PassContext.record_agreed)
-        )
-        with pytest.raises(KeyboardInterrupt):
-            b.sync()
-    assert not (b.path / "d").exists()
-    for path, stat in before.items():
-        a.write(path, path)
-        os.utime(a.path / path, ns=(stat.st_atime_ns, stat.st_mtime_ns))
-    a.sync()
-    for who in (b, a):
-        who.sync()
-        assert (who.read("d/x"), who.read("d/y")) == ("d/x", "d/y")
-
-
-def killed_after_deleting(settle: Callable[..., None]) -> Callable[..., None]:
-    def call(work: PassContext, settled: Mapping[str, Agreed | None]) -> None:
-        if None in settled.values():
-            raise KeyboardInterrupt
-        settle(work, settled)
-
-    return call
-
-
-@pytest.mark.parametrize("restarted", [False, True])
-def test_what_was_changed_back_after_a_kill_stays_changed_back(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch, *, restarted: bool
-) -> None:
-    a, b = two
-    for path in ("d/x", "d/y"):
-        a.write(path, f"{path}, first")
-    a.sync()
-    b.sync()
-    (a.path / "d").rename(a.path / "e")
-    a.write("e/x", "second")
-    with monkeypatch.context() as patch:
-        patch.setattr(PassContext, "record_commit", killed)
-        with pytest.raises(KeyboardInterrupt):
-            a.sync()
-    if restarted:
-        # Then it does not remember the commit, and its effect has to be recognised.
-        monkeypatch.setattr(SyncCalls, "committed", unknown)
-    shutil.rmtree(a.path / "e")
-    for path in ("d/x", "d/y"):
-        a.write(path, f"{path}, first")
-    for who in (a, a, b):
-        who.sync()
-    for who in two:
-        # Whose an empty folder is cannot be told.
-        assert [name for name in who.names if name != "e"] == ["d", "d/x", "d/y"]
-        assert who.read("d/x") == "d/x, first"
-        assert who.status().conflicts == ()
-
-
-@pytest.mark.parametrize("how", ["deleted", "deleted by another", "moved"])
-def test_what_was_away_and_is_back_as_it_was_can_be_edited(
-    two: tuple[Synced, Synced], how: str
-) -> None:
-    a, b = two
-    a.write("f", "old")
-    a.sync()
-    b.sync()
-    if how == "moved":
-        (a.path / "f").rename(a.path / "g")
-    else:
-        ((a if how == "deleted" else b).path / "f").unlink()
-    for who in (b, a):
-        who.sync()
-    if how == "moved":
-        (a.path / "g").rename(a.path / "f")
-    else:
-        a.write("f", "old")
-    a.sync()
-    a.write("f", "edited")
-    assert a.sync().conflicts == 0
-    b.sync()
-    assert b.status().conflicts == ()
-    assert b.read("f") == "edited"
-
-
-@pytest.mark.parametrize("came", [True, False], ids=["came", "never came"])
-def test_what_nobody_heard_the_answer_of_is_heard_before_we_stand_after_what_came_later(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch, *, came: bool
-) -> None:
-    a, b = two
-    a.write("other", "text")
-    for who in (a, b, a):
-        who.sync()
-    again = LookScope("retry", frozenset({"x"}), remote=False, waiting=True)
-    whole = SyncCalls.commit
-
-    async def unheard(client: SyncCalls, *given: object) -> None:
-        if came:
-            await whole(client, *given)  # type: ignore[arg-type]
-        raise UnavailableError("the answer was lost")
-
-    a.write("x", "text")
-    with monkeypatch.context() as patch:
-        patch.setattr(SyncCalls, "commit", unheard)
-        with pytest.raises(UnavailableError):
-            a.look(again)
-    b.sync()
-    if came:
-        (b.path / "x").unlink()
-        b.sync()  # so the server is where a stands
-    a.look(again)
-    for who in (a, b, a, b):
-        who.sync()
-    assert tree(a.path) == tree(b.path)
-    a.write("x", "edited")
-    assert a.sync().conflicts == 0
-
-
-@pytest.mark.parametrize("then", ["a folder", "the same", "an edit", "nothing"])
-def test_a_deletion_that_was_never_sent_leaves_nothing_behind(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch, then: str
-) -> None:
-    a, b = two
-    a.write("x", "first")
-    look = (a.path / "x").stat()
-    a.sync()
-    b.sync()
-    (a.path / "x").unlink()
-    with monkeypatch.context() as patch:
-        patch.setattr(SyncCalls, "commit", killed)
-        with pytest.raises(KeyboardInterrupt):
-            a.sync()
-    match then:
-        case "a folder":
-            a.write("x/inside", "in")
-        case "the same":
-            a.write("x", "first")
-            os.utime(a.path / "x", ns=(look.st_atime_ns, look.st_mtime_ns))
-        case "an edit":
-            a.write("x", "second")
-        case _:
-            pass
-    wanted = tree(a.path)
-    # Other rules: all is told anew, also what nobody changed there.
-    a.options = Options(exclude=("nothing of that name",))
-    for who in (a, b, a):
-        who.sync()
-    assert tree(a.path) == tree(b.path) == wanted
-    assert a.status().conflicts == ()
-    if then == "a folder":
-        (a.path / "x").rename(a.path / "y")
-        for who in (a, b):
-            who.sync()
-        assert a.names == b.names == ["y", "y/inside"]
-
-
-@pytest.mark.parametrize("act", ["edited", "deleted"])
-def test_a_dry_run_knows_what_was_sent_and_never_answered(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch, act: str
-) -> None:
-    a, b = two
-    a.write("seen", "seen")
-    a.sync()
-    a.write("f", "first")
-    with monkeypatch.context() as patch:
-        patch.setattr(PassContext, "record_commit", killed)
-        with pytest.raises(KeyboardInterrupt):
-            a.sync()
-    monkeypatch.setattr(SyncCalls, "committed", unknown)
-    if act == "edited":
-        a.write("f", "second")
-    else:
-        (a.path / "f").unlink()
-    dry = a.sync(Options(dry_run=True))
-    assert (dry.uploaded, dry.deleted_remote) == ((1, 0) if act == "edited" else (0, 1))
-    assert (dry.downloaded, dry.problems) == (0, ())
-    assert a.sync().changes == 1
-    b.sync()
-    assert tree(a.path) == tree(b.path)
-    assert b.status().conflicts == ()
-
-
-def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_link() -> None:
-    sent = Sent("f", (Kind.SYMLINK, 4, 0, 0, 0, False), content=b"ours")
-    reply = CommitReply(
-        committed=2,
-        deletes=[],
-        folders=[],
-        files=[Committed(path="/f", version="theirs")],
-        links=[Committed(path="/f", version="ours")],
-    )
-    agreed = agreed_by([sent], reply, Scope.of("/"), is_racy=False)["f"]
-    assert agreed is not None
-    assert agreed.version == "ours"
-
-
-def test_an_edit_after_an_answer_that_was_lost_replaces_no_version_of_others(
-    two: tuple[Synced, Synced], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    a, b = two
-    a.sync()
-    b.write("f", "theirs")
-    b.sync()
-    a.write("f", "ours")
-    with monkeypatch.context() as patch:
-        patch.setattr(PassContext, "record_commit", killed)
-        with pytest.raises(KeyboardInterrupt):
-            a.sync()
-    a.write("f", "ours, edited")
-    for who in (a, b, a):
-        who.sync()
-    for who in two:
-        assert {path.read_text() for path in who.path.iterdir()} == {"theirs", "ours, edited"}
-
-
-def killed(*_: object, **__: object) -> None:
-    raise KeyboardInterrupt
-
-
-async def unknown(_: object, name: str) -> None:
-    raise NotFoundError(name)
-
-
-def test_a_dry_run_lists_what_a_mass_deletion_would_delete(person: Make) -> None:
-    a = person("a", Options())
-    for number in range(30):
-        a.write(f"{number}", f"{number}")
-    a.sync()
-    for number in range(20):
-        (a.path / f"{number}").unlink()
-    outcome = a.sync(Options(dry_run=True))
-    assert (outcome.deleted_remote, outcome.is_dry) == (20, True)
-    assert [problem.why for problem in outcome.problems] == [Why.HELD]
-    planned = {event.path for event in a.events if isinstance(event, Planned)}
-    assert planned == {f"{number}" for number in range(20)}
-
-
-def test_an_empty_folder_goes_as_soon_as_the_last_ignored_file_in_it_is_gone(person: Make) -> None:
-    a, b = person("a"), person("b")
-    a.write("d/e/x", "x")
-    a.write(".aeorsyncignore", "*.o")
-    a.sync()
-    b.sync()
-    b.write("d/e/y.o", "only here")
-    shutil.rmtree(a.path / "d")
-    a.sync()
-    b.sync()
-    assert (b.path / "d/e/y.o").exists()
-    (b.path / "d/e/y.o").unlink()
-    b.look(LookScope("local", frozenset({"d/e/y.o"}), remote=False))
-    assert not (b.path / "d").exists()
-
-
-def test_a_problem_is_told_to_be_over_by_whatever_look_finds_it_so(person: Make) -> None:
-    a = person("a")
+async def test_a_problem_is_over_by_whatever_look_finds_it_so_and_the_others_stay(a: Person):
+    (a.path / "d").mkdir()
     for name in ("one", "d/two"):
-        (a.path / name).parent.mkdir(exist_ok=True)
         os.mkfifo(a.path / name)
+    async with a.opened() as folder:
 
-    async def scene() -> None:
-        async with (
-            AsyncClient(a.node.url, a.node.key) as client,
-            FolderSync(a.path, client, a.remote, Options(), a.ledger) as sync,
-        ):
-            await sync.run_once(a.events.append)
-            (a.path / "one").unlink()
-            (a.path / "d/two").unlink()
-            for look, over in (("elsewhere", None), ("one", "one"), ("d", "d/two")):
-                a.events.clear()
-                await sync._run(LookScope("local", frozenset({look})), a.events.append)
-                told = [event.path for event in a.events if isinstance(event, Mended)]
-                assert told == [over] * (over is not None)
+        async def look(path: str) -> tuple[list[str], set[str]]:
+            """The paths that are told to be mended, and those that are still problems."""
+            a.events.clear()
+            await folder._run(LookScope("local", frozenset({path}), remote=False), a.events.append)
+            mended = [event.path for event in a.events if isinstance(event, Mended)]
+            return mended, {problem.path for problem in folder.status().problems}
 
-    run(scene())
+        await folder.run_once()
+        a.delete("one", "d/two")
+        a.write("one", "a file")
+        assert await look("elsewhere") == ([], {"one", "d/two"})
+        assert await look("one") == (["one"], {"d/two"})
+        os.mkfifo(a.path / "three")
+        assert await look("three") == ([], {"d/two", "three"})
+        assert await look("d") == (["d/two"], {"three"})
+
+
+def test_a_folder_here_and_a_file_there_are_a_clash_that_is_left_alone(
+    a: Person, b: Person
+) -> None:
+    a.make("x")
+    a.sync()
+    b.make("x/inner")
+    assert Why.CLASH in {problem.why for problem in b.sync().problems}
+    share(b, a, "y")
+    assert (b.read("x/inner"), a.read("y")) == ("x/inner", "y")
+    b.move("x", "z")
+    sync(b, a)
+    assert are_equal(a, b)
+
+
+OTHERS: dict[str, Callable[[Path], object]] = {
+    "file": lambda path: path.write_text("mine"),
+    "link": lambda path: path.symlink_to("elsewhere"),
+    "pipe": os.mkfifo,
+}
+
+
+@pytest.mark.parametrize("other", OTHERS)
+def test_a_folder_that_became_something_else_here_while_somebody_added_to_it(
+    a: Person, b: Person, other: str
+) -> None:
+    share(a, b, "docs/plan/a", "docs/plan/b", "rest")
+    a.delete("docs/plan")
+    OTHERS[other](a.path / "docs/plan")
+    b.write("docs/plan/new/c", "c")
+    b.delete("docs/plan/a")
+    b.sync()
+    a.write("rest", "edited")
+    for _ in range(2):
+        problems = a.sync().problems
+        assert {one.why for one in problems} & {Why.CLASH, Why.CHANGING} == {Why.CLASH}
+        assert any("Rename" in one.message for one in problems)
+        b.sync()
+        assert (b.read("docs/plan/new/c"), b.read("rest")) == ("c", "edited")
+    a.move("docs/plan", "docs/mine")
+    sync(a, a)
+    assert a.read("docs/plan/new/c") == "c"
+    assert {path.name for path in (a.path / "docs").iterdir()} == {"mine", "plan"}
+
+
+def test_a_path_that_is_a_file_on_the_server_is_no_folder(a: Person, b: Person) -> None:
+    a.make("file")
+    a.sync()
+    b.remote += "/file"
+    with pytest.raises(AeorError, match="not a folder"):
+        b.sync()

@@ -14,9 +14,11 @@ def seen(*files: tuple[str, str], copies: dict[str, set[str]] | None = None) -> 
     return Seen({path: Leaf("file", content) for path, content in files}, copies or {}, [])
 
 
-def test_what_was_written_must_be_somewhere() -> None:
+def test_what_was_written_must_be_where_it_was_brought_and_nothing_else_anywhere() -> None:
     model = Model()
     model.born(A, "x")
+    assert model.wrong(seen(("x", A), ("y", C))) == [f"foreign bytes: {C} at y"]
+    assert model.wrong(seen(("x", A), ("y", A))) == [f"foreign path: {A} at y"]
     model.born(B, "x")
     assert model.wrong(seen(("x", A))) == [f"lost: {B} of x"]
     assert model.wrong(seen(("x", A), copies={"x": {B}})) == []
@@ -29,6 +31,10 @@ def test_what_somebody_saw_and_overwrote_need_not_be_anywhere_and_must_not_come_
     model.born(B, "x")
     assert model.wrong(seen(("x", B))) == []
     assert f"resurrected: {A} at x" in model.wrong(seen(("x", A)))
+    # Who ended it may have seen no other version of a conflict.
+    assert model.wrong(seen(("x", B), copies={"x": {A}})) == []
+    model.born(A, "x")  # brought back, it shares the fate of its version
+    assert model.wrong(seen(("x", B))) == model.wrong(seen(("x", A), copies={"x": {B}})) == []
 
 
 def test_what_arrives_in_a_folder_that_was_just_thrown_away_may_come_again_or_not(
@@ -44,36 +50,6 @@ def test_what_arrives_in_a_folder_that_was_just_thrown_away_may_come_again_or_no
     model.born(A, "d/e/late")
     editor.swept()
     assert model.wrong(seen(("d/e/late", A))) == model.wrong(seen()) == []
-
-
-def test_a_version_of_a_conflict_may_have_been_ended_by_somebody_who_saw_no_other() -> None:
-    model = Model()
-    model.born(A, "x")
-    model.born(B, "x")
-    model.ended(A, "x")
-    assert model.wrong(seen(("x", B), copies={"x": {A}})) == []
-
-
-def test_a_content_that_is_brought_back_shares_the_fate_of_its_version() -> None:
-    model = Model()
-    model.born(A, "x")
-    model.ended(A, "x")
-    model.born(B, "x")
-    model.born(A, "x")
-    assert model.wrong(seen(("x", B))) == []
-    assert model.wrong(seen(("x", A), copies={"x": {B}})) == []
-
-
-def test_bytes_that_nobody_wrote_are_foreign() -> None:
-    model = Model()
-    model.born(A, "x")
-    assert model.wrong(seen(("x", A), ("y", C))) == [f"foreign bytes: {C} at y"]
-
-
-def test_a_content_at_a_path_that_nobody_brought_it_to_is_foreign() -> None:
-    model = Model()
-    model.born(A, "x")
-    assert model.wrong(seen(("x", A), ("y", A))) == [f"foreign path: {A} at y"]
 
 
 def test_what_arrives_in_a_renamed_folder_arrives_under_its_new_name() -> None:

@@ -1,179 +1,137 @@
-"""Folders of people whose key may not do everything."""
+"""Folders of people whose key may not do everything, and on nodes that do not take everything."""
 
-from collections.abc import Callable
-
-import httpx
 import pytest
 
-from aeorsync.core.reconcile import Direction
+from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import Why
-from aeorsync.folder.model.options import Options
-from tests.support.cycles import noise
-from tests.support.people import Synced, tree
+from tests.folder.stories import PULL, Person, are_equal, share, sync, told
 
-Make = Callable[..., Synced]
+ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
 
-class Guest(Synced):
-    """Somebody with a key of their own."""
-
-    rules: tuple[tuple[str, str], ...] = ()
-    own_key: str = ""
-
-    def key(self) -> str:
-        if not self.own_key:
-            rules = [{glob: flags} for glob, flags in self.rules]
-            with self.node.client() as client:
-                answer: httpx.Response = client.post("/auth/keys", json={"rules": rules})
-            assert answer.status_code == 201, answer.text
-            self.own_key = answer.json()["key"]
-        return self.own_key
+def limit(who: Person, flags: str = ALL, **folders: str) -> None:
+    """Give somebody a key for their path alone, with other rights in some folders of it."""
+    rules = [{f"{who.remote}/{name}/**": some} for name, some in folders.items()]
+    rules += [{f"{who.remote}/**": flags}, {who.remote: flags}]
+    who.token = who.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
 
 
-@pytest.fixture
-def guest(person: Make) -> Callable[..., Guest]:
-    """Makes somebody whose key has rules; ``@`` stands for the path of the folder."""
-
-    def make(who: str, *rules: tuple[str, str], options: Options | None = None) -> Guest:
-        made = person(who, options)
-        found = Guest(made.path.parent, made.node, made.remote, made.options)
-        found.rules = tuple((glob.replace("@", made.remote), flags) for glob, flags in rules)
-        return found
-
-    return make
+def sync_well(*people: Person) -> None:
+    for who in people:
+        assert who.sync().failures == ()
 
 
-ALL = "crudlify"
-
-
-def test_a_key_for_just_this_folder_is_enough(person: Make, guest: Callable[..., Guest]) -> None:
-    a, b = person("a"), guest("b", ("@/**", ALL), ("@", ALL))
-    a.write("d/x", "x")
-    (a.path / "large").write_bytes(noise(12_000_000))
-    a.sync()
-    assert b.sync().failures == ()
-    b.write("d/y", "y")
-    (b.path / "large").write_bytes(b"!" + noise(12_000_000))
-    (b.path / "d/x").rename(b.path / "moved")
-    assert b.sync().failures == ()
-    a.sync()
-    assert tree(a.path) == tree(b.path)
+def test_a_key_for_just_this_folder_is_enough(a: Person, b: Person, big: bytes) -> None:
+    limit(b)
+    a.write("large", big[:1_000_000])
+    a.make("d/x", "d/y")
+    sync_well(a, b)
+    b.write("large", b"!" + big[:1_000_000])
+    b.move("d/x", "moved")
     a.write("d/y", "by a")
     b.write("d/y", "by b")
-    for who in (a, b, a, b):
-        assert who.sync().failures == ()
-    assert tree(a.path) == tree(b.path)
-    assert len(b.copies) == 1
-    (b.path / b.copies[0]).unlink()
-    for who in (b, a):
-        assert who.sync().failures == ()
+    sync_well(a, b, a)
+    assert are_equal(a, b)
+    (copy,) = b.copies
+    b.delete(copy)
+    sync_well(b, a)
     assert a.copies == b.copies == []
 
 
-def test_what_a_key_may_not_write_is_listed_and_the_rest_goes(
-    person: Make, guest: Callable[..., Guest]
-) -> None:
-    a, b = person("a"), guest("b", ("@/public/**", "-r--l---"), ("@/**", ALL), ("@", ALL))
-    a.write("public/x", "x")
-    a.sync()
-    b.sync()
-    assert b.read("public/x") == "x"
+def test_what_a_key_may_not_write_is_listed_and_the_rest_goes(a: Person, b: Person) -> None:
+    limit(b, public=READING)
+    share(a, b, "public/x")
     b.write("public/x", "not allowed")
-    b.write("own", "allowed")
-    outcome = b.sync()
-    assert [(problem.path, problem.why) for problem in outcome.failures] == [
-        ("public/x", Why.REFUSED)
-    ]
+    b.make("own")
+    assert told(b.sync().failures) == [("public/x", Why.REFUSED)]
     a.sync()
-    assert (a.read("public/x"), a.read("own")) == ("x", "allowed")
+    assert a.held == ["own", "public/x"]
 
 
-def test_who_may_only_read_hears_so_of_each_file_whatever_its_size(
-    person: Make, guest: Callable[..., Guest]
+def test_what_may_not_be_moved_there_stays_where_it_was(a: Person, b: Person) -> None:
+    limit(b, public=READING)
+    share(a, b, "public/x", "one", "two")
+    b.move("one", "public/one")
+    b.move("two", "moved")
+    assert told(b.sync().failures) == [("public/one", Why.REFUSED)]
+    a.sync()
+    assert a.names == ["moved", "one", "public", "public/x"]
+    b.move("public/one", "free")
+    sync_well(b, a)
+    assert are_equal(a, b)
+
+
+def test_who_may_only_read_takes_all_and_hears_of_each_own_file_whatever_its_size(
+    a: Person, b: Person, big: bytes
 ) -> None:
-    a, b = person("a"), guest("b", ("@/**", "-r--l---"), ("@", "-r--l---"))
-    a.write("x", "x")
+    limit(b, READING)
+    a.make("d/x")
     a.sync()
-    b.write("small", "small")
-    (b.path / "large").write_bytes(noise(12_000_000))
-    refused = [(problem.path, problem.why) for problem in b.sync().failures]
-    assert refused == [("large", Why.REFUSED), ("small", Why.REFUSED)]
-    assert b.read("x") == "x"
-
-
-def test_what_may_not_be_moved_there_stays_where_it_was(
-    person: Make, guest: Callable[..., Guest]
-) -> None:
-    a, b = person("a"), guest("b", ("@/public/**", "-r--l---"), ("@/**", ALL), ("@", ALL))
-    a.write("public/x", "x")
-    a.write("one", "text 1")
-    a.write("two", "text 2")
-    a.sync()
-    b.sync()
-    (b.path / "one").rename(b.path / "public/one")
-    (b.path / "two").rename(b.path / "moved")
-    outcome = b.sync()
-    assert [(problem.path, problem.why) for problem in outcome.failures] == [
-        ("public/one", Why.REFUSED)
-    ]
-    a.sync()
-    assert sorted(a.names) == ["moved", "one", "public", "public/x"]
-    (b.path / "public/one").rename(b.path / "free")
-    assert b.sync().failures == ()
-    a.sync()
-    assert tree(a.path) == tree(b.path)
-
-
-def test_what_a_key_may_not_see_is_not_there_and_not_deleted(
-    person: Make, guest: Callable[..., Guest]
-) -> None:
-    a, b = person("a"), guest("b", ("@/secret/**", "--------"), ("@/**", ALL), ("@", ALL))
-    a.write("secret/x", "x")
-    a.write("open/y", "y")
-    a.sync()
-    b.sync()
-    assert "open/y" in b.names
-    assert "secret/x" not in b.names
-    b.sync()
-    assert a.sync().changes == 0
-    assert a.read("secret/x") == "x"
-
-
-def test_what_a_key_may_not_see_any_more_is_not_deleted_here(
-    person: Make, guest: Callable[..., Guest]
-) -> None:
-    a, b = person("a"), guest("b", ("@/**", ALL), ("@", ALL), options=Options())
-    a.write("secret/x", "x")
-    a.write("open/y", "y")
-    a.sync()
-    b.sync()
-    narrow = guest("b", ("@/secret/**", "--------"), ("@/**", ALL), ("@", ALL), options=Options())
-    for _ in range(2):
-        (problem,) = narrow.sync().failures
-        assert (problem.path, problem.why) == ("secret/x", Why.REFUSED)
-        assert b.read("secret/x") == "x"
-    assert a.sync().changes == 0
-
-
-def test_a_key_that_only_reads_pulls(person: Make, guest: Callable[..., Guest]) -> None:
-    pulling = Options(direction=Direction.PULL)
-    a, b = person("a"), guest("b", ("@/**", "-r--l---"), ("@", "-r--l---"), options=pulling)
-    a.write("d/x", "x")
-    a.sync()
-    assert b.sync().failures == ()
-    assert tree(a.path) == tree(b.path)
+    assert b.sync(PULL).failures == ()
+    assert are_equal(a, b)
+    b.make("small")
+    b.write("large", big)
+    assert told(b.sync().failures) == [("large", Why.REFUSED), ("small", Why.REFUSED)]
 
 
 def test_what_a_key_may_not_delete_comes_back_and_is_not_deleted_once_it_may(
-    person: Make, guest: Callable[..., Guest]
+    a: Person, b: Person
 ) -> None:
-    a, b = person("a"), guest("b", ("@/**", "-r--l---"), ("@", "-r--l---"))
-    a.write("d/x", "x")
-    a.write("y", "y")
-    a.sync()
-    b.sync()
-    (b.path / "d/x").unlink()
-    for _ in range(2):
-        assert b.sync().failures == ()
+    limit(b, READING)
+    share(a, b, "d/x", "y")
+    b.delete("d/x")
+    sync_well(b, b)
     assert a.sync().changes == 0
-    assert tree(a.path) == tree(b.path)
+    assert are_equal(a, b)
+
+
+@pytest.mark.parametrize("had_it", [False, True], ids=["never seen", "not any more"])
+def test_what_a_key_may_not_see_is_deleted_nowhere(a: Person, b: Person, *, had_it: bool) -> None:
+    a.make("secret/x", "open/y")
+    a.sync()
+    if had_it:
+        limit(b)
+        b.sync()
+    limit(b, secret=NOTHING)
+    for _ in range(2):
+        assert told(b.sync().failures) == [("secret/x", Why.REFUSED)] * had_it
+        assert b.held == ["open/y"] + ["secret/x"] * had_it
+    assert a.sync().changes == 0
+
+
+def test_from_a_node_that_takes_no_changes_all_comes_and_what_cannot_go_is_listed(
+    a: Person, b: Person, big: bytes
+) -> None:
+    member = f"/sync/members/{a.node.node_id}"
+    share(a, b, "old")
+    a.make("coming")
+    a.sync()
+    b.write("old", "edited")
+    b.make("new")
+    b.write("large", big[:1_000_000])
+    a.ask("PATCH", member, json={"reject_local_writes": True})
+    try:
+        failures = b.sync().failures
+    finally:
+        a.ask("PATCH", member, json={"reject_local_writes": None})
+    assert b.read("coming") == "coming"
+    assert told(failures) == [(name, Why.REFUSED) for name in ("large", "new", "old")]
+    assert any("takes no changes from clients" in one.message for one in failures)
+    sync_well(b, a)
+    assert are_equal(a, b)
+
+
+def test_while_too_few_nodes_are_there_changes_wait_and_what_others_write_comes(
+    a: Person, b: Person
+) -> None:
+    a.make("coming")
+    a.sync()
+    b.make("new")
+    b.consistency = "1"
+    with pytest.raises(QuorumError, match="1 other node must hold this"):
+        b.sync()
+    a.sync()
+    assert (a.held, b.held) == (["coming"], ["coming", "new"])
+    b.consistency = None
+    sync(b, a)
+    assert are_equal(a, b)

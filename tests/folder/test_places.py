@@ -1,188 +1,150 @@
-"""Places in a synced folder that are not always its own: disks, mounts, links to outside."""
+"""What is not always a synced folder's own: mounts, links to outside, stand-ins, our own data."""
 
+import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.core import own_files
-from aeorsync.core.reconcile import Direction
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Why
-from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import places
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.sync_pass import LookScope
-from tests.folder.test_watching import reads, until, watched
-from tests.support.loops import run
+from tests.folder.stories import (
+    Make,
+    Person,
+    are_equal,
+    arrives,
+    on_server,
+    share,
+    sync,
+    told,
+    watched,
+)
 from tests.support.mounts import mounted
-from tests.support.people import Synced
-
-Make = Callable[..., Synced]
-KINDS = ("disk", "bind")
+from tests.support.nodes import NodeProcess
 
 
-def on_server(person: Make) -> set[str]:
-    """What somebody sees who takes everything."""
-    other = person("other", Options(direction=Direction.PULL))
-    other.sync()
-    return set(other.names)
-
-
-@pytest.fixture(params=KINDS)
-def mount(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[[Path], object]:
-    """Mounts something at a place for a block: a disk of its own, or a folder of the same disk."""
-
-    def at(place: Path) -> object:
-        return mounted(place, None if request.param == "disk" else tmp_path / "elsewhere")
-
-    return at
+# Disks in the folder
+@pytest.fixture(params=["disk", "bind"])
+def source(request: pytest.FixtureRequest, tmp_path: Path) -> Path | None:
+    """What is mounted: a disk of its own, or a folder of the same disk."""
+    return None if request.param == "disk" else tmp_path / "elsewhere"
 
 
 def test_a_disk_in_the_folder_that_is_not_mounted_today_deletes_nothing_for_others(
-    person: Make, mount: Callable[[Path], object]
+    a: Person, b: Person, person: Make, source: Path | None
 ) -> None:
-    a, b = person("a"), person("b")
-    a.write("films/one", "1")
-    a.write("notes", "1")
-    a.sync()
-    b.sync()
-    with mount(b.path / "films"):
-        b.write("films/own", "b")
+    share(a, b, "films/one", "notes")
+    with mounted(b.path / "films", source):
+        b.make("films/own")
         (problem,) = b.sync().problems
         assert (problem.path, problem.why) == ("films", Why.SPECIAL)
         assert "sync that on its own" in problem.message
-    a.write("films/two", "2")
+    a.make("films/two")
     a.sync()
-    shutil.rmtree(b.path / "films/one", ignore_errors=True)
-    (b.path / "films/one").unlink(missing_ok=True)
+    b.delete("films/one")
     for _ in range(2):
         (problem,) = b.sync().problems
         assert "is away" in problem.message
-    assert on_server(person) == {"films", "films/one", "films/two", "notes"}
     assert b.names == ["films", "notes"]
-    (b.path / "films").rmdir()
+    b.delete("films")
     b.sync()
     assert on_server(person) == {"films", "films/one", "films/two", "notes"}
 
 
 def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
-    person: Make, mount: Callable[[Path], object]
+    a: Person, b: Person, person: Make, source: Path | None
 ) -> None:
-    a, b = person("a"), person("b")
-    a.write("media/films/one", "1")
-    a.write("media/song", "1")
-    a.sync()
     (b.path / "media/films").mkdir(parents=True)
-    with mount(b.path / "media/films"):
-        b.sync()
+    with mounted(b.path / "media/films", source):
+        share(a, b, "media/films/one", "media/song")
+        share(a, b, "media/films/two")
         assert b.names == ["media", "media/films", "media/song"]
-        a.write("media/films/two", "2")
-        a.sync()
-        b.sync()
-        assert not list((b.path / "media/films").iterdir())
     b.sync()
-    assert not list((b.path / "media/films").iterdir())
+    assert b.held == ["media/song"]
     assert {"media/films/one", "media/films/two"} <= on_server(person)
 
 
-def test_a_folder_with_a_disk_in_it_can_be_renamed(person: Make) -> None:
-    a, b = person("a"), person("b")
-    a.write("media/films/one", "1")
-    a.write("media/song", "1")
-    a.sync()
-    b.sync()
+def test_a_folder_with_a_disk_in_it_can_be_renamed(a: Person, b: Person) -> None:
+    share(a, b, "media/films/one", "media/song")
     with mounted(a.path / "media/films"):
         a.sync()
-        (a.path / "media").rename(a.path / "video")
+        a.move("media", "video")
         for _ in range(2):
             assert {problem.why for problem in a.sync().problems} == {Why.SPECIAL}
-        b.sync()
-        assert b.names == ["media", "media/films", "media/films/one", "video", "video/song"]
-        (a.path / "video").rename(a.path / "media")
+    b.sync()
+    assert b.names == ["media", "media/films", "media/films/one", "video", "video/song"]
 
 
 def test_a_disk_that_an_older_client_left_out_is_known_though_it_is_away_now(
-    person: Make,
+    a: Person, person: Make
 ) -> None:
-    a = person("a")
-    a.write("films/one", "1")
+    a.make("films/one")
     a.sync()
     with Ledger(a.ledger) as ledger:
         text = "films is on another file system; sync that on its own"
         ledger.journal.problems = [("films", "special", text)]
         ledger.journal.knows_places = False
-    (a.path / "films/one").unlink()
+    a.delete("films/one")
     a.sync()
     assert on_server(person) == {"films", "films/one"}
 
 
-def test_conflict_copies_on_a_disk_that_is_away_stay(person: Make) -> None:
-    a, b = person("a"), person("b")
-    for who in (a, b):
-        who.write("films/plan", who.path.parent.name)
-    a.sync()
-    b.sync()
-    assert len(b.copies) == 1
+def test_conflict_copies_on_a_disk_that_is_away_stay(a: Person, b: Person) -> None:
+    a.write("films/plan", "a")
+    b.write("films/plan", "b")
+    sync(a, b)
     with mounted(b.path / "films"):
         b.sync()
         assert b.status().conflicts == ()
-    for path in (b.path / "films").iterdir():
-        path.unlink()
-    b.sync()
-    a.sync()
-    assert len(a.copies) == 1
+    (copy,) = b.copies
+    b.delete("films/plan", copy)
+    sync(b, a)
+    assert a.held == ["a", "b"]
 
 
+# Links in the place of folders
 def test_a_folder_that_became_a_link_to_a_larger_disk_stays_for_others(
-    person: Make, tmp_path: Path
+    a: Person, b: Person, tmp_path: Path
 ) -> None:
-    a, b = person("a"), person("b")
-    a.write("films/one", "1")
-    a.write("docs/x", "1")
-    a.sync()
-    b.sync()
+    share(a, b, "films/one", "docs/x")
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
-        (problem,) = a.sync().problems
-        assert (problem.path, problem.why) == ("films", Why.CLASH)
-    b.write("films/two", "2")
-    b.sync()
-    a.sync()
-    assert b.names == ["docs", "docs/x", "films", "films/one", "films/two"]
+        assert told(a.sync().problems) == [("films", Why.CLASH)]
+    share(b, a, "films/two")
+    assert b.held == ["docs/x", "films/one", "films/two"]
     assert [path.name for path in (tmp_path / "large").iterdir()] == ["one"]
     # The folder is back: both sides are merged, and nothing is deleted.
-    (a.path / "films").unlink()
+    a.delete("films")
     (tmp_path / "large").rename(a.path / "films")
     assert not a.sync().problems
     assert a.names == b.names
 
 
 def test_a_link_to_outside_that_is_a_folder_for_others_is_told_once(
-    person: Make, tmp_path: Path
+    a: Person, b: Person, tmp_path: Path
 ) -> None:
-    a, b = person("a"), person("b")
-    a.write("films/one", "1")
+    a.make("films/one")
     a.sync()
     (tmp_path / "large").mkdir()
     (b.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
         outcome = b.sync()
-        assert [(one.path, one.why) for one in outcome.problems] == [("films", Why.CLASH)]
-        assert outcome.bytes_received == 0
+        assert (told(outcome.problems), outcome.bytes_received) == ([("films", Why.CLASH)], 0)
     assert not list((tmp_path / "large").iterdir())
     a.sync()
     assert a.names == ["films", "films/one"]
 
 
-def test_a_folder_that_became_a_link_inside_of_the_folder_travels(person: Make) -> None:
-    a, b = person("a"), person("b")
-    a.write("old/x", "1")
-    a.sync()
-    b.sync()
-    (a.path / "old").rename(a.path / "new")
+def test_a_folder_that_became_a_link_inside_of_the_folder_travels(a: Person, b: Person) -> None:
+    share(a, b, "old/x")
+    a.move("old", "new")
     (a.path / "old").symlink_to("new")
     assert not a.sync().problems
     b.sync()
@@ -190,87 +152,155 @@ def test_a_folder_that_became_a_link_inside_of_the_folder_travels(person: Make) 
     assert (b.path / "old").is_symlink()
 
 
-def test_data_keys_and_records_of_aeorsync_itself_never_travel(person: Make) -> None:
-    a, b = person("a"), person("b")
-    home = a.path
-    node = a.node.data
-    shutil.copytree(node, home / "data.aeorsync")
-    shutil.copy(node / "signing.key", home / "kept.txt")
-    a.write("notes", "1")
-    state = home / ".local/state/aeorsync/folders/ab"
-    state.mkdir(parents=True)
-    Ledger(state / "ledger.sqlite3").close()
-    (state / "ledger.sqlite3.lock").touch()
-    a.write(".config/aeorsync/profiles.json", '{"profiles": {"x": {"url": "http://h"}}}')
+async def test_a_folder_that_is_back_in_the_place_of_a_link_takes_part_at_once(
+    a: Person, b: Person, tmp_path: Path
+) -> None:
+    a.make("films/one")
+    await a.synced()
+    (a.path / "films").rename(tmp_path / "large")
+    (a.path / "films").symlink_to(tmp_path / "large")
+    async with watched(a, b):
+        b.write("films/two", "2")
+        a.make("x")
+        await arrives(b, "x", "x")
+        a.delete("films")
+        (tmp_path / "large/three").write_text("3")
+        (tmp_path / "large").rename(a.path / "films")
+        await arrives(a, "films/two", "2")
+        await arrives(b, "films/three", "3")
+    assert a.names == b.names == ["films", "films/one", "films/three", "films/two", "x"]
+
+
+# Data, keys and records of aeorsync itself
+@pytest.fixture(scope="module")
+def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """The data folder of a node that runs."""
+    with NodeProcess(tmp_path_factory.mktemp("own") / "node") as node:
+        yield node.data
+
+
+def test_data_keys_and_records_of_aeorsync_itself_never_travel(
+    a: Person, b: Person, data: Path
+) -> None:
+    state, profiles = ".local/state/aeorsync/folders/ab", ".config/aeorsync/profiles.json"
+    shutil.copytree(data, a.path / "data.aeorsync")
+    shutil.copy(data / "signing.key", a.path / "kept.txt")
+    a.make("notes")
+    a.write(f"{state}/ledger.sqlite3.lock", "")
+    Ledger(a.path / state / "ledger.sqlite3").close()
+    a.write(profiles, '{"profiles": {"x": {"url": "http://h"}}}')
     outcome = a.sync()
-    assert {problem.path for problem in outcome.problems} == {
-        "data.aeorsync",
-        "kept.txt",
-        ".local/state/aeorsync/folders/ab",
-        ".config/aeorsync/profiles.json",
-    }
+    assert {one.path for one in outcome.problems} == {"data.aeorsync", "kept.txt", state, profiles}
     assert not outcome.failures
     b.sync()
-    assert [name for name in b.names if not (b.path / name).is_dir()] == ["notes"]
+    assert b.held == ["notes"]
     assert "data.aeorsync" not in b.names
 
 
 def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_there(
-    person: Make, monkeypatch: pytest.MonkeyPatch
+    a: Person, b: Person, c: Person, data: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    a, b = person("a"), person("b")
-    shutil.copytree(a.node.data, a.path / "data.aeorsync")
+    shutil.copytree(data, a.path / "data.aeorsync")
     with monkeypatch.context() as older:
         older.setattr(Scan, "_is_own", lambda *_: False)
         older.setattr(own_files, "of_content", lambda _: None)
         older.setattr(places, "own_there", lambda *_, **__: {})
-        a.sync()
-        b.sync()
-    assert (b.path / "data.aeorsync/signing.key").exists()
-    a.write("data/other", "1")
+        sync(a, b)
+    a.make("data/other")
     a.sync()
-    c = person("c")
-    (problem,) = c.sync().problems
-    assert (problem.path, problem.why) == ("data.aeorsync", Why.REMOTE_CHANGE)
-    assert c.names == ["data", "data/other"]
+    assert told(c.sync().problems) == [("data.aeorsync", Why.REMOTE_CHANGE)]
     c.look(LookScope("remote", frozenset()))
     assert c.names == ["data", "data/other"]
-    with a.node.client() as client:
-        assert client.delete(f"/files{a.remote}/data.aeorsync?recursive=true").is_success
-    a.sync()
-    assert (a.path / "data.aeorsync/signing.key").exists()
-    b.sync()
-    assert (b.path / "data.aeorsync/signing.key").exists()
+    a.ask("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")
+    sync(a, b)
+    assert all("data.aeorsync/signing.key" in who.names for who in (a, b))
 
 
-def test_who_syncs_a_data_folder_itself_sends_nothing_of_it(person: Make) -> None:
-    a = person("a")
-    shutil.copytree(a.node.data, a.path, dirs_exist_ok=True)
-    outcome = a.sync()
-    assert outcome.uploaded == 0
-    assert "signing.key" in {problem.path for problem in outcome.problems}
+def test_who_syncs_a_data_folder_itself_sends_nothing_of_it(
+    a: Person, person: Make, data: Path
+) -> None:
+    shutil.copytree(data, a.path, dirs_exist_ok=True)
+    assert "signing.key" in {problem.path for problem in a.sync().problems}
     assert on_server(person) == set()
 
 
-def test_a_folder_that_is_back_in_the_place_of_a_link_takes_part_at_once(
-    person: Make, tmp_path: Path
+# Files that another sync client has moved into its cloud
+STAND_INS = {
+    "nextcloud": ("docs/report.txt.nextcloud", " "),
+    "owncloud": ("docs/report.txt.owncloud", " "),
+    "icloud": ("docs/.report.txt.icloud", "bplist00" + "x" * 150),
+    "odrive": ("docs/report.txt.cloud", ""),
+}
+
+
+@pytest.mark.parametrize(("stand_in", "text"), STAND_INS.values(), ids=STAND_INS)
+def test_what_is_in_another_cloud_is_deleted_for_nobody_and_its_stand_in_stays_here(
+    a: Person, b: Person, stand_in: str, text: str
 ) -> None:
-    a, b = person("a"), person("b")
-    a.write("films/one", "1")
+    share(a, b, "docs/report.txt")
+    a.delete("docs/report.txt")
+    a.write(stand_in, text)
+    assert not a.sync().problems
+    b.write("docs/report.txt", "2")
+    share(b, a, "docs/new.txt")
+    assert b.texts == {"docs/new.txt": "docs/new.txt", "docs/report.txt": "2"}
+    assert a.texts == {"docs/new.txt": "docs/new.txt", stand_in: text}
+    # The other client brings back what it had.
+    a.delete(stand_in)
+    a.make("docs/report.txt")
     a.sync()
-    (a.path / "films").rename(tmp_path / "large")
-    (a.path / "films").symlink_to(tmp_path / "large")
+    assert a.texts == b.texts
 
-    async def scene() -> None:
-        async with watched(a, b):
-            b.write("films/two", "2")
-            a.write("x", "1")
-            await until(lambda: reads(b.path / "x", "1"))
-            (a.path / "films").unlink()
-            (tmp_path / "large/three").write_text("3")
-            (tmp_path / "large").rename(a.path / "films")
-            await until(lambda: reads(a.path / "films/two", "2"))
-            await until(lambda: reads(b.path / "films/three", "3"))
 
-    run(scene(), 60)
-    assert a.names == b.names == ["films", "films/one", "films/three", "films/two", "x"]
+def test_a_stand_in_that_was_renamed_or_deleted_deletes_nothing_for_others(
+    a: Person, b: Person
+) -> None:
+    share(a, b, "report.txt")
+    a.delete("report.txt")
+    a.write("report.txt.nextcloud", " ")
+    a.sync()
+    a.move("report.txt.nextcloud", "plan.txt.nextcloud")
+    sync(a, b)
+    assert (a.names, b.names) == (["plan.txt.nextcloud", "report.txt"], ["report.txt"])
+
+
+def test_a_file_that_only_has_such_a_name_travels(a: Person, b: Person) -> None:
+    share(a, b, "compose.yml", "compose.yml.nextcloud")
+    assert are_equal(a, b)
+    a.delete("compose.yml")
+    sync(a, b)
+    assert b.names == ["compose.yml.nextcloud"]
+
+
+def test_a_stand_in_that_an_older_client_sent_is_not_deleted_here_when_it_goes_there(
+    a: Person, b: Person
+) -> None:
+    a.write("report.txt.nextcloud", " ")
+    with patch("aeorsync.folder.observe.stand_ins.program_files._ENDS", ()):
+        sync(a, b)
+        b.delete("report.txt.nextcloud")
+        b.sync()
+    a.sync()
+    assert a.names == ["report.txt.nextcloud"]
+
+
+@pytest.mark.parametrize("encoding", ["latin-1", "cp850", "ascii"])
+def test_what_a_disk_names_in_another_encoding_today_is_deleted_for_nobody(
+    a: Person, b: Person, encoding: str
+) -> None:
+    share(a, b, "größe.txt", "Übung/plan.txt", "Übung/grün.txt")
+    today = {
+        name: os.fsdecode(name.encode(encoding, "replace")) for name in ("größe.txt", "Übung")
+    }
+    for name, other in today.items():
+        a.move(name, other)
+    a.sync()
+    b.write("größe.txt", "2")
+    b.delete("Übung/grün.txt")
+    sync(b, a)
+    assert "größe.txt" not in a.names
+    for name, other in today.items():
+        a.move(other, name)
+    sync(a, b)
+    assert a.texts == b.texts
+    assert (a.read("größe.txt"), a.read("Übung/plan.txt")) == ("2", "Übung/plan.txt")

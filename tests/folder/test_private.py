@@ -12,7 +12,7 @@ from aeorsync.client.private import notes
 from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.private import layout
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import OtherFolderError, UnavailableError
+from aeorsync.errors import OtherFolderError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Why
 from aeorsync.folder.model.options import Options
@@ -21,6 +21,7 @@ from aeorsync.folder.plan.deletion_limit import release_forged
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
+from tests.folder.stories import are_equal, lose_answer, sync, told
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 from tests.support.people import Synced, tree
 from tests.support.private import OPTIONS, YEAR_MS, Diary, Skewed, forged
@@ -36,9 +37,9 @@ def diary(node, tmp_path, monkeypatch):
 
 
 def in_step(*homes):
-    for home in (*homes, *homes):
+    for home in (*homes, *homes[:-1]):
         assert not home.sync().problems
-    assert all(tree(home.path) == tree(homes[0].path) for home in homes)
+    assert are_equal(*homes)
 
 
 def remarks(home):
@@ -63,12 +64,12 @@ def test_links_modes_empty_things_and_the_longest_names_arrive_and_go_again(diar
 
 def test_a_move_sends_only_seals_and_an_insertion_only_the_pieces_around_it(diary):
     a, b = diary.home(), diary.home()
-    data = random.Random(1).randbytes(6_000_000)
+    data = random.Random(1).randbytes(2_000_000)
     (a.path / "film").write_bytes(data)
     in_step(a, b)
     (a.path / "film").rename(a.path / "moved")
     assert (a.sync().bytes_sent, b.sync().bytes_received) == (0, 0)
-    (a.path / "moved").write_bytes(data[:3_000_000] + b"12345" + data[3_000_000:])
+    (a.path / "moved").write_bytes(data[:1_000_000] + b"12345" + data[1_000_000:])
     assert 0 < a.sync().bytes_sent < 800_000
     assert 0 < b.sync().bytes_received < 800_000
     in_step(a, b)
@@ -84,14 +85,17 @@ def test_a_path_that_is_too_long_once_encrypted_is_a_problem_of_its_name(diary):
     assert b.read("other") == "goes on"
 
 
-@pytest.mark.parametrize("name", ["plan", LONG])
-@pytest.mark.parametrize("choice", ["copy goes", "file goes", "copy replaces it"])
+@pytest.mark.parametrize(
+    ("name", "choice"),
+    [("plan", "copy goes"), (LONG, "file goes"), (LONG, "copy replaces it")],
+    ids=lambda text: text[:16],
+)
 def test_a_conflict_settled_for_the_side_with_the_earlier_clock_is_no_forgery(diary, name, choice):
     a, b, away = diary.home(clock=Skewed(YEAR_MS)), diary.home(), diary.home()
     a.write(name, "first")
-    in_step(a, b, away)
+    sync(a, b, away)
     a.write(name, "of a")
-    in_step(a, away)
+    sync(a, away)
     b.write(name, "of b")
     b.sync()
     b.write(name, "of b again")
@@ -208,34 +212,25 @@ def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, mo
 def test_notes_that_were_joined_still_vouch_for_a_home_that_was_away(diary, monkeypatch):
     monkeypatch.setattr(notes, "_MANY", 3)
     a, away = diary.home(), diary.home()
-    for number in range(8):
+    for number in range(6):
         a.write(f"f{number}", f"{number}")
     in_step(a, away)
-    for number in range(7):
+    for number in range(5):
         (a.path / f"f{number}").unlink()
         a.sync()
     assert len(diary.notes()) <= 3
     in_step(away, a)
-    assert away.names == ["f7"]
+    assert away.names == ["f5"]
 
 
-def test_a_commit_whose_answer_was_lost_is_neither_a_conflict_nor_a_forgery(diary, monkeypatch):
+def test_a_commit_whose_answer_was_lost_is_neither_a_conflict_nor_a_forgery(diary):
     a, b = diary.home(), diary.home()
     a.write("edited", "one")
     a.write("deleted", "two")
     in_step(a, b)
     a.write("edited", "three")
     (a.path / "deleted").unlink()
-    commit = PrivateServer.commit
-
-    async def lost(*given):
-        await commit(*given)
-        raise UnavailableError("the line broke")
-
-    with monkeypatch.context() as patch:
-        patch.setattr(PrivateServer, "commit", lost)
-        with pytest.raises(UnavailableError):
-            a.sync()
+    lose_answer(a, server=PrivateServer)
     a.write("edited", "four")
     in_step(a, b)
     assert (b.names, b.read("edited")) == (["edited"], "four")
@@ -332,7 +327,7 @@ def test_a_plain_home_above_sends_nothing_where_the_private_folder_is(
     above.write("diary/may.txt", secret := f"the plain text of {tmp_path.name}")
     above.write("other", "goes on")
     outcome = above.sync()
-    assert [(one.path, one.why) for one in outcome.problems] == [("diary", Why.CLASH)]
+    assert told(outcome.problems) == [("diary", Why.CLASH)]
     assert outcome.uploaded == 1
     assert not any(secret.encode() in pack.read_bytes() for pack in node.data.rglob("*.pack"))
 

@@ -1,16 +1,9 @@
-"""A server that was put back to an older copy, or lags behind, costs no file that is here.
-
-The client is killed between its commit and the next thing it hears, so its cursor is one that the
-older copy knows, too: nothing tells it that the server is not what it was.
-"""
+"""A server that was put back to an older copy, or lags behind, costs no file that is here."""
 
 import asyncio
-import os
-import shutil
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -21,24 +14,19 @@ from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.model.events import Outcome
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.session import FolderSync
 from tests.api.conftest import NoMember
-from tests.support.hosts import Hook, Host, KilledError, Wire, pull
+from tests.folder.stories import ANY, PULL, Hosted, Make, Person, are_equal, share, sync
+from tests.support.hosts import Host, KilledError, pull
 from tests.support.people import tree
 from tests.support.repositories import get
 
-ALL = Options(max_delete=DeleteLimit.parse("100%"))
-Run = Callable[[Coroutine[Any, Any, None]], None]
-
 
 @pytest.fixture
-def run() -> Iterator[Run]:
-    with asyncio.Runner() as runner:
-        yield lambda work: runner.run(asyncio.wait_for(work, 30))
+def person(hosted: Make) -> Make:
+    return hosted
 
 
 @pytest.fixture
@@ -47,272 +35,196 @@ def unnamed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Node, "cluster", "")
 
 
-class Folder:
-    """A folder that is kept equal to a host."""
-
-    def __init__(self, base: Path, name: str, host: Host) -> None:
-        self.path = base / name
-        self.path.mkdir(parents=True)
-        self.ledger = base / f"{name}.ledger"
-        self.host = host
-        self.token: str | None = None
-
-    async def sync(
-        self, options: Options | None = None, *, dies_after: str = "", hook: Hook | None = None
-    ) -> Outcome | None:
-        """One pass; None when it died right after the answer to such a request."""
-        wire = Wire(self.host)
-        wire.hook = hook or _dies(dies_after)
-        async with self.host.client(wire, self.token) as client:
-            sync = FolderSync(self.path, client, "/", options or Options(), self.ledger)
-            try:
-                async with sync:
-                    return await sync.run_once()
-            except KilledError:
-                return None
-
-    def write(self, name: str, text: str) -> None:
-        target = self.path / name
-        target.parent.mkdir(parents=True, exist_ok=True)
-        target.write_text(text)
-
-    @property
-    def texts(self) -> dict[str, str]:
-        return {path.name: path.read_text() for path in self.path.rglob("*") if path.is_file()}
-
-
-def _dies(after: str) -> Hook:
+def killed_after_commit(who: Person) -> None:
+    """A pass that dies before the first request after its commit."""
     answered: list[str] = []
 
     def hook(path: str, is_done: bool) -> None:  # noqa: FBT001 - as it is called
         if answered and not is_done:
             raise KilledError
-        if is_done and path == after:
+        if is_done and path == "/blobs/commit":
             answered.append(path)
 
-    return hook
+    # The server has more to tell than the answer to the commit says.
+    more = patch.object(commits._Step, "_end", lambda *_: commits._NOWHERE)
+    with more, patch.object(who, "hook", hook), pytest.raises(KilledError):
+        who.sync()
 
 
-@asynccontextmanager
-async def world(tmp_path: Path) -> AsyncIterator[tuple[Host, Folder, Folder]]:
-    async with Host(tmp_path / "node", 1) as host:
-        yield host, Folder(tmp_path, "a", host), Folder(tmp_path, "b", host)
+def commit_and_lose(who: Hosted, change: Callable[[], object]) -> None:
+    """Have a change to ``x`` and ``y`` committed, the client killed, and the server put back.
 
-
-async def _commit_and_lose(host: Host, folder: Folder, change: Callable[[], object]) -> None:
-    """Have a change committed, the client killed, and the server put back to before it.
-
-    The server has more to tell than the answer to the commit says.
+    The client's cursor is one that the older copy knows, too: nothing tells it what happened.
     """
-    await folder.sync()
-    await host.save()
+    who.make("x", "y")
+    who.sync()
+    who.loop.run(who.host.save())
     change()
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(commits._Step, "_end", lambda *_: commits._NOWHERE)
-        assert await folder.sync(dies_after="/blobs/commit") is None
-    await host.put_back()
+    killed_after_commit(who)
+    who.loop.run(who.host.put_back())
 
 
-def test_a_new_file_that_the_server_forgot_is_sent_again(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("old", "o")
-            await _commit_and_lose(host, a, lambda: a.write("new", "n"))
-            await a.sync()
-            await b.sync()
-            assert a.texts == b.texts == {"old": "o", "new": "n"}
-            outcome = await a.sync()
-            assert outcome is not None
-            assert outcome.changes == 0
+@pytest.mark.parametrize("name", ["x", "new"])
+def test_what_the_server_forgot_unnoticed_is_sent_again(a: Person, b: Person, name: str) -> None:
+    commit_and_lose(a, lambda: a.write(name, "after"))
+    sync(a, b)
+    assert a.sync().changes == 0
+    assert a.texts == b.texts == {"x": "x", "y": "y", name: "after"}
 
-    run(story())
+
+@pytest.mark.parametrize("another", ["edits", "deletes"])
+def test_an_edit_that_the_server_forgot_is_not_lost_to_what_another_does(
+    a: Person, b: Person, another: str
+) -> None:
+    commit_and_lose(a, lambda: a.write("x", "after"))
+    b.sync()
+    b.write("x", "by b") if another == "edits" else b.delete("x")
+    sync(b, a, b)
+    assert a.read("x") in {"after", "by b"}
+    assert a.held == b.held == (["after", "by b", "y"] if another == "edits" else ["after", "y"])
+
+
+def test_a_deletion_that_the_server_forgot_leaves_all_equal(a: Person, b: Person) -> None:
+    commit_and_lose(a, lambda: a.delete("x"))
+    sync(a, b, a)
+    assert are_equal(a, b)
+    assert a.read("y") == "y"
 
 
 @pytest.mark.parametrize("name", ["old", "new"])
 def test_what_was_heard_to_be_done_and_the_server_forgot_is_sent_again(
-    tmp_path: Path, run: Run, name: str
+    a: Person, b: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("old", "o")
-            a.write("gone", "g")
-            await a.sync()
-            await host.save()
-            a.write(name, "n")
-            (a.path / "gone").unlink()
-            await a.sync()
-            await host.put_back()
-            await b.sync()
-            for who in (a, b):
-                await who.sync()
-            assert a.texts == b.texts == {"old": "o", name: "n"}
-
-    run(story())
-
-
-def test_who_only_takes_is_asked_whether_a_server_that_forgot_is_right(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("x", "old")
-            await a.sync()
-            await host.save()
-            a.write("x", "new")
-            await a.sync()
-            await b.sync(Options(direction=Direction.PULL))
-            await host.put_back()
-            with pytest.raises(MassDeletionError, match="1 replaced"):
-                await b.sync(Options(direction=Direction.PULL))
-            assert b.texts == {"x": "new"}
-            await b.sync(replace(ALL, direction=Direction.PULL))
-            assert b.texts == {"x": "old"}
-
-    run(story())
+    a.make("old", "gone")
+    a.sync()
+    loop.run(host.save())
+    a.write(name, "after")
+    a.delete("gone")
+    a.sync()
+    loop.run(host.put_back())
+    sync(b, a, b)
+    assert a.texts == b.texts == {"old": "old", name: "after"}
 
 
 @pytest.mark.usefixtures("unnamed")
 @pytest.mark.parametrize("name", ["old", "new"])
-def test_what_was_heard_to_be_done_and_the_server_forgot_is_not_given_up_for_it(
-    tmp_path: Path, run: Run, name: str
+def test_what_an_old_server_forgot_is_not_given_up_for_it(
+    a: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, _):
-            a.write("old", "o")
-            await a.sync()
-            await host.save()
-            a.write(name, "n")
-            assert await a.sync(dies_after="/blobs/commit") is not None
+    a.make("old")
+    a.sync()
+    loop.run(host.save())
+    a.write(name, "after")
+    a.sync()
+    loop.run(host.put_back())
+    with pytest.raises(MassDeletionError):
+        a.sync()
+    assert a.texts == {"old": "old", name: "after"}
+
+
+def test_who_only_takes_is_asked_whether_a_server_that_forgot_is_right(
+    a: Person, b: Person, host: Host, loop: asyncio.Runner
+) -> None:
+    a.write("x", "old")
+    a.sync()
+    loop.run(host.save())
+    a.write("x", "new")
+    a.sync()
+    b.sync(PULL)
+    loop.run(host.put_back())
+    with pytest.raises(MassDeletionError, match="1 replaced"):
+        b.sync(PULL)
+    assert b.texts == {"x": "new"}
+    b.sync(replace(ANY, direction=Direction.PULL))
+    assert b.texts == {"x": "old"}
+
+
+def test_a_server_that_is_put_back_while_it_lists_is_listed_anew(
+    a: Person,
+    b: Person,
+    c: Person,
+    host: Host,
+    loop: asyncio.Runner,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("aeorsync.wire.limits.MAX_PAGE", 2)
+    b.make(*"012345")
+    b.sync()
+    b.delete("0")
+    b.sync()
+    loop.run(host.save())
+    b.write("0", "again")
+    sync(b, a)
+    done: list[str] = []
+
+    async def replaced(path: str, is_done: bool) -> None:  # noqa: FBT001 - as it is called
+        if is_done and path == "/sync/diff" and not done:
+            done.append(path)
             await host.put_back()
-            with pytest.raises(MassDeletionError):
-                await a.sync()
-            assert a.texts == {"old": "o", name: "n"}
 
-    run(story())
-
-
-def test_an_edit_that_the_server_forgot_is_sent_again(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("x", "before")
-            await _commit_and_lose(host, a, lambda: a.write("x", "after"))
-            await a.sync(ALL)
-            await b.sync()
-            await a.sync()
-            assert a.texts == b.texts == {"x": "after"}
-
-    run(story())
+    a.hook, a.options = replaced, replace(ANY, exclude=("*.tmp",))
+    sync(a, a, c)
+    assert done
+    assert are_equal(a, c)
 
 
-def test_an_edit_that_the_server_forgot_is_not_lost_to_one_of_another(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("x", "before")
-            await _commit_and_lose(host, a, lambda: a.write("x", "after"))
-            await b.sync()
-            b.write("x", "by b")
-            await b.sync()
-            for who in (a, b, a):
-                await who.sync()
-            assert sorted(a.texts.values()) == sorted(b.texts.values()) == ["after", "by b"]
-
-    run(story())
+# What is no forgetting
+def test_a_deletion_by_one_who_had_seen_the_version_is_done_here(a: Person, b: Person) -> None:
+    a.make("x")
+    killed_after_commit(a)
+    b.sync()
+    b.delete("x")
+    sync(b, a)
+    assert a.texts == {}
 
 
-def test_an_edit_that_the_server_forgot_is_not_lost_to_a_deletion(
-    tmp_path: Path, run: Run
-) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("x", "before")
-            await _commit_and_lose(host, a, lambda: a.write("x", "after"))
-            await b.sync()
-            (b.path / "x").unlink()
-            await b.sync()
-            for who in (a, b):
-                await who.sync()
-            assert a.texts == b.texts == {"x": "after"}
-
-    run(story())
+def test_what_somebody_made_again_after_a_deletion_is_taken(a: Person, b: Person) -> None:
+    share(a, b, "d/x")
+    a.delete("d")
+    sync(a, b)
+    b.make("d/x")
+    b.sync()
+    a.sync(Options(exclude=("*.tmp",)))  # rules that changed have everything listed anew
+    assert a.held == ["d/x"]
 
 
-def test_a_deletion_that_the_server_forgot_leaves_all_equal(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            a.write("x", "x")
-            a.write("y", "y")
-            await _commit_and_lose(host, a, (a.path / "x").unlink)
-            for who in (a, b, a):
-                await who.sync()
-            assert tree(a.path) == tree(b.path)
-            assert a.texts["y"] == "y"
-
-    run(story())
+def test_who_may_write_and_not_read_sends_nothing_twice(a: Person, host: Host) -> None:
+    a.token, _ = host.here.make_key(rules=(KeyRule("/**", "c-u-----"), KeyRule("/", "c-u-----")))
+    for text in ("1", "22"):
+        a.write("x", text)
+        assert a.sync().uploaded <= 2
+        assert a.sync().uploaded == 0
+        assert a.texts == {"x": text}
+        assert get(host.repository, "/x") == text.encode()
 
 
-def test_a_deletion_by_one_who_had_seen_the_version_is_done_here(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (_, a, b):
-            a.write("x", "x")
-            await a.sync(dies_after="/blobs/commit")
-            await b.sync()
-            (b.path / "x").unlink()
-            await b.sync()
-            await a.sync()
-            assert a.texts == {}
-
-    run(story())
-
-
-def test_what_somebody_made_again_after_a_deletion_is_taken(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (_, a, b):
-            a.write("d/x", "1")
-            for who in (a, b):
-                await who.sync()
-            shutil.rmtree(a.path / "d")
-            for who in (a, b):
-                await who.sync()
-            b.write("d/x", "1")
-            await b.sync()
-            # Rules that changed have everything listed anew.
-            await a.sync(Options(exclude=("*.tmp",)))
-            assert a.texts == {"x": "1"}
-
-    run(story())
+# A node that lags
+def leave_behind(who: Hosted, late: Host) -> None:
+    """Somebody edits, makes and deletes what a node does not hear of, and then turns to it."""
+    who.make("x", "y", "gone", "d/gone")
+    who.sync()
+    who.loop.run(pull(late, who.host))
+    who.write("x", "after")
+    who.write("y", "after")
+    who.make("e/new")
+    (who.path / "empty").mkdir()
+    who.delete("gone", "d")
+    who.sync()
+    who.host = late
 
 
 def test_who_goes_on_at_a_node_that_lags_is_not_in_conflict_with_themselves(
-    tmp_path: Path, run: Run
+    a: Person, b: Person, host: Host, hosts: Callable[..., Host], loop: asyncio.Runner
 ) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, _), Host(tmp_path / "late", 2) as late:
-            for name in ("x", "y", "gone", "d/gone"):
-                a.write(name, "before")
-            await a.sync()
-            await pull(late, host)
-            a.write("x", "after")
-            a.write("y", "after")
-            a.write("new", "n")
-            (a.path / "gone").unlink()
-            shutil.rmtree(a.path / "d")
-            await a.sync()
-            a.host = late
-            a.write("y", "later")
-            wanted = {"x": "after", "y": "later", "new": "n"}
-            for _ in range(2):
-                await a.sync()
-                assert a.texts == wanted
-                for one, other in ((late, host), (host, late)):
-                    await pull(one, other)
-            assert a.texts == wanted
-            fresh = Folder(tmp_path, "fresh", host)
-            await fresh.sync()
-            assert tree(fresh.path) == tree(a.path)
-
-    run(story())
+    leave_behind(a, late := hosts(2))
+    a.write("y", "later")
+    for _ in range(2):
+        a.sync()
+        assert a.texts == {"x": "after", "y": "later", "e/new": "e/new"}
+        loop.run(pull(late, host))
+        loop.run(pull(host, late))
+    b.sync()
+    assert are_equal(a, b)
 
 
 class Lagging(NoMember):
@@ -330,8 +242,8 @@ class Lagging(NoMember):
 @pytest.mark.parametrize("direction", Direction)
 @pytest.mark.parametrize("is_named", [False, True])
 def test_what_a_node_may_hear_of_yet_stays_as_it_is(
-    tmp_path: Path,
-    run: Run,
+    a: Person,
+    hosts: Callable[..., Host],
     monkeypatch: pytest.MonkeyPatch,
     *,
     direction: Direction,
@@ -339,210 +251,78 @@ def test_what_a_node_may_hear_of_yet_stays_as_it_is(
 ) -> None:
     if not is_named:
         monkeypatch.setattr(Node, "cluster", "")
-
-    async def story() -> None:
-        async with (
-            world(tmp_path) as (host, a, _),
-            Host(tmp_path / "late", 2, member=Lagging()) as late,
-        ):
-            a.write("x", "before")
-            a.write("gone", "g")
-            await a.sync()
-            await pull(late, host)
-            a.write("x", "after")
-            a.write("d/new", "n")
-            (a.path / "empty").mkdir()
-            (a.path / "gone").unlink()
-            await a.sync()
-            before, a.host = tree(a.path), late
-            for _ in range(2):
-                await a.sync(Options(direction=direction))
-                assert tree(a.path) == before
-            assert get(late.repository, "/x") == b"before"
-
-    run(story())
+    leave_behind(a, late := hosts(2, member=Lagging()))
+    before = tree(a.path)
+    for _ in range(2):
+        a.sync(Options(direction=direction))
+        assert tree(a.path) == before
+    assert get(late.repository, "/x") == b"x"
 
 
 @pytest.mark.usefixtures("unnamed")
-def test_one_of_two_servers_behind_one_address_may_lag(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, _), Host(tmp_path / "late", 2) as late:
-            a.write("x", "before")
-            a.write("y", "y")
-            await a.sync()
-            await pull(late, host)
-            a.write("x", "after")
-            a.write("new", "n")
-            await a.sync()
-            a.host = late
-            with pytest.raises(MassDeletionError):
-                await a.sync()
-            assert a.texts == {"x": "after", "y": "y", "new": "n"}
-            await pull(late, host)
-            outcome = await a.sync()
-            assert outcome is not None
-            assert outcome.changes == 0
-            assert a.texts == {"x": "after", "y": "y", "new": "n"}
-
-    run(story())
-
-
-def test_a_server_that_is_put_back_while_it_lists_is_listed_anew(
-    tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
+def test_one_of_two_old_servers_behind_one_address_may_lag(
+    a: Person, host: Host, hosts: Callable[..., Host], loop: asyncio.Runner
 ) -> None:
-    monkeypatch.setattr("aeorsync.wire.limits.MAX_PAGE", 2)
-
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            for number in range(6):
-                b.write(f"x{number}", f"{number}")
-            await b.sync()
-            (b.path / "x0").unlink()
-            await b.sync()
-            await host.save()
-            b.write("x0", "again")
-            await b.sync()
-            await a.sync()
-            done: list[str] = []
-
-            async def replaced(path: str, is_done: bool) -> None:  # noqa: FBT001 - as it is called
-                if is_done and path == "/sync/diff" and not done:
-                    done.append(path)
-                    await host.put_back()
-
-            rules = Options(max_delete=ALL.max_delete, exclude=("*.tmp",))
-            await a.sync(rules, hook=replaced)
-            await a.sync(rules)
-            assert done
-            fresh = Folder(tmp_path, "fresh", host)
-            await fresh.sync()
-            assert tree(a.path) == tree(fresh.path)
-
-    run(story())
+    leave_behind(a, late := hosts(2))
+    before = tree(a.path)
+    with pytest.raises(MassDeletionError):
+        a.sync()
+    loop.run(pull(late, host))
+    assert a.sync().changes == 0
+    assert tree(a.path) == before
 
 
-def test_another_cluster_at_the_same_address_changes_nothing(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        key = SigningKey(bytes(range(32)))
-        async with (
-            world(tmp_path) as (_, a, _b),
-            Host(tmp_path / "other", 2, signing_key=key) as other,
-        ):
-            a.write("x", "x")
-            await a.sync()
-            a.host = other
-            a.token, _ = other.here.make_key()
-            a.write("y", "y")
-            for _ in range(2):
-                with pytest.raises(OtherClusterError, match="another cluster"):
-                    await a.sync(ALL)
-            assert a.texts == {"x": "x", "y": "y"}
-            assert get(other.repository, "/y") is None
+# Another server
+def test_another_cluster_in_its_place_changes_nothing_until_the_first_is_forgotten(
+    a: Person, b: Person, hosts: Callable[..., Host]
+) -> None:
+    a.write("both", "of the first")
+    a.sync()
+    other = a.host = b.host = hosts(2, signing_key=SigningKey(bytes(range(32))))
+    a.token = b.token = other.here.make_key()[0]
+    b.write("both", "of the second")
+    b.sync()
+    a.make("y")
+    for options in (Options(), ANY):
+        with pytest.raises(OtherClusterError, match="another cluster"):
+            a.sync(options)
+    assert (a.held, get(other.repository, "/y")) == (["of the first", "y"], None)
+    a.ledger.unlink()
+    sync(a, b)
+    assert a.held == b.held == ["of the first", "of the second", "y"]
 
-    run(story())
 
-
-def test_a_cluster_with_a_new_signing_key_is_the_same_one(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, b):
-            for name in ("x", "y", "gone", "back"):
-                a.write(name, "1")
-            for who in (a, b):
-                await who.sync()
-            for who in (a, b):
-                (who.path / "back").unlink()
-                await who.sync()
-            b.write("y", "by b")
-            b.write("back", "by b")
-            (b.path / "gone").unlink()
-            await b.sync()
-            await host.stop()
-            host.changes = {
-                "signing_key": SigningKey(bytes(range(32))),
-                "seal_secret": bytes(range(32)),
-                "formerly": (host.here.node.cluster,),
-            }
-            await host.start()
-            key, _record = host.here.make_key()
-            a.token = b.token = key
-            a.write("x", "by a")
-            for who in (a, b, a):
-                await who.sync()
-            assert a.texts == b.texts == {"x": "by a", "y": "by b", "back": "by b"}
-
-    run(story())
+def test_a_cluster_with_a_new_signing_key_is_the_same_one(
+    a: Person, b: Person, host: Host, loop: asyncio.Runner
+) -> None:
+    share(a, b, "x", "y", "gone", "back")
+    for who in (a, b):
+        who.delete("back")
+        who.sync()
+    b.write("y", "by b")
+    b.write("back", "by b")
+    b.delete("gone")
+    b.sync()
+    loop.run(host.stop())
+    secret, formerly = bytes(range(32)), (host.here.node.cluster,)
+    host.changes = {"signing_key": SigningKey(secret), "seal_secret": secret, "formerly": formerly}
+    loop.run(host.start())
+    a.token = b.token = host.here.make_key()[0]
+    a.write("x", "by a")
+    sync(a, b, a)
+    assert a.texts == b.texts == {"x": "by a", "y": "by b", "back": "by b"}
 
 
 @pytest.mark.usefixtures("unnamed")
 def test_a_listing_that_we_asked_for_ourselves_is_doubted_as_well(
-    tmp_path: Path, run: Run
+    a: Person, b: Person, hosts: Callable[..., Host]
 ) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (_host, a, _b), Host(tmp_path / "other", 2) as other:
-            a.write("x", "x")
-            a.write("link", "l")
-            (a.path / "link").unlink()
-            (a.path / "link").symlink_to("x")
-            await a.sync()
-            b = Folder(tmp_path, "c", other)
-            (b.path / "link").symlink_to("elsewhere")
-            await b.sync()
-            a.host = other
-            with pytest.raises(MassDeletionError, match=r"1 files .* 1 replaced"):
-                await a.sync(Options(exclude=("*.tmp",)))
-            assert (a.path / "link").readlink() == Path("x")
-            assert a.texts["x"] == "x"
-
-    run(story())
-
-
-def test_who_may_write_and_not_read_sends_nothing_twice(tmp_path: Path, run: Run) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (host, a, _):
-            rules = (KeyRule("/**", "c-u-----"), KeyRule("/", "c-u-----"))
-            key, _record = host.here.make_key(rules=rules)
-            a.token = key
-            for text in ("1", "22"):
-                a.write("x", text)
-                outcomes = [await a.sync(), await a.sync()]
-                assert outcomes[0] is not None
-                assert outcomes[0].uploaded <= 2
-                assert outcomes[1] is not None
-                assert outcomes[1].uploaded == 0
-                assert a.texts == {"x": text}
-                assert get(host.repository, "/x") == text.encode()
-
-    run(story())
-
-
-def test_a_write_at_the_very_moment_we_set_the_time_of_a_file_is_seen(
-    tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def story() -> None:
-        async with world(tmp_path) as (_, a, b):
-            for name in ("x", "y"):
-                a.write(name, f"of a: {name}")
-            await a.sync()
-            await b.sync()
-            # One gets another time; the other one another name and another time.
-            (a.path / "y").rename(a.path / "z")
-            for name in ("x", "z"):
-                os.utime(a.path / name, ns=(10**18, 10**18))
-            await a.sync()
-            real = os.utime
-
-            def late(handle: int, **fields: Any) -> None:
-                if isinstance(handle, int):
-                    size = os.fstat(handle).st_size
-                    with Path(f"/proc/self/fd/{handle}").open("r+b") as file:
-                        file.write(b"!" * size)
-                real(handle, **fields)
-
-            with monkeypatch.context() as patch:
-                patch.setattr("aeorsync.folder.disk.directory.os.utime", late)
-                await b.sync()
-            for who in (b, a):
-                await who.sync()
-            assert a.texts == b.texts == {"x": "!" * 7, "z": "!" * 7}
-
-    run(story())
+    a.make("x")
+    (a.path / "link").symlink_to("x")
+    a.sync()
+    a.host = b.host = hosts(2)
+    (b.path / "link").symlink_to("elsewhere")
+    b.sync()
+    with pytest.raises(MassDeletionError, match=r"1 files .* 1 replaced"):
+        a.sync(Options(exclude=("*.tmp",)))
+    assert ((a.path / "link").readlink(), a.read("x")) == (Path("x"), "x")

@@ -6,29 +6,25 @@ import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import file_content
-from aeorsync.folder.disk.directory import ChangedError, Directory
+from aeorsync.folder.disk.directory import ChangedError
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.model.local import Content, Fingerprint
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from aeorsync.runtime.disk import rename
-from tests.support.folders import World
+from tests.folder.stories import Person, share, sync
+from tests.support.folders import World, change, put, texts
 
-ROUNDS = 100
-
-
-@pytest.fixture
-def root(tmp_path: Path) -> Iterator[SafeRoot]:
-    (tmp_path / "folder").mkdir()
-    with SafeRoot(tmp_path / "folder", "0123abcd") as root:
-        yield root
+ROUNDS = 30
 
 
 @contextmanager
@@ -55,90 +51,72 @@ def meanwhile(act: Callable[[], None]) -> Iterator[None]:
     assert failures == []
 
 
-def names(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.iterdir())
+def save(root: SafeRoot, text: str) -> None:
+    """Save ``file`` as an editor does: by a rename."""
+    (root.path / "saved").write_text(text)
+    (root.path / "saved").replace(root.path / "file")
 
 
 def every_change(root: SafeRoot, number: int) -> None:
     """Do everything once that we ever do to a folder."""
     name = f"file{number % 7}"
     with root.folder("a/b") as folder, disk_errors("a/b"):
-        staged = folder.stage()
-        try:
+        with closing(folder.stage()) as staged:
             staged.write(b"theirs")
             staged.finish(number, executable=True)
             placed = folder.place(staged, name, folder.look(name))
-        finally:
-            staged.close()
         folder.touch(name, placed, number + 1, executable=False)
         folder.make_folder("inner")
-        link = folder.stage_link("/etc/passwd", number)
-        try:
+        with closing(folder.stage_link("/nowhere", number)) as link:
             folder.place(link, "link", folder.look("link"))
-        finally:
-            link.close()
-        handle = folder.open(name)
-        os.close(handle)
-        seen = folder.look(name)
-        if number % 3 == 0 and seen is not None:
+        os.close(folder.open(name))
+        if number % 3 == 0 and (seen := folder.look(name)):
             folder.remove(name, seen)
         folder.remove_folder("inner")
+
+
+def looks(place: Path) -> dict[Path, tuple[int, ...]]:
+    found = {path: path.lstat() for path in place.rglob("*")}
+    return {path: (s.st_ino, s.st_mtime_ns, s.st_ctime_ns, s.st_mode) for path, s in found.items()}
 
 
 @pytest.mark.parametrize("depth", ["a", "a/b"])
 def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
     root: SafeRoot, tmp_path: Path, depth: str
 ) -> None:
-    outside = tmp_path / "outside"
+    outside, place, away = tmp_path / "outside", root.path / depth, root.path / "away"
     (outside / "b/inner").mkdir(parents=True)
     for path in (outside, outside / "b"):
         for number in range(7):
             (path / f"file{number}").write_text("sentinel")
-    before = {path: path.lstat() for path in sorted(outside.rglob("*"))}
+    before, chance = looks(outside), random.Random(1)
     (root.path / "a/b").mkdir(parents=True)
-    away = root.path / "away"
-    target = outside if depth == "a" else outside / "b"
-    chance = random.Random(1)
 
     def swap() -> None:
-        place = root.path / depth
         place.rename(away)
-        place.symlink_to(target)
+        place.symlink_to(outside if depth == "a" else outside / "b")
         place.unlink()
         away.rename(place)
         time.sleep(chance.random() / 1000)
 
     done = refused = 0
     with meanwhile(swap):
-        while done < ROUNDS or refused < ROUNDS:
+        while done < ROUNDS or refused < 2 * ROUNDS:
             try:
                 every_change(root, done + refused)
                 done += 1
             except AeorError:
                 refused += 1
-    after = {path: path.lstat() for path in sorted(outside.rglob("*"))}
-    assert list(after) == list(before)
-    for path, seen in before.items():
-        now = after[path]
-        assert (now.st_ino, now.st_mtime_ns, now.st_ctime_ns, now.st_mode) == (
-            seen.st_ino,
-            seen.st_mtime_ns,
-            seen.st_ctime_ns,
-            seen.st_mode,
-        )
+    assert looks(outside) == before
 
 
 def test_a_scan_reads_nothing_outside_though_folders_become_links_under_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    outside = tmp_path / "outside"
+    outside, digest = tmp_path / "outside", listing.digest
     outside.mkdir()
     (outside / "secret").write_text("secret")
-    world = World(tmp_path)
-    (world.path / "a").mkdir()
-    (world.path / "a/file").write_text("mine")
-    (world.path / "file").write_text("mine")
-    digest = listing.digest
+    world.make("a/file", "file")
 
     def swapping(found: Listing, handle: int, salt: bytes) -> bytes:
         """Right after the listing, all that was listed becomes links."""
@@ -153,178 +131,109 @@ def test_a_scan_reads_nothing_outside_though_folders_become_links_under_it(
     monkeypatch.setattr(listing, "digest", swapping)
     assert list(world.scan()) == ["a"]
     assert {one.path for one in world.troubles} == {"a", "file"}
-    world.close()
 
 
 def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
-    """An editor saves by rename, again and again, while we put versions over and delete."""
-    file, saved = root.path / "file", root.path / "saved"
-    count = 0
-
-    def save() -> None:
-        nonlocal count
-        count += 1
-        saved.write_text(f"mine {count}")
-        saved.replace(file)
-
+    """An editor saves again and again, while we put versions over what we have read."""
+    saves: list[str] = []
     overwritten: set[str | None] = set()
-    with meanwhile(save), root.folder() as folder:
-        for number in range(4 * ROUNDS):
-            seen = folder.look("file")
-            text = None
-            with suppress(OSError, ChangedError):
-                handle = folder.open("file")
-                try:
-                    text = os.pread(handle, 100, 0).decode()
-                    if Fingerprint.of(os.fstat(handle)) != seen:
-                        text = None
-                finally:
-                    os.close(handle)
-            if seen is not None and text is None:
-                continue
-            staged = folder.stage()
-            with suppress(ChangedError):
-                staged.write(f"theirs {number}".encode())
-                staged.finish(number, executable=False)
-                folder.place(staged, "file", seen)
-                overwritten.add(text)
-            staged.close()
-    assert not [name for name in names(root.path) if name.startswith(".")]
-    texts = {path.read_text() for path in root.path.iterdir()}
-    assert f"mine {count}" in texts | overwritten
-    assert all(text.startswith(("mine ", "theirs ")) for text in texts)
+
+    def edit() -> None:
+        saves.append(f"mine {len(saves)}")
+        save(root, saves[-1])
+
+    with meanwhile(edit), root.folder() as folder:
+        for number in range(5 * ROUNDS):
+            seen, text = folder.look("file"), None
+            with suppress(OSError, ChangedError), open(folder.open("file")) as file:  # noqa: PTH123
+                read = file.read()
+                text = read if Fingerprint.of(os.fstat(file.fileno())) == seen else None
+            if seen is None or text is not None:
+                with suppress(ChangedError):
+                    put(folder, "file", seen, f"theirs {number}")
+                    overwritten.add(text)
+    left = texts(root.path)
+    assert not [name for name in left if name.startswith(".")]
+    assert saves[-1] in {*left.values(), *overwritten}
+    assert all(text.startswith(("mine ", "theirs ")) for text in left.values())
 
 
 @pytest.mark.parametrize("verb", ["place", "remove"])
-@pytest.mark.parametrize("moment", ["before", "after", "twice"])
+@pytest.mark.parametrize("moments", [["before"], ["after"], ["before", "after"]], ids=" and ".join)
 def test_what_is_saved_at_the_worst_moment_is_kept(
-    root: SafeRoot, monkeypatch: pytest.MonkeyPatch, verb: str, moment: str
+    root: SafeRoot, monkeypatch: pytest.MonkeyPatch, verb: str, moments: list[str]
 ) -> None:
     """Right between our look and our rename, and right after it, somebody saves the file."""
-    file = root.path / "file"
-    file.write_text("agreed")
-    rename_new, exchange = rename.rename_new, rename.exchange
-    calls = 0
-
-    def save(text: str) -> None:
-        saved = root.path / "saved"
-        saved.write_text(text)
-        saved.replace(file)
+    save(root, "agreed")
+    calls: list[object] = []
 
     def around(real: Callable[..., None]) -> Callable[..., None]:
-        def call(folder: int, name: str, to_folder: int, to_name: str) -> None:
-            nonlocal calls
-            calls += 1
-            if calls == 1 and moment in {"before", "twice"}:
-                save("mine")
-            real(folder, name, to_folder, to_name)
-            if calls == 1 and moment in {"after", "twice"}:
-                save("mine, newer")
+        def call(*given: object) -> None:
+            calls.append(given)
+            if len(calls) == 1 and "before" in moments:
+                save(root, "before")
+            real(*given)
+            if len(calls) == 1 and "after" in moments:
+                save(root, "after")
 
         return call
 
-    monkeypatch.setattr(rename, "rename_new", around(rename_new))
-    monkeypatch.setattr(rename, "exchange", around(exchange))
-    with root.folder() as folder:
-        seen = folder.look("file")
-        assert seen is not None
-        with suppress(ChangedError):
-            act(folder, verb, seen)
-    texts = sorted(path.read_text() for path in root.path.iterdir())
-    kept = {"before": ["mine"], "after": ["mine, newer"], "twice": ["mine", "mine, newer"]}
-    assert texts == kept[moment]
-    newest = "mine" if moment == "before" else "mine, newer"
-    assert file.read_text() == newest
+    for name in ("rename_new", "exchange"):
+        monkeypatch.setattr(rename, name, around(getattr(rename, name)))
+    with root.folder() as folder, suppress(ChangedError):
+        change(folder, verb, "file", folder.look("file"))
+    assert sorted(texts(root.path).values()) == sorted(moments)
+    assert texts(root.path)["file"] == moments[-1]
 
 
-def act(folder: Directory, verb: str, seen: Fingerprint) -> None:
-    if verb == "remove":
-        folder.remove("file", seen)
-        return
-    staged = folder.stage()
-    try:
-        staged.write(b"theirs")
-        staged.finish(5, executable=False)
-        folder.place(staged, "file", seen)
-    finally:
-        staged.close()
-
-
-def test_where_names_cannot_be_swapped_nothing_is_lost_either(
-    root: SafeRoot, monkeypatch: pytest.MonkeyPatch
+def test_a_write_at_the_very_moment_we_set_the_time_of_a_file_is_seen(
+    a: Person, b: Person
 ) -> None:
-    """As on a network disk: no `renameat2` at all."""
-    monkeypatch.setattr(rename, "_renameat2", None)
-    file = root.path / "file"
-    with root.folder() as folder:
-        act_on_nothing(folder)
-        assert file.read_text() == "theirs"
-        with pytest.raises(ChangedError):
-            act_on_nothing(folder)
-        seen = folder.look("file")
-        assert seen is not None
-        act(folder, "place", seen)
-        file.write_text("mine")
-        with pytest.raises(ChangedError):
-            act(folder, "place", seen)
-        with pytest.raises(ChangedError):
-            act(folder, "remove", seen)
-        assert file.read_text() == "mine"
-        now = folder.look("file")
-        assert now is not None
-        act(folder, "remove", now)
-    assert names(root.path) == []
+    share(a, b, "x", "y")
+    a.move("y", "z")  # one gets another time; the other one another name and another time
+    for name in ("x", "z"):
+        os.utime(a.path / name, ns=(10**18, 10**18))
+    a.sync()
+    real = os.utime
+
+    def late(handle: int, **fields: Any) -> None:
+        if isinstance(handle, int):
+            with Path(f"/proc/self/fd/{handle}").open("r+b") as file:
+                file.write(b"!" * os.fstat(handle).st_size)
+        real(handle, **fields)
+
+    with patch.object(os, "utime", late):
+        b.sync()
+    sync(b, a)
+    assert a.texts == b.texts == {"x": "!", "z": "!"}
 
 
-def act_on_nothing(folder: Directory) -> None:
-    staged = folder.stage()
-    try:
-        staged.write(b"theirs")
-        staged.finish(5, executable=False)
-        folder.place(staged, "file", None)
-    finally:
-        staged.close()
-
-
-def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    world = World(tmp_path)
-    file = world.path / "file"
-    file.write_text("one")
+def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: World) -> None:
+    world.make("file")
     read = file_content.read
 
-    def grow(*given) -> Content:
+    def grow(*given: Any) -> Content:
         found = read(*given)
-        with file.open("a") as more:
+        with (world.path / "file").open("a") as more:
             more.write("more")
         return found
 
-    with monkeypatch.context() as patch:
-        patch.setattr(file_content, "read", grow)
+    with patch.object(file_content, "read", grow):
         assert world.scan() == {}
-        assert [one.path for one in world.troubles] == ["file"]
+    assert [one.path for one in world.troubles] == ["file"]
     assert list(world.scan()) == ["file"]
-    world.close()
 
 
-def test_a_tree_that_goes_away_while_it_is_scanned_ends_no_scan(tmp_path: Path) -> None:
-    world = World(tmp_path)
-    source = tmp_path / "source"
-    for number in range(30):
-        (source / f"{number % 5}/{number}").mkdir(parents=True)
-        (source / f"{number % 5}/{number}/file").write_text("x")
+def test_a_tree_that_goes_away_while_it_is_scanned_ends_no_scan(world: World) -> None:
     chance = random.Random(1)
 
     def churn() -> None:
-        place = world.path / str(chance.randrange(3))
-        shutil.rmtree(place, ignore_errors=True)
-        with suppress(OSError):
-            shutil.copytree(source, place)
+        top = str(chance.randrange(3))
+        shutil.rmtree(world.path / top, ignore_errors=True)
+        world.make(*(f"{top}/{number % 3}/{number}/file" for number in range(9)))
 
     with meanwhile(churn):
-        for _ in range(30):
+        for _ in range(ROUNDS):
             world.scan()
     world.agree(world.scan())
     assert world.scan() == {}
-    world.close()

@@ -1,8 +1,5 @@
 """What a renamed folder tells of the files in it, and what has to be read."""
 
-from collections.abc import Iterator
-from pathlib import Path
-
 import pytest
 from msgspec.structs import replace
 
@@ -15,13 +12,6 @@ from aeorsync.folder.sync_pass import read_moved
 OLD, NEW = b"old text", b"new text"
 
 
-@pytest.fixture
-def root(tmp_path: Path) -> Iterator[SafeRoot]:
-    (tmp_path / "file").write_bytes(NEW)
-    with SafeRoot(tmp_path, "0123abcd") as root:
-        yield root
-
-
 @pytest.mark.parametrize(
     ("change", "found"),
     [({}, OLD), ({"is_racy": True}, NEW), ({"chunks": b""}, NEW)],
@@ -30,8 +20,8 @@ def root(tmp_path: Path) -> Iterator[SafeRoot]:
 def test_only_a_look_that_is_sure_stands_for_the_content(
     root: SafeRoot, change: dict[str, object], found: bytes
 ) -> None:
+    (root.path / "file").write_bytes(NEW)
     look = Fingerprint.of((root.path / "file").stat())
-    assert look is not None
     known = file_content.of(OLD)
     was = replace(Agreed(look, 0, known.hash, known.chunks), **change)
     give = Upload("file", look, None, "", "", None, is_unread=True)

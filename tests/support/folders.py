@@ -1,11 +1,13 @@
 """A folder, its ledger, and a scan of both."""
 
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
+from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger, Part
-from aeorsync.folder.model.local import Agreed, Found, Trouble
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.local import Agreed, Fingerprint, Found, Trouble
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock
@@ -44,8 +46,11 @@ class World:
         self.troubles.clear()
         return Scan(self.root, self.ledger, self.rules, self.clock, self.troubles.append)
 
-    def part(self, path: str, temp: str) -> Part:
-        return Part(path, temp, b"", b"")
+    def make(self, *paths: str) -> None:
+        """Write files that hold their own paths."""
+        for path in paths:
+            (self.path / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.path / path).write_text(path)
 
     def scan(self, *paths: str) -> dict[str, Found]:
         scan = self.look()
@@ -66,3 +71,21 @@ class World:
                     one.fingerprint, one.mtime_ns, content, chunks, is_racy=one.is_racy
                 )
                 self.ledger.record([(path, agreed)])
+
+
+def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = "theirs") -> None:
+    """Put a file in the place of what was seen there, as a download does."""
+    with closing(folder.stage()) as staged:
+        staged.write(text.encode())
+        staged.finish(1_000_000_007, executable=False)
+        folder.place(staged, name, expected)
+
+
+def change(folder: Directory, verb: str, name: str, seen: Fingerprint) -> None:
+    """Do one of the two things by which a file can be lost: "place" another, or "remove" it."""
+    folder.remove(name, seen) if verb == "remove" else put(folder, name, seen)
+
+
+def texts(folder: Path) -> dict[str, str]:
+    """What each entry of a folder of files holds, our temporary ones included."""
+    return {path.name: path.read_text() for path in folder.iterdir()}

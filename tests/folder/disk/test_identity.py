@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,10 +15,9 @@ from tests.support.folders import World
 
 
 @pytest.fixture
-def ledger(tmp_path: Path) -> Iterator[Ledger]:
+def folder(tmp_path: Path) -> Path:
     (tmp_path / "folder").mkdir()
-    with Ledger(tmp_path / "ledger") as ledger:
-        yield ledger
+    return tmp_path / "folder"
 
 
 @pytest.fixture
@@ -40,8 +38,7 @@ def replug(ledger: Ledger) -> None:
     ledger.journal.root = "7:7"
 
 
-def test_a_folder_noted_before_there_were_ids_gets_one(ledger: Ledger, tmp_path: Path) -> None:
-    folder = tmp_path / "folder"
+def test_a_folder_noted_before_there_were_ids_gets_one(ledger: Ledger, folder: Path) -> None:
     found = folder.stat().st_ino, os.statvfs(folder).f_fsid
     ledger.journal.root = f"{found[0]}:{found[1]}"
     mark = sync(ledger, folder).mark
@@ -52,40 +49,31 @@ def test_a_folder_noted_before_there_were_ids_gets_one(ledger: Ledger, tmp_path:
 
 
 @pytest.mark.usefixtures("stick")
-def test_a_stick_is_known_by_its_id_whatever_its_numbers(ledger: Ledger, tmp_path: Path) -> None:
-    folder = tmp_path / "folder"
+def test_a_stick_is_known_by_its_id_whatever_its_numbers(ledger: Ledger, folder: Path) -> None:
     first = sync(ledger, folder)
     replug(ledger)
     assert sync(ledger, folder) == first
+    (folder / FILE).write_text("0" * 32)  # another stick in the same place
+    with pytest.raises(RootGoneError):
+        sync(ledger, folder)
     (folder / FILE).unlink()
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
 
 
-@pytest.mark.usefixtures("stick")
-def test_another_stick_in_the_same_place_is_another_folder(ledger: Ledger, tmp_path: Path) -> None:
-    folder = tmp_path / "folder"
-    sync(ledger, folder)
-    (folder / FILE).write_text("0" * 32)
-    with pytest.raises(RootGoneError):
-        sync(ledger, folder)
-
-
 def test_a_removed_id_is_put_back_where_the_disk_knows_the_folder(
-    ledger: Ledger, tmp_path: Path
+    ledger: Ledger, folder: Path
 ) -> None:
-    folder = tmp_path / "folder"
     first = sync(ledger, folder)
     os.removexattr(folder, identity.ATTRIBUTE)
     assert sync(ledger, folder) == first
     assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.mark
 
 
-def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, tmp_path: Path) -> None:
-    folder = tmp_path / "folder"
+def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, folder: Path) -> None:
     first = sync(ledger, folder)
-    folder.rename(tmp_path / "original")
-    shutil.copytree(tmp_path / "original", folder)
+    folder.rename(folder.with_name("original"))
+    shutil.copytree(folder.with_name("original"), folder)
     assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.mark
     with pytest.raises(RootGoneError, match="copy"):
         sync(ledger, folder)
@@ -106,9 +94,8 @@ def test_the_file_of_the_id_takes_no_part(world: World) -> None:
 
 
 def test_where_nothing_can_be_written_the_numbers_have_to_do(
-    ledger: Ledger, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ledger: Ledger, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    folder = tmp_path / "folder"
 
     def refuse(*_: object) -> None:
         raise OSError(30, "Read-only file system")

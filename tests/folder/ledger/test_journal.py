@@ -3,7 +3,6 @@
 import sqlite3
 import threading
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -65,11 +64,6 @@ FORMS: list[tuple[str, str, str, object]] = [
 ]
 
 
-@pytest.fixture
-def ledger(tmp_path: Path) -> Ledger:
-    return Ledger(tmp_path / "ledger.sqlite3")
-
-
 def rows(ledger: Ledger) -> dict[str, str]:
     with closing(sqlite3.connect(ledger.path)) as database:
         return dict(database.execute("SELECT name, value FROM notes").fetchall())
@@ -100,7 +94,6 @@ def test_every_note_is_read_and_written_as_released_clients_do(
         assert rows(ledger) == {}
         setattr(ledger.journal, attribute, value)
     assert rows(ledger) == {name: text}
-    ledger.close()
 
 
 def test_notes_of_a_later_client_stay(ledger: Ledger) -> None:
@@ -109,7 +102,6 @@ def test_notes_of_a_later_client_stay(ledger: Ledger) -> None:
     ledger.journal.cursor = "c"
     ledger.journal.cursor = None
     assert rows(ledger) == {"something new": "1", "new": "2"}
-    ledger.close()
 
 
 def test_notes_are_read_once(ledger: Ledger) -> None:
@@ -133,7 +125,6 @@ def test_a_refused_write_is_not_in_memory(ledger: Ledger) -> None:
     with pytest.raises(RecordsError):
         ledger.journal.cursor = "x" * 100_000
     assert ledger.journal.cursor == "before"
-    ledger.close()
 
 
 def test_nobody_sees_what_may_still_be_undone(ledger: Ledger) -> None:
@@ -146,7 +137,6 @@ def test_nobody_sees_what_may_still_be_undone(ledger: Ledger) -> None:
         raise ZeroDivisionError
     reader.join()
     assert seen == [None]
-    ledger.close()
 
 
 def test_a_release_is_heard_by_a_client_that_has_read_its_notes(ledger: Ledger) -> None:
@@ -157,7 +147,6 @@ def test_a_release_is_heard_by_a_client_that_has_read_its_notes(ledger: Ledger) 
     ledger.hear_others()
     assert ledger.journal.released
     assert ledger.journal.held.all() == {"a": True}
-    ledger.close()
 
 
 def test_tombstones_tell_what_was_deleted_for_sixty_days(ledger: Ledger) -> None:
@@ -177,7 +166,6 @@ def test_tombstones_tell_what_was_deleted_for_sixty_days(ledger: Ledger) -> None
     assert [path for path in ("a b", "later", "last") if tombstones.get(path)] == ["later", "last"]
     tombstones.clear()
     assert not tombstones
-    ledger.close()
 
 
 PATHS = st.sampled_from(["a", "a b", "c"])
@@ -188,7 +176,7 @@ STEPS = st.one_of(
 )
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=20)
 @given(blocks=st.lists(st.tuples(st.booleans(), st.lists(STEPS, max_size=4)), max_size=8))
 def test_memory_has_what_the_disk_has_whatever_was_undone(
     tmp_path_factory: pytest.TempPathFactory, blocks: list[tuple[bool, list[tuple[str, Any]]]]

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.versions import Kind
-from aeorsync.errors import AeorError, BusyError, CorruptError
+from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
 from aeorsync.folder.disk.file_content import of as small
 from aeorsync.folder.ledger.ledger import Ledger, Part
 from aeorsync.folder.ledger.lock import PairLock
@@ -27,11 +27,6 @@ FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)
 def file(data: bytes = b"bytes") -> Agreed:
     content = small(data)
     return Agreed(FILE, 11, content.hash, content.chunks, '"etag"', "version", is_racy=True)
-
-
-@pytest.fixture
-def ledger(tmp_path: Path) -> Ledger:
-    return Ledger(tmp_path / "ledger.sqlite3")
 
 
 def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
@@ -54,15 +49,7 @@ def test_what_is_below_a_folder_is_not_what_only_begins_like_it(ledger: Ledger) 
     ledger.record((path, file()) for path in paths)
     assert [path for path, _ in ledger.below("a")] == ["a/b", "a/b/c"]
     ledger.forget_below("a")
-    assert [path for path, _ in ledger.below()] == [
-        "a b",
-        "a-",
-        "a0",
-        "a b/c",
-        "a-/c",
-        "a0/c",
-    ]
-    ledger.close()
+    assert [path for path, _ in ledger.below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
 
 
 def test_equal_contents_are_found_wherever_they_are(ledger: Ledger) -> None:
@@ -71,7 +58,6 @@ def test_equal_contents_are_found_wherever_they_are(ledger: Ledger) -> None:
     assert sorted(path for path, _ in found) == ["a/two", "one"]
     [place] = places(found[0][1].chunks)
     assert (place.start, place.size) == (0, 5)
-    ledger.close()
 
 
 def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
@@ -84,7 +70,18 @@ def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
     assert ledger.journal.cursor is None
     ledger.record([("b/new", file())])
     assert ledger.agreed("b/new") == file()
-    ledger.close()
+
+
+def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger: Ledger) -> None:
+    with ledger.transaction(lasts=False):
+        ledger.record([("a", file())])
+    with suppress(RuntimeError), ledger.transaction(lasts=False):
+        ledger.record([("b", file())])
+        raise RuntimeError
+    assert ledger._db.execute("PRAGMA synchronous").fetchone() == (1,)
+    ledger.journal.tag = "value"
+    assert ledger._db.execute("PRAGMA synchronous").fetchone() == (2,)
+    assert (ledger.agreed("a"), ledger.agreed("b")) == (file(), None)
 
 
 def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -> None:
@@ -101,7 +98,6 @@ def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -
         assert ledger.seen("a") == b"digest"
         change()
         assert ledger.seen("a") is None
-    ledger.close()
 
 
 def test_copies_parts_and_changes_are_kept(ledger: Ledger) -> None:
@@ -120,7 +116,6 @@ def test_copies_parts_and_changes_are_kept(ledger: Ledger) -> None:
     ledger.clear_pending(["b"])
     assert ledger.count_pending() == 2
     assert ledger.has_pending()
-    ledger.close()
 
 
 def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:
@@ -131,6 +126,11 @@ def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:
     ledger.path.write_bytes(data)
     with pytest.raises(CorruptError, match="move it away"):
         Ledger(ledger.path)
+
+
+def test_a_ledger_that_the_disk_refuses_is_not_called_damaged(tmp_path: Path) -> None:
+    with pytest.raises(UnavailableError, match="cannot be opened"):
+        Ledger(tmp_path / "missing/ledger.sqlite3")
 
 
 def test_a_ledger_of_a_later_version_is_left_alone(ledger: Ledger) -> None:

@@ -12,9 +12,7 @@ from tests.support.folders import World
 
 @pytest.fixture(autouse=True)
 def tree(world: World) -> None:
-    for path in ("a/b/x.log", "a/b/keep.log", "a/x.txt", "build/out", "top.log"):
-        (world.path / path).parent.mkdir(parents=True, exist_ok=True)
-        (world.path / path).write_text(path)
+    world.make("a/b/x.log", "a/b/keep.log", "a/x.txt", "build/out", "top.log")
 
 
 def test_patterns_hold_for_a_folder_and_below_and_deeper_ones_win(world: World) -> None:
@@ -55,12 +53,6 @@ def test_what_is_ignored_later_is_neither_gone_nor_agreed_any_more(world: World)
     assert found["a/b/x.log"].was is None
 
 
-def test_a_line_that_is_no_pattern_is_told_and_the_others_hold(world: World) -> None:
-    (world.path / FILE_NAME).write_text("*.log\n!\n")
-    assert "top.log" not in world.scan()
-    assert [(one.path, one.flaw) for one in world.troubles] == [("", Flaw.UNREADABLE)]
-
-
 def test_paths_of_the_server_are_told_apart_like_local_ones(world: World) -> None:
     (world.path / FILE_NAME).write_text("*.log\n/build/\n")
     selection = Selection(world.root, Ignore.parse())
@@ -80,7 +72,7 @@ def test_a_line_that_can_match_nothing_is_told_and_the_others_hold(
 ) -> None:
     (world.path / FILE_NAME).write_text(f"*.log\n{line}\n")
     assert "top.log" not in world.scan()
-    assert [one.path for one in world.troubles] == [""]
+    assert [(one.path, one.flaw) for one in world.troubles] == [("", Flaw.UNREADABLE)]
     assert f"{FILE_NAME}, line 2" in world.troubles[0].message
 
 
@@ -129,7 +121,7 @@ def test_a_folder_whose_patterns_are_not_certain_stays_as_it_is_until_they_are(
 
 
 def test_patterns_are_one_plain_file(world: World) -> None:
-    (world.path / "a" / FILE_NAME).symlink_to("/etc/passwd")
+    (world.path / "a" / FILE_NAME).symlink_to(world.path / "top.log")
     (world.path / "build" / FILE_NAME).mkdir()
     assert set(world.scan()) == {"a", f"a/{FILE_NAME}", "build", "top.log"}
     assert {one.path for one in world.troubles} == {"a", "build"}

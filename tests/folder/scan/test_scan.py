@@ -1,108 +1,84 @@
-"""What a scan tells."""
+"""What a scan tells: in chosen cases, and for random trees what a model says."""
 
 import os
 import shutil
+import tempfile
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from random import Random
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.model.local import Copy, Flaw
+from aeorsync.folder.model.local import Copy, Flaw, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
-from aeorsync.runtime.clock import SystemClock
+from tests.folder.stories import counted
 from tests.support.folders import World
 
 
+def is_still(world: World) -> bool:
+    """Whether nothing is found once all that is found is agreed on."""
+    world.agree(world.scan())
+    return world.scan() == {}
+
+
 def test_everything_is_new_at_first_and_nothing_once_agreed(world: World) -> None:
-    (world.path / "a/b").mkdir(parents=True)
-    (world.path / "a/one.txt").write_text("one")
-    (world.path / "a/b/two.txt").write_text("two")
-    (world.path / "link").symlink_to("a/one.txt")
-    found = world.scan()
-    assert {path: one.fingerprint and one.fingerprint.kind for path, one in found.items()} == {
-        "a": Kind.DIRECTORY,
-        "a/b": Kind.DIRECTORY,
-        "a/one.txt": Kind.FILE,
-        "a/b/two.txt": Kind.FILE,
-        "link": Kind.SYMLINK,
-    }
-    content = found["a/one.txt"].content
-    assert content is not None
-    assert content.hash == content_hash(b"one")
-    assert found["link"].target == "a/one.txt"
-    world.agree(found)
-    assert world.scan() == {}
+    world.make("a/one", "a/b/two")
+    (world.path / "link").symlink_to("a/one")
+    assert told(world.scan()) == on_disk(world)
+    assert is_still(world)
     assert world.ledger.seen("a/b") is not None
     assert world.scan() == {}
 
 
 def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
-    file = world.path / "file"
-    file.write_text("one")
-    world.agree(world.scan())
-    assert world.scan() == {}
-    before = file.stat()
-    file.write_text("two")
-    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
-    found = world.scan()
-    assert found["file"].content is not None
-    assert found["file"].content.hash == content_hash(b"two")
-    assert found["file"].was is not None
+    world.make("one")
+    assert is_still(world)
+    before = (world.path / "one").stat()
+    (world.path / "one").write_text("two")
+    os.utime(world.path / "one", ns=(before.st_atime_ns, before.st_mtime_ns))
+    found = world.scan()["one"]
+    assert (found.content.hash, found.was.content) == (content_hash(b"two"), content_hash(b"one"))
 
 
 def test_what_is_gone_is_told_with_all_that_was_in_it(world: World) -> None:
-    (world.path / "a/b").mkdir(parents=True)
-    (world.path / "a/b/c").write_text("c")
+    world.make("a/b/c")
     world.agree(world.scan())
-    (world.path / "a/b/c").unlink()
-    (world.path / "a/b").rmdir()
-    (world.path / "a").rmdir()
+    shutil.rmtree(world.path / "a")
     found = world.scan()
-    assert list(found) == ["a", "a/b", "a/b/c"]
+    assert list(found) == list(world.scan("a/b/c")) == ["a", "a/b", "a/b/c"]
     assert all(one.fingerprint is None and one.was is not None for one in found.values())
-    assert list(world.scan("a/b/c")) == ["a", "a/b", "a/b/c"]
 
 
 def test_special_files_and_bad_names_are_left_out_and_the_rest_goes_on(world: World) -> None:
     os.mkfifo(world.path / "pipe")
-    (world.path / "bad\nname").write_text("x")
-    os.close(os.open(os.fsencode(world.path) + b"/\xff", os.O_CREAT | os.O_WRONLY))
-    (world.path / "good").write_text("good")
+    world.make("bad\nname", "good")
+    (world.path / "\udcff").touch()
     assert list(world.scan()) == ["good"]
-    assert {(one.path, one.flaw) for one in world.troubles} == {
-        ("pipe", Flaw.SPECIAL),
-        ("bad\\nname", Flaw.NAME),
-        ("\\udcff", Flaw.NAME),
-    }
+    flaws = {one.path: one.flaw for one in world.troubles}
+    assert flaws == {"pipe": Flaw.SPECIAL, "bad\\nname": Flaw.NAME, "\\udcff": Flaw.NAME}
 
 
-def test_what_is_too_young_to_be_sure_of_is_read_again(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (world.path / "file").write_text("one")
+def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
+    world.make("file")
     made = (world.path / "file").stat().st_ctime_ns
-    clock = SystemClock()
-    monkeypatch.setattr(clock, "now_ns", lambda: made)
-    world.clock = clock
-    found = world.scan()
-    assert found["file"].is_racy
-    world.agree(found)
-    assert world.scan() == {}
-    still = world.ledger.agreed("file")
-    assert still is not None
-    assert still.is_racy
-    monkeypatch.setattr(clock, "now_ns", lambda: made + 100_000_000)
-    assert world.scan() == {}
-    world.scan()
-    old = world.ledger.agreed("file")
-    assert old is not None
-    assert not old.is_racy
+    world.clock.now_ns = lambda: made
+    assert world.scan()["file"].is_racy
+    assert is_still(world)
+    assert world.ledger.agreed("file").is_racy
+    world.clock.now_ns = lambda: made + 100_000_000
+    assert world.scan() == world.scan() == {}
+    assert not world.ledger.agreed("file").is_racy
     assert world.ledger.seen("") is not None
 
 
@@ -111,47 +87,32 @@ def test_an_edit_in_the_very_same_tick_is_found(
 ) -> None:
     """As on a file system whose clock stands still: the fingerprint says nothing."""
     frozen = time.time_ns()
-    clock = SystemClock()
-    monkeypatch.setattr(clock, "now_ns", lambda: frozen + 1_000_000)
-    world.clock = clock
+    world.clock.now_ns = lambda: frozen + 1_000_000
 
     def still(found: os.stat_result) -> SimpleNamespace:
-        return SimpleNamespace(
-            **{name: getattr(found, name) for name in dir(found) if name.startswith("st_")}
-            | {"st_mtime_ns": frozen, "st_ctime_ns": frozen}
-        )
+        fields = {name: getattr(found, name) for name in dir(found) if name.startswith("st_")}
+        return SimpleNamespace(**fields | {"st_mtime_ns": frozen, "st_ctime_ns": frozen})
 
-    def stat(*args: object, **kwargs: object) -> SimpleNamespace:
-        return still(os.stat(*args, **kwargs))  # type: ignore[arg-type]
-
-    def fstat(handle: int) -> SimpleNamespace:
-        return still(os.fstat(handle))
-
+    fake = SimpleNamespace(**vars(os))
+    fake.stat = lambda *given, **more: still(os.stat(*given, **more))
+    fake.fstat = lambda handle: still(os.fstat(handle))
     for module in (listing, file_content):
-        fake = SimpleNamespace(**vars(os))
-        fake.stat, fake.fstat = stat, fstat
         monkeypatch.setattr(module, "os", fake)
-    (world.path / "file").write_text("one")
-    world.agree(world.scan())
-    for text in ("two", "six", "ten"):
-        (world.path / "file").write_text(text)
+    for text in (b"one", b"two", b"six", b"ten"):
+        (world.path / "file").write_bytes(text)
         found = world.scan()
-        assert [one.content and one.content.hash for one in found.values()] == [
-            content_hash(text.encode())
-        ]
+        assert [one.content.hash for one in found.values()] == [content_hash(text)]
         world.agree(found)
 
 
 @pytest.mark.parametrize("year", [1950, 2100, 2300])
 def test_times_from_another_century_are_nothing_special(world: World, year: int) -> None:
-    file = world.path / "file"
-    file.write_text("x")
+    world.make("file")
     second = (year - 1970) * 31_557_600
-    os.utime(file, (second, second))
-    world.agree(world.scan())
-    assert world.scan() == {}
+    os.utime(world.path / "file", (second, second))
+    assert is_still(world)
     assert world.ledger.seen("") is not None
-    os.utime(file, (second + 1, second + 1))
+    os.utime(world.path / "file", (second + 1, second + 1))
     assert list(world.scan()) == (["file"] if year < 2262 else [])
 
 
@@ -159,33 +120,23 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listing, "SLICE", 3)
-    for number in range(10):
-        (world.path / f"file{number}").write_text(str(number))
-        (world.path / f"folder{number}").mkdir()
-    (world.path / "a").mkdir()
-    (world.path / "z").mkdir()
+    world.make(*(f"file{number}" for number in range(10)))
+    for name in ("a", "z", *(f"folder{number}" for number in range(10))):
+        (world.path / name).mkdir()
     assert len(world.scan()) == 22
-    world.agree(world.scan())
-    assert world.scan() == {}
+    assert is_still(world)
     assert world.ledger.seen("") is not None
-    for number in (0, 2, 3, 9):
-        (world.path / f"file{number}").unlink()
-        (world.path / f"folder{number}").rmdir()
-    (world.path / "file5").write_text("edited")
-    (world.path / "file55").write_text("new")
     gone = {f"{kind}{number}" for kind in ("file", "folder") for number in (0, 2, 3, 9)}
-    found = world.scan()
-    assert set(found) == gone | {"file5", "file55"}
-    world.agree(found)
-    assert world.scan() == {}
+    for name in gone:
+        remove(world.path, world.path / name, "")
+    (world.path / "file5").write_text("edited")
+    world.make("file55")
+    assert set(world.scan()) == gone | {"file5", "file55"}
+    assert is_still(world)
 
 
-def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (world.path / "a/b").mkdir(parents=True)
-    (world.path / "a/b/file").write_text("x")
-    (world.path / "a/c").write_text("x")
+def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(world: World) -> None:
+    world.make("a/b/file", "a/c")
     world.agree(world.scan())
     real = listing.read
 
@@ -195,51 +146,34 @@ def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(
             raise PermissionError(13, "Permission denied")
         return found
 
-    with monkeypatch.context() as patch:
-        patch.setattr(listing, "read", refused)
-        (world.path / "a/c").write_text("edited")
+    (world.path / "a/c").write_text("edited")
+    with patch.object(listing, "read", refused):
         assert list(world.scan()) == ["a/c"]
-        assert [(one.path, one.flaw) for one in world.troubles] == [("a/b", Flaw.UNREADABLE)]
-    world.agree(world.scan())
-    assert world.scan() == {}
+    assert [(one.path, one.flaw) for one in world.troubles] == [("a/b", Flaw.UNREADABLE)]
+    assert is_still(world)
 
 
-def test_a_conflict_copy_that_is_something_special_now_was_not_deleted(world: World) -> None:
-    shown = world.path / "file (conflict 3f2a 2026-11-21 15-04-05)"
-    shown.write_text("theirs")
-    seen = world.root.look(shown.name)
-    assert seen is not None
-    world.ledger.add_copy(shown.name, Copy("file", "v", '"e"', content_hash(b"theirs"), seen))
-    shown.unlink()
-    os.mkfifo(shown)
-    assert world.scan() == {}
-    assert [trouble.flaw for trouble in world.troubles] == [Flaw.SPECIAL]
-
-
-def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(
-    world: World,
-) -> None:
-    (world.path / "file").write_text("mine")
+def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(world: World) -> None:
+    world.make("file")
     world.agree(world.scan())
     shown = world.path / "file (conflict x)"
     shown.write_text("theirs")
-    seen = world.root.look(shown.name)
-    assert seen is not None
-    copy = Copy("file", "v", '"e"', content_hash(b"theirs"), seen)
+    copy = Copy("file", "v", '"e"', content_hash(b"theirs"), world.root.look(shown.name))
     world.ledger.add_copy(shown.name, copy)
-    assert world.scan() == {}
-    assert world.scan() == {}
+    assert world.scan() == world.scan() == {}
     world.ignore(exclude=["*conflict*"])
     assert world.scan() == {}
     shown.touch()
     assert world.scan() == {}
     shown.write_text("edited")
-    found = world.scan()
-    assert [(one.copy and one.copy.path, one.was) for one in found.values()] == [("file", None)]
+    assert [(one.copy.path, one.was) for one in world.scan().values()] == [("file", None)]
     shown.unlink()
-    found = world.scan()
-    assert [(one.path, one.fingerprint) for one in found.values()] == [(shown.name, None)]
-    assert found[shown.name].copy is not None
+    (found,) = world.scan().values()
+    assert (found.path, found.fingerprint, found.copy.path) == (shown.name, None, "file")
+    world.ignore()
+    os.mkfifo(shown)  # something special in its place is no deletion
+    assert world.scan() == {}
+    assert [trouble.flaw for trouble in world.troubles] == [Flaw.SPECIAL]
 
 
 def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> None:
@@ -251,31 +185,174 @@ def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> 
         world.scan()
 
 
-def test_very_deep_folders_are_scanned(world: World) -> None:
-    path = "/".join(["d"] * 150)
-    (world.path / path).mkdir(parents=True)
-    (world.path / path / "file").write_text("x")
-    assert len(world.scan()) == 151
-    world.agree(world.scan())
-    (world.path / path / "file").write_text("edited")
-    assert list(world.scan()) == [f"{path}/file"]
-
-
-def test_a_deep_tree_that_is_gone_is_looked_at_once(
+def test_very_deep_folders_are_scanned_and_looked_at_once_when_they_are_gone(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    paths = ["/".join(f"d{level}" for level in range(depth)) for depth in range(1, 60)]
-    (world.path / paths[-1]).mkdir(parents=True)
-    world.agree(world.scan())
-    shutil.rmtree(world.path / "d0")
-    looked = 0
-    whole = SafeRoot.look
+    paths = ["/".join(["d"] * depth) for depth in range(1, 151)]
+    world.make(file := f"{paths[-1]}/file")
+    found = world.scan()
+    assert len(found) == 151
+    world.agree(found)
+    (world.path / file).write_text("edited")
+    assert list(world.scan()) == [file]
+    shutil.rmtree(world.path / "d")
+    looked = counted(monkeypatch, SafeRoot, "look")
+    assert len(world.scan(*paths)) == 151
+    assert len(looked) <= 2 * len(paths)
 
-    def count(root: SafeRoot, path: str) -> object:
-        nonlocal looked
-        looked += 1
-        return whole(root, path)
 
-    monkeypatch.setattr(SafeRoot, "look", count)
-    assert len(world.scan(*paths)) == len(paths)
-    assert looked <= 2 * len(paths)
+# Random trees
+NAMES = st.sampled_from(["a", "b", "c", "a b", "é", "e\u0301", "A"])
+PATHS = st.lists(NAMES, min_size=1, max_size=3).map("/".join)
+TEXTS = st.sampled_from(["", "x", "y", "longer"])
+
+
+def write(_root: Path, place: Path, text: str) -> None:
+    place.parent.mkdir(parents=True, exist_ok=True)
+    place.write_text(text)
+
+
+def save(root: Path, place: Path, text: str) -> None:
+    saved = root.parent / "saved"
+    saved.write_text(text)
+    saved.replace(place)
+
+
+def make(_root: Path, place: Path, _: str) -> None:
+    place.mkdir(parents=True)
+
+
+def link(_root: Path, place: Path, target: str) -> None:
+    place.symlink_to(target)
+
+
+def remove(_root: Path, place: Path, _: str) -> None:
+    if place.is_dir() and not place.is_symlink():
+        shutil.rmtree(place)
+    else:
+        place.unlink()
+
+
+def move(root: Path, place: Path, target: str) -> None:
+    place.rename(root / target)
+
+
+def run(_root: Path, place: Path, _: str) -> None:
+    if place.is_file() and not place.is_symlink():
+        place.chmod(place.stat().st_mode ^ 0o100)
+
+
+def touch(_root: Path, place: Path, second: str) -> None:
+    os.utime(place, ns=(0, len(second) * 10**9 + 1))
+
+
+Step = tuple[Callable[[Path, Path, str], None], str, str]
+STEPS: st.SearchStrategy[Step] = st.one_of(
+    st.tuples(st.sampled_from([write, save, touch]), PATHS, TEXTS),
+    st.tuples(st.sampled_from([make, remove, run]), PATHS, st.just("")),
+    st.tuples(st.just(link), PATHS, NAMES),
+    st.tuples(st.just(move), PATHS, PATHS),
+)
+State = tuple[Kind, bytes, bool]
+
+
+def take(world: World, step: Step) -> set[str]:
+    """Do one thing as a user would; the paths a watcher would tell."""
+    act, path, value = step
+    paths = {path, value} if act is move else {path}
+    named = spots(world.path, paths)
+    with suppress(OSError):
+        act(world.path, world.path / path, value)
+    named |= spots(world.path, paths)
+    # A watcher tells of the folders that were made on the way as well.
+    return named | {str(above) for one in named for above in Path(one).parents} - {"."}
+
+
+def spots(root: Path, paths: set[str]) -> set[str]:
+    """Where paths really are, for what is written through a link."""
+    places = {root / path for path in paths}
+    real = {Path(os.path.realpath(place.parent)) / place.name for place in places}
+    real |= {Path(os.path.realpath(place)) for place in places}
+    return paths | {str(place.relative_to(root)) for place in real if root in place.parents}
+
+
+def on_disk(world: World) -> dict[str, State]:
+    found: dict[str, State] = {}
+    for place in world.path.rglob("*"):
+        path = str(place.relative_to(world.path))
+        if place.is_symlink():
+            found[path] = Kind.SYMLINK, str(place.readlink()).encode(), False
+        elif place.is_dir():
+            found[path] = Kind.DIRECTORY, b"", False
+        else:
+            mode = place.stat().st_mode
+            found[path] = Kind.FILE, content_hash(place.read_bytes()), bool(mode & 0o100)
+    return found
+
+
+def agreed(world: World) -> dict[str, State]:
+    return {
+        path: (entry.kind, entry.content, entry.fingerprint.executable)
+        for path, entry in world.ledger.below()
+    }
+
+
+def told(found: dict[str, Found]) -> dict[str, State | None]:
+    states: dict[str, State | None] = {}
+    for path, one in found.items():
+        if one.fingerprint is None:
+            states[path] = None
+            continue
+        content = one.content.hash if one.content else one.target.encode()
+        states[path] = one.fingerprint.kind, content, one.fingerprint.executable
+    return states
+
+
+@contextmanager
+def new_world() -> Iterator[World]:
+    with tempfile.TemporaryDirectory() as base, closing(World(Path(base))) as world:
+        yield world
+
+
+@pytest.mark.parametrize("is_watched", [False, True], ids=["all", "some"])
+@settings(max_examples=20)
+@given(bursts=st.lists(st.lists(STEPS, max_size=8), max_size=5))
+def test_a_scan_tells_all_that_changed_and_then_nothing(
+    *, is_watched: bool, bursts: list[list[Step]]
+) -> None:
+    with new_world() as world:
+        world.agree(world.scan())
+        for burst in bursts:
+            named = {path for step in burst for path in take(world, step)}
+            check(world, named if is_watched else set())
+
+
+@settings(max_examples=20)
+@given(bursts=st.lists(st.lists(STEPS, max_size=8), min_size=1, max_size=4), chance=st.randoms())
+def test_what_was_not_agreed_on_is_told_again(bursts: list[list[Step]], chance: Random) -> None:
+    with new_world() as world:
+        for burst in bursts:
+            for step in burst:
+                take(world, step)
+            found = world.scan()
+            files = [path for path, one in found.items() if one.content]
+            left = set(chance.sample(files, chance.randint(0, len(files))))
+            world.agree({path: one for path, one in found.items() if path not in left})
+            assert world.scan().keys() == left
+
+
+def check(world: World, named: set[str]) -> None:
+    before, now = agreed(world), on_disk(world)
+    found = world.scan(*named)
+    differing = {path for path in before.keys() | now.keys() if before.get(path) != now.get(path)}
+    states = told(found)
+    assert states.keys() >= differing
+    assert all(states[path] == now.get(path) for path in states)
+    # A folder is told before what is in it, so that it can be made first.
+    order = [path for path, state in states.items() if state is not None]
+    for path in order:
+        above = path.rpartition("/")[0]
+        assert above not in order or order.index(above) < order.index(path)
+    world.agree(found)
+    assert agreed(world) == now
+    assert world.scan() == {}

@@ -39,9 +39,7 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
 
 
 @pytest.mark.parametrize("is_late", [False, True])
-def test_what_others_committed_before_or_after_ours_is_a_reason(
-    is_late: bool,  # noqa: FBT001
-) -> None:
+def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool) -> None:
     reasons = Reasons()
     reasons.ended(Rest(root_hash="ours"), {}, 0, is_much=False)
     told = ["ours", "theirs"] if is_late else ["theirs"]

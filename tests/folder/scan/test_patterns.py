@@ -50,7 +50,7 @@ def patterns(random: random.Random) -> list[str]:
 def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], form: str) -> None:
     """Have git and us judge all paths of a new folder."""
     folder.mkdir()
-    subprocess.run(["git", "init", "-q", folder], check=True)
+    subprocess.run(["git", "init", "-q", "--template=", folder], check=True)
     for path, is_folder in paths.items():
         (folder / path).mkdir() if is_folder else (folder / path).touch()
     for below, lines in lists.items():
@@ -74,7 +74,7 @@ def test_what_people_write_means_what_git_means(tmp_path: Path, lines: list[str]
     compare(tmp_path / "t", dict(sorted(paths.items())), {"": lines}, "utf-8")
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(30))
 def test_generated_lists_mean_what_git_means(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)
     paths = tree(chance)

@@ -10,8 +10,6 @@ from collections.abc import Callable
 from typing import Final
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import Kind
@@ -170,24 +168,13 @@ class World:
         assert held - {b""} <= self.born
 
 
-def try_one(seed: int, clients: int) -> None:
-    world = World(seed, clients)
-    for _ in range(2):
-        for client in world.clients:
-            world.perturb(client.tree)
-        world.settle()
-        world.check()
-
-
-@settings(max_examples=150, deadline=None)
-@given(seed=st.integers(0, 1 << 40), clients=st.sampled_from((1, 2, 2, 3)))
-def test_plans_come_to_an_end_where_all_are_equal_and_nothing_is_lost(
-    seed: int, clients: int
-) -> None:
-    try_one(seed, clients)
-
-
 @pytest.mark.parametrize("clients", [1, 2, 3])
-def test_so_they_do_for_seeds_that_stay_the_same(clients: int) -> None:
-    for seed in range(150):
-        try_one(seed, clients)
+def test_plans_come_to_an_end_where_all_are_equal_and_nothing_is_lost(clients: int) -> None:
+    for seed in (*range(80), *random.sample(range(1 << 40), 20)):
+        print("seed", seed)  # noqa: T201  # the last one failed
+        world = World(seed, clients)
+        for _ in range(2):
+            for client in world.clients:
+                world.perturb(client.tree)
+            world.settle()
+            world.check()

@@ -1,0 +1,336 @@
+"""A pass that ends before it has written down what it did: the next one knows its own work."""
+
+import itertools
+import os
+import shutil
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import nullcontext
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.core.versions import Kind
+from aeorsync.errors import NotFoundError, UnavailableError
+from aeorsync.folder.context import PassContext, agreed_by
+from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.download.placing import Done
+from aeorsync.folder.download.pull import _Pull
+from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.model.steps import Download, Sent
+from aeorsync.folder.session import FolderSync
+from aeorsync.folder.sync_pass import LookScope, Pass
+from aeorsync.runtime import randomness
+from aeorsync.wire.blobs import CommitReply, Committed
+from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, share, sync
+from tests.support.folding import fold_case
+from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
+from tests.support.people import tree
+
+REFUSED = UnavailableError("the disk refused the ledger")
+
+
+def forget_commits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As a node that was restarted: the effect of a commit has to be recognised."""
+
+    async def unknown(_: object, name: str) -> None:
+        raise NotFoundError(name)
+
+    monkeypatch.setattr(SyncCalls, "committed", unknown)
+
+
+def test_another_folder_after_a_first_pass_that_broke_off_is_not_taken_for_it(a: Person) -> None:
+    a.make("x")
+    interrupt(a, FolderSync, "_store_problems")
+    a.path.rename(a.path.with_name("elsewhere"))
+    a.path.mkdir()
+    with pytest.raises(RootGoneError):
+        a.sync()
+
+
+# While it takes
+def test_what_was_placed_and_not_written_down_goes_if_it_was_deleted_meanwhile(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    share(a, b, "old")
+    a.make("new")
+    a.sync()
+    interrupt(b, _Pull, "_record_done", REFUSED)
+    assert b.read("new") == "new"
+    a.move("new", "moved")
+    a.sync()
+    scan = Pass._scan
+
+    def scan_late(self: Pass) -> object:
+        time.sleep(0.3)  # the deletion is read before
+        return scan(self)
+
+    monkeypatch.setattr(Pass, "_scan", scan_late)
+    b.sync()
+    assert are_equal(a, b)
+
+
+@pytest.mark.parametrize("was_there", [False, True])
+@pytest.mark.parametrize("kind", [Kind.FILE, Kind.SYMLINK])
+def test_what_was_placed_and_not_written_down_is_in_no_conflict_with_what_comes_later(
+    a: Person, b: Person, kind: Kind, *, was_there: bool
+) -> None:
+    whole = _Pull._record_done
+
+    def refused(self: _Pull, takes: list[Download], done: Done) -> None:
+        if any(take.told.kind == kind for take in takes):
+            raise REFUSED
+        whole(self, takes, done)
+
+    def write(what: str) -> None:
+        for name in "abc":
+            a.write(name, f"{what} {name}")
+        (a.path / "link").unlink(missing_ok=True)
+        (a.path / "link").symlink_to(what)
+        a.sync()
+
+    if was_there:
+        write("before")
+        b.sync()
+    write("first")
+    with patch.object(_Pull, "_record_done", refused), pytest.raises(UnavailableError):
+        b.sync()
+    placed = "link" if kind is Kind.SYMLINK else "a"
+    assert tree(a.path)[placed] == tree(b.path)[placed]
+    write("second")
+    if kind is Kind.FILE:
+        b.write("c", "somebody wrote there before the next pass")
+    assert b.sync().conflicts == (kind is Kind.FILE)
+    assert (b.read("a"), b.read("b")) == ("second a", "second b")
+    assert (b.path / "link").readlink() == Path("second")
+
+
+def test_a_name_that_waits_since_the_disk_takes_it_for_another_is_not_what_lies_there(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("Note", "note"):
+        a.write(name, "the same")
+        os.utime(a.path / name, ns=(1, 1_234_567_890_123_456_789))
+    a.sync()
+    fold_case(monkeypatch)
+    sync(b, b, b)
+    monkeypatch.undo()
+    assert len(list(b.path.glob("[Nn]ote"))) == 1
+    sync(b, a)
+    assert a.names == ["Note", "note"]
+
+
+def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
+    a: Person, b: Person
+) -> None:
+    share(a, b, "d/x", "d/y")
+    shutil.copytree(a.path / "d", a.path.parent / "d")
+    a.delete("d")
+    a.sync()
+    record = PassContext.record_agreed
+
+    def killed(work: PassContext, settled: Mapping[str, Agreed | None]) -> None:
+        if None in settled.values():
+            raise KeyboardInterrupt
+        record(work, settled)
+
+    with patch.object(PassContext, "record_agreed", killed), pytest.raises(KeyboardInterrupt):
+        b.sync()
+    assert b.names == []
+    (a.path.parent / "d").rename(a.path / "d")  # with the same times
+    sync(a, b, a)
+    assert a.held == b.held == ["d/x", "d/y"]
+
+
+# While it sends
+@pytest.mark.parametrize("restarted", [False, True])
+def test_what_was_changed_back_after_a_kill_stays_changed_back(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, restarted: bool
+) -> None:
+    share(a, b, "d/x", "d/y")
+    a.move("d", "e")
+    a.write("e/x", "second")
+    interrupt(a, PassContext, "record_commit")
+    if restarted:
+        forget_commits(monkeypatch)
+    a.delete("e")
+    a.make("d/x", "d/y")
+    sync(a, a, b)
+    assert a.texts == b.texts == {"d/x": "d/x", "d/y": "d/y"}
+    assert a.status().conflicts == b.status().conflicts == ()
+
+
+@pytest.mark.parametrize("came", [True, False], ids=["came", "never came"])
+def test_what_nobody_heard_the_answer_of_is_heard_before_we_stand_after_what_came_later(
+    a: Person, b: Person, *, came: bool
+) -> None:
+    share(a, b, "other")
+    a.sync()
+    again = LookScope("retry", frozenset({"x"}), remote=False, waiting=True)
+    a.make("x")
+    with nullcontext() if came else patch.object(SyncCalls, "commit"):
+        lose_answer(a, again)
+    b.sync()
+    if came:
+        b.delete("x")
+        b.sync()  # so the server is where a stands
+    a.look(again)
+    sync(a, b)
+    assert are_equal(a, b)
+    a.write("x", "edited")
+    assert a.sync().conflicts == 0
+
+
+@pytest.mark.parametrize("then", ["a folder", "the same", "an edit", "nothing"])
+def test_a_deletion_that_was_never_sent_leaves_nothing_behind(
+    a: Person, b: Person, then: str
+) -> None:
+    share(a, b, "x")
+    look = (a.path / "x").stat()
+    a.delete("x")
+    interrupt(a, SyncCalls, "commit")
+    if then == "a folder":
+        a.make("x/inside")
+    elif then == "the same":
+        a.make("x")
+        os.utime(a.path / "x", ns=(look.st_atime_ns, look.st_mtime_ns))
+    elif then == "an edit":
+        a.write("x", "second")
+    wanted = tree(a.path)
+    # Other rules: all is told anew, also what nobody changed there.
+    a.options = Options(exclude=("nothing of that name",))
+    sync(a, b, a)
+    assert tree(a.path) == tree(b.path) == wanted
+    assert a.status().conflicts == ()
+    if then == "a folder":
+        a.move("x", "y")
+        sync(a, b)
+        assert a.names == b.names == ["y", "y/inside"]
+
+
+@pytest.mark.parametrize("act", ["edited", "deleted"])
+def test_a_dry_run_knows_what_was_sent_and_never_answered(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, act: str
+) -> None:
+    a.make("seen")
+    a.sync()
+    a.make("f")
+    interrupt(a, PassContext, "record_commit")
+    forget_commits(monkeypatch)
+    a.write("f", "second") if act == "edited" else a.delete("f")
+    dry = a.sync(Options(dry_run=True))
+    assert (dry.uploaded, dry.deleted_remote) == ((1, 0) if act == "edited" else (0, 1))
+    assert (dry.downloaded, dry.problems) == (0, ())
+    assert (a.sync().changes, b.sync().conflicts) == (1, 0)
+    assert are_equal(a, b)
+
+
+def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_link() -> None:
+    sent = Sent("f", (Kind.SYMLINK, 4, 0, 0, 0, False), content=b"ours")
+    reply = CommitReply(
+        committed=2,
+        deletes=[],
+        folders=[],
+        files=[Committed(path="/f", version="theirs")],
+        links=[Committed(path="/f", version="ours")],
+    )
+    agreed = agreed_by([sent], reply, Scope.of("/"), is_racy=False)["f"]
+    assert agreed is not None
+    assert agreed.version == "ours"
+
+
+def test_an_edit_after_an_answer_that_was_lost_replaces_no_version_of_others(
+    a: Person, b: Person
+) -> None:
+    a.sync()
+    b.write("f", "theirs")
+    b.sync()
+    a.write("f", "ours")
+    interrupt(a, PassContext, "record_commit")
+    a.write("f", "ours, edited")
+    sync(a, b, a)
+    assert a.held == b.held == ["ours, edited", "theirs"]
+
+
+def test_commits_that_nobody_heard_of_are_asked_about_in_their_order(
+    a: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a.make("thing/inside")
+    a.sync()
+    a.delete("thing")
+    a.write("thing", "a file now")
+    monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES", 1)
+    falling = itertools.count(1 << 60, -1)
+    monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
+    sent, asked = (counted(monkeypatch, SyncCalls, call) for call in ("commit", "committed"))
+    interrupt(a, PassContext, "record_commit", ZeroDivisionError())
+    first, second = sent
+    a.sync()
+    assert asked == [first.op, second.op]
+    assert a.sync().changes == 0
+    assert a.texts == {"thing": "a file now"}
+
+
+# Who comes back by another node
+Nodes = tuple[NodeProcess, NodeProcess]
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with pair(tmp_path_factory.mktemp("turning")) as both:
+        yield both
+
+
+def in_step(nodes: Nodes) -> None:
+    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+
+
+MEANWHILE: dict[str, Callable[[Person], None]] = {
+    "moved": lambda who: who.move("docs", "papers"),
+    "edited": lambda who: who.write("docs/new.txt", "edited by another"),
+    "deleted": lambda who: who.delete("docs/new.txt"),
+}
+
+
+@pytest.mark.parametrize("what", MEANWHILE)
+def test_what_others_made_of_an_unanswered_commit_counts_at_another_node(
+    a: Person, b: Person, nodes: Nodes, what: str
+) -> None:
+    a.node = b.node = nodes[0]
+    share(a, b, "docs/old.txt")
+    a.make("docs/new.txt")
+    lose_answer(a)
+    b.sync()
+    MEANWHILE[what](b)
+    b.sync()
+    in_step(nodes)
+    wanted, a.node = tree(b.path), nodes[1]
+    assert a.sync().conflicts == 0
+    b.sync()
+    assert tree(a.path) == tree(b.path) == wanted
+
+
+@pytest.mark.parametrize("what", ["deleted", "renamed"])
+def test_a_folder_that_goes_where_a_file_in_it_was_not_heard_of_goes_everywhere_in_the_end(
+    a: Person, b: Person, nodes: Nodes, what: str
+) -> None:
+    a.node = b.node = nodes[0]
+    a.consistency = "eventual"  # who waits for the other node waits in vain
+    share(a, b, "docs/old.txt")
+    in_step(nodes)
+    pause(*nodes, is_paused=True)
+    share(b, a, "docs/new.txt")
+    a.node = nodes[1]
+    a.delete("docs") if what == "deleted" else a.move("docs", "papers")
+    wanted = tree(a.path)
+    assert {one.path for one in a.sync().failures} == {"docs/new.txt"}
+    pause(*nodes, is_paused=False)
+    in_step(nodes)
+    assert a.sync().failures == ()
+    in_step(nodes)
+    b.sync()
+    assert tree(a.path) == tree(b.path) == wanted
