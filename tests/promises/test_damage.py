@@ -209,6 +209,16 @@ def test_a_changed_value_in_any_column_is_found(
             shutil.rmtree(folder)
 
 
+@pytest.mark.parametrize("change", ["root = 7", "seq = 'nine'"])
+def test_a_value_of_another_type_is_found(
+    sound: tuple[Path, dict[str, bytes]], tmp_path: Path, change: str
+) -> None:
+    folder = shutil.copytree(sound[0], tmp_path / "changed")
+    with closing(sqlite3.connect(folder / "meta.sqlite3")) as db, db:
+        db.execute(f"UPDATE roots SET {change} WHERE seq = 9")  # noqa: S608
+    assert look(folder, sound[1]) == "findings"
+
+
 def test_what_a_peer_gives_back_heals_and_then_nothing_is_found(
     sound: tuple[Path, dict[str, bytes]], tmp_path: Path
 ) -> None:

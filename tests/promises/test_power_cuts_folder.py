@@ -8,10 +8,10 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.placing import Folders
 from tests.tools.crashes.folder import STORIES, FolderStory
-from tests.tools.crashes.stories import cut_here_and_there
+from tests.tools.crashes.stories import cut_everywhere, cut_here_and_there, record
 from tests.tools.crashes.test_recorder import left
 from tests.tools.disk.disk import RecordedDisk
-from tests.tools.disk.model import Way
+from tests.tools.disk.model import Sync, Way
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
@@ -20,6 +20,16 @@ def test_a_pass_that_was_cut_off_is_made_up_for(story: FolderStory) -> None:
     assert tally.wrong == []
     assert tally.operations > 30
     assert tally.states > 2
+
+
+def test_a_download_is_made_up_for_wherever_just_what_was_synced_is_left(base: Path) -> None:
+    [story] = (one for one in STORIES if one.name == "download")
+    recording = record(story, base / "disk")
+    synced = {at for at, one in enumerate(recording.operations, 1) if isinstance(one, Sync)}
+    tally = cut_everywhere(
+        story, recording, base / "disk", 5, lambda at, _: [Way.NONE] if at in synced else []
+    )
+    assert tally.wrong == []
 
 
 def test_folders_on_the_way_to_a_file_are_as_durable_as_the_file(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ def in_turn(stories: Sequence[StoreStory | FolderStory]) -> list[object]:
     """Each story with one of the ways to refuse."""
     return [
         pytest.param(story, how, id=f"{story.name}-{how.value}")
-        for story, how in zip(stories, cycle(Refusal))
+        for story, how in zip(stories, cycle((Refusal.FAILS_ONCE, Refusal.IS_FULL, Refusal.FAILS)))
     ]
 
 
@@ -32,7 +32,7 @@ def some(how: Refusal, step: int) -> Callable[[int], bool]:
 
 @pytest.mark.parametrize("how", Refusal, ids=lambda how: how.value)
 def test_a_store_tells_what_was_refused_and_goes_on(base: Path, how: Refusal) -> None:
-    assert of_store(SMALL, base, how, some(how, 40)) == []
+    assert of_store(SMALL, base, how, some(how, 24)) == []
 
 
 @pytest.mark.parametrize(("story", "how"), in_turn(store.STORIES))

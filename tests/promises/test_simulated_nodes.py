@@ -8,8 +8,11 @@ from tests.tools.simulation.defects import broken
 from tests.tools.simulation.running import encode, make, play
 from tests.tools.simulation.small import Schedule, Step
 
+SEEDS = (0, 1, 2, 3, 20, 25, 42)
+"""The last three lead where few do."""
 
-@pytest.mark.parametrize("seed", range(6))
+
+@pytest.mark.parametrize("seed", SEEDS)
 def test_whatever_the_network_does_nothing_is_lost_and_all_come_to_agree(seed: int) -> None:
     ended = play(make("whole", seed))
     assert ended.failure is None, encode(ended.schedule) + ended.where

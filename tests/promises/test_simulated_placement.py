@@ -7,8 +7,11 @@ import pytest
 from tests.tools.simulation.defects import broken
 from tests.tools.simulation.running import decode, encode, make, play
 
+SEEDS = (*range(12), 16, 23, 30, 32, 93)
+"""The last five lead where few do."""
 
-@pytest.mark.parametrize("seed", range(15))
+
+@pytest.mark.parametrize("seed", SEEDS)
 def test_no_file_is_lost_and_each_ends_up_where_it_belongs(seed: int) -> None:
     ended = play(make("placed", seed))
     assert ended.failure is None, encode(ended.schedule) + ended.where

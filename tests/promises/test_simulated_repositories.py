@@ -9,13 +9,16 @@ from tests.tools.simulation.running import decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
 SCHEDULES = sorted((Path(__file__).parent / "schedules").glob("*.json"))
-RUNS = 200
-BATCH = 50
+SEEDS = {
+    "first": range(100),
+    "next": range(100, 200),
+    "leading where few do": (254, 464, 497, 690, 704, 857, 864, 953),
+}
 
 
-@pytest.mark.parametrize("first", range(0, RUNS, BATCH))
-def test_whatever_happens_nothing_is_lost_and_all_come_to_agree(first: int) -> None:
-    ended = [play(make("small", seed)) for seed in range(first, first + BATCH)]
+@pytest.mark.parametrize("some", SEEDS)
+def test_whatever_happens_nothing_is_lost_and_all_come_to_agree(some: str) -> None:
+    ended = [play(make("small", seed)) for seed in SEEDS[some]]
     assert [encode(one.schedule) + one.where for one in ended if one.failure] == []
 
 

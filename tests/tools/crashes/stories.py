@@ -12,6 +12,7 @@ import hashlib
 import shutil
 import tempfile
 import traceback
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -20,7 +21,7 @@ from random import Random
 from typing import Any, Protocol
 
 from tests.tools.disk.disk import RecordedDisk
-from tests.tools.disk.model import Cutter, State, Way
+from tests.tools.disk.model import Cutter, State, Way, Write
 from tests.tools.disk.recording import Recording, walk
 
 _MEMORY = Path("/dev/shm")  # noqa: S108 - where there is memory to write to, it is quicker
@@ -166,18 +167,32 @@ def cut_everywhere(
 def cut_here_and_there(story: Story, share: float, seed: int = 5) -> Tally:
     """The short form: a share of the places, in one way each.
 
-    Wherever something was just promised, and at the end, all is lost that was not synced.
+    Wherever something was just promised, and at the end, all is lost that was not synced;
+    wherever the head of a file was just written over, zeros are in its place.
     """
     with scratch() as folder:
         recording = record(story, folder / "disk")
         promised = {mark.at for mark in recording.marks if mark.is_promised}
         promised.add(len(recording.operations))
+        heads = set(_heads_written_over(recording))
 
         def ways(at: int, pick: Random) -> Sequence[Way]:
             some = [pick.choice(list(Way))] if pick.random() < share else []
+            if at in heads:
+                some.append(Way.NAMES_AND_ZEROS)
             return [*some, Way.NONE] if at in promised else some
 
         return cut_everywhere(story, recording, folder / "disk", seed, ways)
+
+
+def _heads_written_over(recording: Recording) -> Iterator[int]:
+    """The places behind the third and later writes to the beginning of a file."""
+    counts: Counter[int] = Counter()
+    for at, operation in enumerate(recording.operations, 1):
+        if isinstance(operation, Write) and operation.at == 0:
+            counts[operation.thing] += 1
+            if counts[operation.thing] > 2:
+                yield at
 
 
 def _marks(recording: Recording, at: int, pick: Random) -> tuple[list[Any], list[Any], Any]:

@@ -206,11 +206,14 @@ class Maker:
             yield self._request(case)
 
     def spoiled(self, request: Request) -> Iterator[Request]:
-        """A request that is known to work, with nonsense in its query and in its body."""
+        """A request that is known to work, with nonsense in its path, its query and its body."""
         operation = self._paths[request.route].get(request.method.lower(), {})
         names = [
             one["name"] for one in operation.get("parameters", ()) if one.get("in") == "query"
         ]
+        if "{" in request.route:
+            nonsense = self._chance.choice(("x", "-1", "9" * 30))
+            yield replace(request, url=re.sub(r"\{\w+\}", nonsense, request.route))
         if names:
             query = {name: self._chance.choice(_NONSENSE) for name in names}
             yield replace(request, url=f"{request.url.partition('?')[0]}?{_encoded(query)}")
