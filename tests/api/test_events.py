@@ -252,8 +252,10 @@ async def test_who_may_not_listen_or_would_never_hear_anything_is_told_why(there
 
 # What was missed
 async def test_who_comes_back_is_told_what_was_missed(there: Served) -> None:
-    write(there, "/a")
-    last = mark(there)
+    async with there.listen(EVENTS) as stream:
+        write(there, "/a")
+        last = (await stream.of(CREATED)).mark
+    assert last == mark(there)
     write(there, "/b")
     delete(there, "/a")
     write(there, "/passing")
