@@ -1,10 +1,14 @@
-"""A node, and somebody who calls commands."""
+"""Nodes that the tests of a module share, and somebody who calls commands."""
 
 import io
 import json
 import os
+import shutil
+import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -13,9 +17,11 @@ import pytest
 
 from aeorsync.cli.entry import main
 from tests.support.hosts_apart import HostsApart
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_links, pair, wait_until
+from tests.support.ports import free_port
 
 COMMAND = [str(Path(sys.executable).with_name("aeorsync"))]
+SOON = ("--sync-interval", "1")
 
 
 @dataclass
@@ -33,6 +39,90 @@ Run = Callable[..., Done]
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with NodeProcess(tmp_path_factory.mktemp("command") / "data") as process:
         yield process
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    with pair(tmp_path_factory.mktemp("pair")) as made:
+        yield made
+
+
+@contextmanager
+def hidden_pair(folder: Path) -> Iterator[Pair]:
+    """A node, and one behind a wall that joined it: only the second can reach the first."""
+    nowhere = ("--advertise-url", f"http://127.0.0.1:{free_port()}")
+    with NodeProcess(folder / "a") as a, a.admit(folder / "b", *nowhere) as b:
+        await_links(b)
+        yield a, b
+
+
+def start_command(data: Path, *flags: str, port: int = 0) -> list[str]:
+    return [*COMMAND, "start", "-D", str(data), "--host", "127.0.0.1", "--port", str(port), *flags]
+
+
+def refused_start(code: int, data: Path, *flags: str, port: int = 0, **environment: str) -> str:
+    """What a node prints that ends with this code and one error instead of getting ready."""
+    Path(f"{data}.log").unlink(missing_ok=True)
+    with (
+        pytest.raises(NodeFailedError) as caught,
+        NodeProcess(data, *flags, port=port, **environment),
+    ):
+        pass
+    output = caught.value.output
+    assert (caught.value.code, "Traceback" in output) == (code, False), output
+    assert sum(line.startswith("error:") for line in output.splitlines()) == 1
+    return output
+
+
+def backup(node: NodeProcess, part: str = "") -> Path:
+    """Stop a node for a copy of its data folder, or of a folder in that."""
+    node.stop()
+    copy = Path(shutil.copytree(node.data / part, f"{node.data}.backup"))
+    node.start()
+    return copy
+
+
+def put_back(node: NodeProcess, copy: Path, part: str = "") -> None:
+    """Stop a node, and start it with a `backup`."""
+    node.stop()
+    shutil.rmtree(node.data / part)
+    shutil.copytree(copy, node.data / part)
+    node.start()
+
+
+def pull_twice(*nodes: NodeProcess) -> None:
+    """Let each pull from all others: what has not come by then is kept back."""
+    for node in nodes * 2:
+        assert node.post("/sync/trigger")["peers_failed"] == 0
+
+
+def seconds_until(condition: Callable[[], object]) -> float:
+    began = time.monotonic()
+    wait_until(condition)
+    return time.monotonic() - began
+
+
+def aeorsync(
+    *words: object, typed: bytes = b"", code: int = 0, **variables: str
+) -> subprocess.CompletedProcess[str]:
+    """Run a command in a process of its own; it has a terminal if anything is typed."""
+    person, terminal = os.openpty()
+    os.write(person, typed)
+    try:
+        done = subprocess.run(
+            [*COMMAND, *map(str, words)],
+            stdin=terminal if typed else subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            env={**os.environ, **variables},
+            timeout=120,
+            check=False,
+        )
+    finally:
+        os.close(person)
+        os.close(terminal)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done
 
 
 @pytest.fixture

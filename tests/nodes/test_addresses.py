@@ -3,29 +3,22 @@
 import json
 import shutil
 import sqlite3
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from aeorsync.folder.ledger.registry import FolderRegistry
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
+from aeorsync.folder.model.options import Options
+from tests.support.nodes import Pair, pair, settle, wait_until
+from tests.support.people import Synced
 from tests.support.ports import free_port
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
 
-Nodes = tuple[NodeProcess, NodeProcess]
-
-
-@pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    with pair(tmp_path_factory.mktemp("nodes")) as two:
-        yield two
-
 
 @pytest.fixture
-def folder(nodes: Nodes, tmp_path: Path) -> FolderProcess:
+def folder(nodes: Pair, tmp_path: Path) -> FolderProcess:
     return FolderProcess(tmp_path, "docs", "", nodes[0].key or "")
 
 
@@ -50,7 +43,7 @@ def age(folder: FolderProcess) -> None:
 
 
 def test_who_works_through_two_nodes_by_turns_has_no_conflict_with_themselves(
-    nodes: Nodes, folder: FolderProcess
+    nodes: Pair, folder: FolderProcess
 ) -> None:
     for name in ("edited", "moved", "deleted"):
         (folder.root / name).write_text("0")
@@ -60,7 +53,7 @@ def test_who_works_through_two_nodes_by_turns_has_no_conflict_with_themselves(
         (folder.root / "deleted").unlink(missing_ok=True)
         next(folder.root.glob("moved*")).rename(folder.root / f"moved {turn}")
     sync(folder, nodes[0].url)
-    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+    settle(*nodes)
     assert sync(folder, nodes[1].url).startswith("nothing to do")
     assert {path.name for path in folder.root.iterdir()} == {"edited", "moved 4"}
     status = json.loads(folder.aeorsync("sync", "status", "--json").stdout)
@@ -73,7 +66,7 @@ def test_a_node_that_lags_is_waited_for(tmp_path: Path) -> None:
         (folder.root / "edited").write_text("1")
         (folder.root / "deleted").write_text("1")
         sync(folder, a.url)
-        wait_until(lambda: root_of(a) == root_of(b))
+        settle(a, b)
         b.stop()
         (folder.root / "edited").write_text("2")
         (folder.root / "deleted").unlink()
@@ -85,7 +78,7 @@ def test_a_node_that_lags_is_waited_for(tmp_path: Path) -> None:
         (folder.root / "edited").write_text("3")
         sync(folder, b.url, 31)
         a.start()
-        wait_until(lambda: root_of(a) == root_of(b))
+        settle(a, b)
         for node in (a, b):
             sync(folder, node.url)
             assert look(folder.root).tree.keys() == {"edited"}
@@ -93,7 +86,7 @@ def test_a_node_that_lags_is_waited_for(tmp_path: Path) -> None:
 
 
 def test_a_ledger_from_before_clusters_had_names_is_known_at_another_address(
-    nodes: Nodes, folder: FolderProcess
+    nodes: Pair, folder: FolderProcess
 ) -> None:
     (folder.root / "edited").write_text("1")
     (folder.root / "deleted").write_text("1")
@@ -107,7 +100,7 @@ def test_a_ledger_from_before_clusters_had_names_is_known_at_another_address(
 
 
 def test_what_an_older_version_agreed_on_meanwhile_is_known(
-    nodes: Nodes, folder: FolderProcess, tmp_path: Path
+    nodes: Pair, folder: FolderProcess, tmp_path: Path
 ) -> None:
     (folder.root / "edited").write_text("1")
     sync(folder, nodes[0].url)
@@ -126,7 +119,7 @@ def test_what_an_older_version_agreed_on_meanwhile_is_known(
 
 
 def test_an_address_that_was_mistyped_is_forgotten_with_the_first_pass_at_the_right_one(
-    nodes: Nodes, folder: FolderProcess
+    nodes: Pair, folder: FolderProcess
 ) -> None:
     sync(folder, f"http://127.0.0.1:{free_port()}", 10)
     assert folder.aeorsync("sync", "status").returncode == 10
@@ -136,10 +129,44 @@ def test_an_address_that_was_mistyped_is_forgotten_with_the_first_pass_at_the_ri
 
 
 def test_two_processes_on_one_folder_exclude_each_other_by_any_address(
-    nodes: Nodes, folder: FolderProcess
+    nodes: Pair, folder: FolderProcess
 ) -> None:
     sync(folder, nodes[0].url)
     folder.start()
     wait_until(lambda: folder.status()["is_running"])
     sync(folder, nodes[1].url, 4)
     assert folder.stop() == 0
+
+
+def test_one_keeps_the_file_and_the_other_its_copy_while_their_nodes_are_apart(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path) as (a, b):
+        ada = Synced(tmp_path / "ada", a, "/notes", Options())
+        bob = Synced(tmp_path / "bob", b, "/notes", Options())
+        a.put("/notes/f.txt", b"old")
+        settle(a, b)
+        for who in (ada, bob):
+            who.sync()
+            who.write("f.txt", f"by {who.path.parent.name}")
+        for who in (ada, bob, ada, bob):
+            who.sync()
+            settle(a, b)
+        assert ada.names == bob.names
+        assert len(ada.copies) == 1
+        shown, beside = ada.read("f.txt"), ada.read(ada.copies[0])
+        b.stop()
+        (ada.path / ada.copies[0]).unlink()
+        ada.sync()
+        a.stop()
+        b.start()
+        (bob.path / "f.txt").unlink()
+        bob.sync()
+        bob.sync()
+        assert [bob.read(name) for name in bob.names] == [beside]
+        a.start()
+        settle(a, b)
+        for who in (ada, bob, ada, bob):
+            who.sync()
+        for who in (ada, bob):
+            assert sorted(who.read(name) for name in who.names) == sorted((shown, beside))

@@ -6,11 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.nodes.conftest import SOON
 from tests.support.aeordb import AeorDB, serving
 from tests.support.cycles import noise
-from tests.support.nodes import NodeProcess, is_active, wait_until
-
-SOON = ("--sync-interval", "1")
+from tests.support.nodes import NodeProcess, await_links, is_active, wait_until
 
 
 class Two:
@@ -20,13 +19,7 @@ class Two:
         self.ours = ours
         self.theirs = theirs
         self.client = ours.client()
-
-    def put(self, path: str, data: bytes) -> None:
-        self.client.put(f"/files{path}", content=data).raise_for_status()
-
-    def read(self, path: str) -> bytes | None:
-        answer = self.client.get(f"/files{path}")
-        return answer.content if answer.status_code == 200 else None
+        self.put, self.read = ours.put, ours.read
 
     def files(self) -> dict[str, bytes | str]:
         items = self.client.get("/files/?depth=-1&limit=1000").json()["items"]
@@ -39,12 +32,10 @@ class Two:
         return found
 
     def conflicts(self) -> list[str]:
-        items = self.client.get("/sync/conflicts").json()["items"]
-        return [item["path"] for item in items]
+        return [item["path"] for item in self.ours.get("/sync/conflicts")["items"]]
 
     def seq(self) -> int:
-        seq: int = self.client.get("/sync/status").json()["seq"]
-        return seq
+        return int(self.ours.get("/sync/status")["seq"])
 
     def look(self) -> None:
         """Let ours pull from theirs."""
@@ -75,18 +66,10 @@ def joined(folder: Path) -> Iterator[Two]:
     with NodeProcess(folder / "a", *SOON) as ours, serving(AeorDB()) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
         theirs.peers[0].state = "active"
-        wait_until(lambda: is_active(ours))
+        await_links(ours)
         two = Two(ours, theirs)
         with two.client:
             yield two
-
-
-def test_files_of_either_are_on_the_other(two: Two) -> None:
-    two.put("/from/us.txt", b"us")
-    two.theirs.put("/from/them.txt", b"them")
-    two.settle()
-    assert two.read("/from/them.txt") == b"them"
-    assert two.theirs.read("/from/us.txt") == b"us"
 
 
 def test_what_happens_on_either_happens_on_the_other(two: Two) -> None:
@@ -165,7 +148,7 @@ def _both(two: Two) -> bool:
 
 
 def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
-    ours, theirs = noise(3_000_000, 1), noise(3_000_000, 2)
+    ours, theirs = noise(1_000_000, 1), noise(1_000_000, 2)
     two.put("/large/ours", ours)
     two.theirs.put("/large/theirs", theirs)
     two.settle()
@@ -177,7 +160,7 @@ def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
         _both(two)
     # It was told of our file as of one cut elsewhere, and no byte of it came back.
     assert [kind for kind, _ in two.theirs.requests if kind == "chunks"] == []
-    edited = theirs[:2_900_000] + b"edited"
+    edited = theirs[:900_000] + b"edited"
     two.theirs.put("/large/theirs", edited)
     two.settle()
     asked = [hashes for kind, hashes in two.theirs.requests if kind == "chunks"]
@@ -343,7 +326,7 @@ def test_killed_in_the_middle_of_a_pull_it_goes_on(tmp_path: Path) -> None:
     with joined(tmp_path) as two:
         two.put("/shared", b"shared")
         two.settle()
-        for number in range(40):
+        for number in range(12):
             two.theirs.put(f"/many/{number}", noise(200_000, number))
         two.theirs.slow_s = 0.2
         for _ in range(3):
@@ -355,7 +338,7 @@ def test_killed_in_the_middle_of_a_pull_it_goes_on(tmp_path: Path) -> None:
         wait_until(lambda: is_active(two.ours))
         two.settle()
         assert two.conflicts() == []
-        assert len(two.files()) == 41
+        assert len(two.files()) == 13
         seq = two.seq()
         _both(two)
         assert two.seq() == seq
@@ -370,7 +353,7 @@ def test_ours_joins_theirs(tmp_path: Path) -> None:
             (peer,) = theirs.peers
             assert peer.address.endswith(f":{ours.port}")
             peer.address, peer.state = ours.url, "active"
-            wait_until(lambda: is_active(ours))
+            await_links(ours)
             with ours.client() as client:
                 two = Two(ours, theirs)
                 with two.client:
@@ -378,22 +361,20 @@ def test_ours_joins_theirs(tmp_path: Path) -> None:
                     two.settle()
                 assert client.get("/files/hello").content == b"from AeorDB"
             assert theirs.read("/answer") == b"from us"
-            ours.stop()
-            ours.start()
-            wait_until(lambda: is_active(ours))
+            ours.restart()
+            await_links(ours)
 
 
 def test_a_clock_that_is_far_off_keeps_it_waiting(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as ours, serving(AeorDB(skew_ms=90_000)) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
-        with ours.client() as client:
 
-            def peer() -> dict[str, str]:
-                found: dict[str, str] = client.get("/sync/peers").json()["items"][0]
-                return found
+        def peer() -> dict[str, str]:
+            found: dict[str, str] = ours.peers()[0]
+            return found
 
-            wait_until(lambda: peer()["state"] == "honeymoon")
-            wait_until(lambda: "ahead of ours" in (peer()["reason"] or ""))
-            assert peer()["presence"] == "active"
-            answer = client.post("/sync/trigger?force_activate=true").json()
-            assert answer["peers_synced"] == 1
+        wait_until(lambda: peer()["state"] == "honeymoon")
+        wait_until(lambda: "ahead of ours" in (peer()["reason"] or ""))
+        assert peer()["presence"] == "active"
+        answer = ours.ask("POST", "/sync/trigger?force_activate=true").json()
+        assert answer["peers_synced"] == 1

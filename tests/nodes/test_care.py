@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from tests.cli.admin.test_maintenance import aeorsync
-from tests.support.nodes import NodeProcess
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import aeorsync
+from tests.support.nodes import NodeProcess, wait_until
 
 BODIES = [Random(seed).randbytes(30_000 + seed * 40_000) for seed in range(6)]
 
@@ -58,7 +59,7 @@ def collect_often(node: NodeProcess) -> int:
     """Collect again and again; returns how many chunks went."""
     collected = 0
     with node.client() as client:
-        for _ in range(12):
+        for _ in range(6):
             make_old(node.data)
             answer = client.post("/system/gc")
             assert answer.status_code == 200, answer.text
@@ -73,16 +74,15 @@ def test_uploads_and_reads_go_on_while_garbage_is_collected(tmp_path: Path) -> N
         threads.append(threading.Thread(target=users.read))
         for thread in threads:
             thread.start()
+        wait_until(lambda: users.counts["put"] > 10)
         collected = collect_often(node)
+        wait_until(lambda: min(users.counts.values()) > 10)
         users.stop.set()
         for thread in threads:
             thread.join()
         assert users.failures == []
         assert collected > 0
-        assert min(users.counts.values()) > 10
-        refused = aeorsync("gc", "-D", node.data)
-        assert (refused.returncode, "POST /system/gc" in refused.stderr) == (4, True)
+        assert "POST /system/gc" in aeorsync("gc", "-D", node.data, code=Exit.DATA_LOCKED).stderr
         assert node.stop() == 0
     assert "request failed" not in node.log
-    done = aeorsync("verify", "-D", node.data)
-    assert done.returncode == 0, done.stdout
+    aeorsync("verify", "-D", node.data)

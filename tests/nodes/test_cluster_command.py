@@ -1,29 +1,24 @@
-"""``aeorsync cluster`` tells of real nodes, and does what ``aeorsync peers`` does."""
+"""``aeorsync cluster``, ``peers`` and ``status`` tell of real nodes, and steer them."""
 
-from collections.abc import Iterator
+import shlex
 from pathlib import Path
 
 import pytest
 
+from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, told
-from tests.support.nodes import NodeProcess, pair
+from tests.support.nodes import NodeProcess, Pair, await_links
+from tests.support.ports import free_port
 
 
-@pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[NodeProcess, NodeProcess]]:
-    with pair(tmp_path_factory.mktemp("cluster"), "--sync-interval", "1") as both:
-        yield both
-
-
-@pytest.fixture(scope="module")
-def node(nodes: tuple[NodeProcess, NodeProcess]) -> NodeProcess:
+@pytest.fixture
+def node(nodes: Pair) -> NodeProcess:
     """The node that the commands ask."""
+    await_links(*nodes)
     return nodes[0]
 
 
-def test_status_shows_every_node_and_info_the_same_cluster_on_all(
-    run: Run, nodes: tuple[NodeProcess, NodeProcess]
-) -> None:
+def test_status_shows_every_node_and_info_the_same_cluster_on_all(run: Run, nodes: Pair) -> None:
     a, b = nodes
     status = told(run("cluster", "status", "--json"))
     assert [one["node_id"] for one in status["nodes"]] == [a.node_id, b.node_id]
@@ -38,9 +33,7 @@ def test_status_shows_every_node_and_info_the_same_cluster_on_all(
     assert (a.key or "") not in run("cluster", "info").stdout.decode()
 
 
-def test_what_peers_does_has_the_same_effect_here(
-    run: Run, nodes: tuple[NodeProcess, NodeProcess]
-) -> None:
+def test_what_peers_does_has_the_same_effect_here(run: Run, nodes: Pair) -> None:
     other = str(nodes[1].node_id)
     assert told(run("cluster", "pull", other, "--json"))["peers_synced"] == 1
     assert told(run("cluster", "push", "records", other, "--json"))["peers_synced"] == 1
@@ -50,13 +43,15 @@ def test_what_peers_does_has_the_same_effect_here(
     assert told(run("cluster", "peer", "add", place, "--json"))["address"] == nodes[1].url
     run("cluster", "peer", "add", place, "reader", code=2)
     run("cluster", "peer", "set-role", place, "full")
+    nodes[1].post("/sync/peers", address=nodes[0].url)
 
 
 def test_a_running_node_joins_or_is_brought_into_a_cluster(
-    run: Run, nodes: tuple[NodeProcess, NodeProcess], tmp_path: Path
+    run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    a = nodes[0]
-    with NodeProcess(tmp_path / "c") as c:
+    with NodeProcess(tmp_path / "a") as a, NodeProcess(tmp_path / "c") as c:
+        monkeypatch.setenv("AEORSYNC_URL", a.url)
+        monkeypatch.setenv("AEORSYNC_KEY", a.key or "")
         here = ("--url", c.url, "--key", c.key or "")
         run("cluster", "join", a.url, *here, code=3, AEORSYNC_JOIN_TOKEN="")
         run("cluster", "join", a.url, *here, "--join-token", "wrong", code=1)
@@ -91,3 +86,77 @@ def test_a_running_node_joins_a_cluster_with_certificates_of_its_own(
         run(*join, *here, "--fingerprint", a.fingerprint or "")
         assert b"2 nodes" in run("cluster", "status", "--url", b.url, "--key", b.key or "").stdout
         assert b"say which one" in run("cluster", "join", b.url, *here, code=2).stderr
+
+
+def test_status_shows_the_node_its_peers_and_its_conflicts(run: Run, nodes: Pair) -> None:
+    a, b = nodes
+    done = run("status")
+    assert done.stderr == b""
+    for word in (str(a.node_id), a.url, str(b.node_id), str(b.port), "active", "no conflicts"):
+        assert word in done.stdout.decode()
+    reply = told(run("status", "--json"))
+    assert (reply["node_id"], reply["peer_count"], reply["conflict_count"]) == (a.node_id, 1, 0)
+
+
+def test_a_peer_is_changed_by_its_label_or_address(run: Run, nodes: Pair) -> None:
+    reply = told(run("peers", "set", str(nodes[1].node_id), "--bandwidth-limit=5", "--json"))
+    reply = told(run("peers", "set", reply["address"], "--label", "bee", "--json"))
+    assert (reply["label"], reply["bandwidth_limit"]) == ("bee", 5)
+    run("peers", "set", "bee", code=Exit.USAGE)
+
+    reply = told(run("peers", "set", "bee", "--path", "/x/**", "--exclude", "**/*.o", "--json"))
+    assert (reply["sync_paths"], reply["excludes"]) == (["/x/**"], ["**/*.o"])
+    assert b"only /x/**" in run("peers", "list").stdout
+
+    flags = ("--path=", "--exclude=", "--bandwidth-limit=0", "--disable", "--json")
+    reply = told(run("peers", "set", "bee", *flags))
+    assert (reply["sync_paths"], reply["excludes"]) == (None, None)
+    assert b"paused" in run("peers", "list").stdout
+    refused = run("peers", "pull", "bee", code=Exit.FAILED)
+    assert refused.stderr == b"error: 1 of 1 peers did not pull\n"
+
+    run("peers", "set", "bee", "--enable")
+    assert [one["label"] for one in told(run("peers", "list", "--json"))["items"]] == ["bee"]
+
+
+@pytest.mark.parametrize("direction", ["pull", "push"])
+def test_a_cycle_is_run_and_waited_for(run: Run, nodes: Pair, direction: str) -> None:
+    assert f"{direction}ed" in run("peers", direction).stdout.decode()
+    assert told(run("peers", direction, str(nodes[1].node_id), "--json"))["peers_synced"] == 1
+
+
+@pytest.mark.parametrize("words", ["pull", "push", "remove", "set --label=x"])
+def test_an_unknown_peer_is_an_error(run: Run, words: str) -> None:
+    done = run("peers", *words.split(), "nobody", code=Exit.NOT_FOUND)
+    assert done.stdout == b""
+    assert done.stderr == b"error: there is no peer nobody; see aeorsync peers list\n"
+
+
+def test_a_peer_is_added_and_removed(run: Run) -> None:
+    url = f"http://127.0.0.1:{free_port()}"
+    assert told(run("peers", "add", url, "--label", "gone", "--json"))["address"] == url
+    terms = ("--path=/a b/**", "--exclude=**/*.key", "--direction=pull", "--disable")
+    there = told(run("peers", "set", "gone", *terms, "--json"))
+    said = run("peers", "remove", "gone").stdout.decode()
+    assert "removed" in said
+    assert len(told(run("peers", "list", "--json"))["items"]) == 1
+
+    # The command it names links the two again, with all that was said of the link.
+    [again] = [line for line in said.splitlines() if "aeorsync peers add" in line]
+    back = told(run(*shlex.split(again)[1:], "--json"))
+    for field in ("address", "label", "sync_paths", "excludes", "direction", "enabled"):
+        assert back[field] == there[field]
+    run("peers", "remove", "gone")
+
+
+def test_a_refusal_a_node_that_is_not_there_and_a_wrong_key_have_their_exit_codes(
+    run: Run,
+) -> None:
+    done = run("peers", "add", "nonsense", code=Exit.FAILED)
+    assert (done.stdout, len(done.stderr.splitlines())) == (b"", 1)
+    assert b"a peer's address must be http://host:port" in done.stderr
+    url = f"http://127.0.0.1:{free_port()}"
+    done = run("status", "--url", url, code=Exit.NODE_UNREACHABLE)
+    assert f"cannot reach {url}" in done.stderr.decode()
+    done = run("status", "--key", "aeor_k_0123456789abcdef_" + "0" * 64, code=Exit.NODE_REFUSED)
+    assert b"aeorsync login http" in done.stderr

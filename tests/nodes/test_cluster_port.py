@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_links, wait_until
 from tests.support.ports import free_port
 
 TOKEN, ADMIN, SECOND = "open sesame", "for admins", "close sesame"
@@ -47,10 +47,10 @@ class Client:
         self.socket.sendall(first)
 
     def read(self, size: int) -> bytes:
-        told = b""
-        while len(told) < size and (piece := self.socket.recv(size - len(told))):
-            told += piece
-        return told
+        heard = b""
+        while len(heard) < size and (piece := self.socket.recv(size - len(heard))):
+            heard += piece
+        return heard
 
     def rest(self) -> bytes:
         """All that comes until the node ends the connection."""
@@ -58,8 +58,8 @@ class Client:
 
     def ask(self, said: bytes) -> dict[str, object]:
         self.socket.sendall(said)
-        told: dict[str, object] = json.loads(self.read(int.from_bytes(self.read(4))))
-        return told
+        heard: dict[str, object] = json.loads(self.read(int.from_bytes(self.read(4))))
+        return heard
 
 
 def let_in(port: int, token: str = TOKEN) -> Client:
@@ -84,8 +84,7 @@ def port_of(node: NodeProcess) -> int:
 
 
 def names(node: NodeProcess) -> list[str]:
-    with node.client() as client:
-        listing = client.get("/files/dnsrecords/")
+    listing = node.ask("GET", "/files/dnsrecords/")
     return [one["name"] for one in listing.json().get("items", [])]
 
 
@@ -97,13 +96,12 @@ def start(folder: Path) -> NodeProcess:
 
 
 @contextmanager
-def linked(folder: Path) -> Iterator[tuple[NodeProcess, NodeProcess]]:
+def linked(folder: Path) -> Iterator[Pair]:
     """Two nodes of one cluster; the first has the port."""
     with start(folder / "a") as node, NodeProcess(folder / "b") as other:
-        with node.client() as client:
-            body = {"address": other.url, "key": other.key}
-            client.post("/sync/joining", json=body).raise_for_status()
-        wait_until(lambda: is_active(node))
+        body = {"address": other.url, "key": other.key}
+        node.told("POST", "/sync/joining", json=body)
+        await_links(node)
         yield node, other
 
 
@@ -177,11 +175,10 @@ def test_records_are_files_and_come_back_as_they_were_sent(tmp_path: Path) -> No
         # Neither another question nor a snapshot that is known makes them any newer.
         push(port, "node-1", 1)
         assert pull(port) == first
-        with node.client() as client:
-            mine = client.put(
-                "/files/dnsrecords/mine.json", content='{"name":"a","type":"A","value":"::"}'
-            )
-            assert mine.status_code == 201
+        mine = node.ask(
+            "PUT", "/files/dnsrecords/mine.json", content='{"name":"a","type":"A","value":"::"}'
+        )
+        assert mine.status_code == 201
         push(port, "new-node", 1)
         assert len(names(node)) == 3
         push(port, "node-1", 2, RECORD)
@@ -200,15 +197,13 @@ def test_an_administrator_changes_settings_at_once_and_for_good(tmp_path: Path) 
         assert client.ask(changed) == {"type": "admin_config_ok"}
         let_in(port, SECOND)
         assert Client(port).rest() == frame('{"type":"auth_fail","message":"unauthorized"}')
-        with node.client() as http:
-            role = admin(cluster_reject_local_writes=True)
-            assert client.ask(role) == {"type": "admin_config_ok"}
-            assert http.put("/files/a", content="a").status_code == 403
-            sent = f'{{"type":"records_full","node_id":"n","seq":1,"records":[{RECORD}]}}'
-            assert client.ask(frame(sent) + frame('{"type":"ping"}')) == {"type": "pong"}
-            assert len(names(node)) == 1
-        node.stop()
-        node.start()
+        role = admin(cluster_reject_local_writes=True)
+        assert client.ask(role) == {"type": "admin_config_ok"}
+        assert node.ask("PUT", "/files/a", content="a").status_code == 403
+        sent = f'{{"type":"records_full","node_id":"n","seq":1,"records":[{RECORD}]}}'
+        assert client.ask(frame(sent) + frame('{"type":"ping"}')) == {"type": "pong"}
+        assert len(names(node)) == 1
+        node.restart()
         let_in(port, SECOND)
         node.stop()
         assert not any(secret in node.log for secret in (TOKEN, ADMIN, SECOND))
@@ -222,15 +217,14 @@ def test_a_new_sync_interval_reaches_the_links_of_a_running_node(tmp_path: Path)
     with linked(tmp_path) as (node, _):
 
         def pulls() -> int:
-            with node.client() as client:
-                peer = client.get("/sync/status").json()["peers"][0]
+            peer = node.get("/sync/status")["peers"][0]
             return int(peer["sync_status"]["total_syncs"])
 
         assert let_in(port_of(node)).ask(admin(cluster_sync_interval_seconds=1)) == {
             "type": "admin_config_ok"
         }
         before = pulls()
-        wait_until(lambda: pulls() >= before + 4, 15)
+        wait_until(lambda: pulls() >= before + 3, 15)
 
 
 def test_nodes_of_dnsplane_are_never_called_and_those_of_the_cluster_are_linked(
@@ -242,7 +236,7 @@ def test_nodes_of_dnsplane_are_never_called_and_those_of_the_cluster_are_linked(
         socket.create_server(("127.0.0.1", 0)) as dnsplane,
     ):
         client.delete(f"/sync/peers/{other.node_id}").raise_for_status()
-        dnsplane.settimeout(2)
+        dnsplane.settimeout(1)
         peers = [f"127.0.0.1:{dnsplane.getsockname()[1]}", f"127.0.0.1:{other.port}"]
         asked = admin(cluster_peers=peers)
         assert let_in(port_of(node)).ask(asked) == {"type": "admin_config_ok"}

@@ -4,13 +4,14 @@ import json
 import os
 import signal
 import subprocess
-import time
+from contextlib import ExitStack
 from pathlib import Path
+from select import select
 
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND, Run, told
+from tests.nodes.conftest import COMMAND, Run, aeorsync, told
 from tests.support.nodes import NodeProcess, wait_until
 
 
@@ -54,131 +55,6 @@ def test_who_is_not_let_in_is_told_why_and_what_to_do(run: Run, node: NodeProces
     assert b"no fork nope" in run("ls", "--fork", "nope", code=Exit.NOT_FOUND).stderr
 
 
-def test_a_folder_goes_there_and_comes_back_as_it_was(run: Run, tmp_path: Path) -> None:
-    here = tmp_path / "here"
-    (here / "src/a/b").mkdir(parents=True)
-    (here / "src/empty").mkdir()
-    for name in ("one.txt", "a/two.txt", "a/b/[red]three ü"):
-        (here / "src" / name).write_bytes(name.encode() * 1000)
-    (here / "src/one.txt").chmod(0o755)
-    os.utime(here / "src/one.txt", ns=(0, 1_700_000_000_123_456_789))
-    (here / "src/link").symlink_to("one.txt")
-    (here / "src/dangling").symlink_to("../../nowhere")
-    run("put", "src", "/there")
-    tree = run("tree", "/there").stdout.decode()
-    assert "one.txt" in tree
-    assert "[red]three ü" in tree
-    report = told(run("get", "/there", "--json"))
-    assert (len(report["files"]), report["problems"]) == (5, [])
-    compared = subprocess.run(
-        ["diff", "-r", "--no-dereference", "src", "there"],
-        cwd=here,
-        capture_output=True,
-        check=False,
-    )
-    assert compared.stdout == b""
-    found = (here / "there/one.txt").stat()
-    assert (found.st_mode & 0o111, found.st_mtime_ns) == (0o111, 1_700_000_000_123_456_789)
-    report = told(run("get", "/there", "--json"))
-    assert (report["files"], report["skipped"]) == ([], 5)
-
-
-def test_what_is_here_is_left_alone_unless_forced(run: Run, tmp_path: Path) -> None:
-    run("put", "-", "/left/a", give=b"theirs")
-    mine = tmp_path / "here/a"
-    mine.write_bytes(b"mine")
-    done = run("get", "/left/a", code=Exit.FAILED)
-    assert b"--force" in done.stderr
-    assert mine.read_bytes() == b"mine"
-    run("get", "/left/a", "-f")
-    assert mine.read_bytes() == b"theirs"
-    run("put", "a", "/left/a", "--no-clobber", code=Exit.FAILED)
-
-
-def test_nothing_is_written_through_a_link_that_lies_in_the_way(run: Run, tmp_path: Path) -> None:
-    run("put", "-", "/trick/sub/a", give=b"x")
-    run("put", "-", "/trick/b", give=b"x")
-    outside = tmp_path / "outside"
-    outside.mkdir()
-    (tmp_path / "here/trick").mkdir()
-    (tmp_path / "here/trick/sub").symlink_to(outside)
-    (tmp_path / "here/trick/b").symlink_to(outside / "b")
-    run("get", "/trick", "-f", code=Exit.FAILED)
-    assert list(outside.iterdir()) == []
-    assert (tmp_path / "here/trick/b").read_bytes() == b"x"
-
-
-def test_pipes_carry_bytes_both_ways(run: Run) -> None:
-    body = os.urandom(3_000_000)
-    run("put", "-", "/pipe/a", give=body)
-    assert run("cat", "/pipe/a").stdout == body
-    assert run("get", "/pipe/a", "-o", "-").stdout == body
-    assert run("cat", "/pipe/a", "--range", "5-9").stdout == body[5:10]
-    assert run("cat", "/pipe/a", "--range", "-7").stdout == body[-7:]
-    assert run("cat", "/pipe/a", "--range", "2999990-").stdout == body[-10:]
-    run("cat", "/pipe/a", "--range", "x", code=Exit.USAGE)
-    run("put", "-", "/pipe/", give=body, code=Exit.USAGE)
-
-
-def test_a_reader_that_has_enough_ends_it_quietly(run: Run, environment: dict[str, str]) -> None:
-    run("put", "-", "/broken", give=bytes(20_000_000))
-    process = subprocess.Popen(
-        [*COMMAND, "cat", "/broken"],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        env=environment,
-    )
-    assert process.stdout is not None
-    assert process.stderr is not None
-    process.stdout.read(10)
-    process.stdout.close()
-    assert process.stderr.read() == b""
-    assert process.wait(30) == Exit.FAILED
-    process.stderr.close()
-
-
-def test_a_download_that_was_killed_goes_on(
-    run: Run, environment: dict[str, str], tmp_path: Path
-) -> None:
-    body = os.urandom(60_000_000)
-    run("put", "-", "/killed", give=body)
-    here = tmp_path / "here"
-
-    def part() -> int:
-        return sum(path.stat().st_size for path in here.iterdir())
-
-    process = subprocess.Popen([*COMMAND, "get", "/killed"], env=environment, cwd=here)
-    wait_until(lambda: part() > 2_000_000 or process.poll() is not None)
-    process.kill()
-    process.wait()
-    run("get", "/killed", code=0 if not (here / "killed").exists() else Exit.OK)
-    assert (here / "killed").read_bytes() == body
-    assert [path.name for path in here.iterdir()] == ["killed"]
-
-
-@pytest.mark.parametrize("stop", [signal.SIGINT])
-def test_ctrl_c_ends_it_with_a_word(
-    environment: dict[str, str], stop: signal.Signals, tmp_path: Path
-) -> None:
-    process = subprocess.Popen(
-        [*COMMAND, "put", "-", "/interrupted"],
-        stdin=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        env=environment,
-        cwd=tmp_path,
-    )
-    assert process.stdin is not None
-    process.stdin.write(b"x" * 100_000)
-    process.stdin.flush()
-    time.sleep(3)
-    process.send_signal(stop)
-    assert process.wait(20) == Exit.INTERRUPTED
-    process.stdin.close()
-    assert process.stderr is not None
-    assert b"Traceback" not in process.stderr.read()
-    process.stderr.close()
-
-
 def test_paths_are_made_moved_copied_linked_deleted_and_restored(
     run: Run, node: NodeProcess
 ) -> None:
@@ -210,9 +86,8 @@ def test_paths_are_made_moved_copied_linked_deleted_and_restored(
 
 def test_a_long_folder_is_listed_part_by_part(run: Run, node: NodeProcess) -> None:
     names = ["B", "a", "a-b", "c", "d"]
-    with node.client() as http:
-        for name in names:
-            http.put(f"/files/parts/{name}", content=b"x").raise_for_status()
+    for name in names:
+        node.put(f"/parts/{name}", b"x")
     page = told(run("ls", "/parts", "--limit", "2", "--json"))
     assert ([item["name"] for item in page["items"]], page["more"]) == (["B", "a"], True)
     assert run("ls", "/parts", "--limit", "9", "--after", "a").stdout.split() == [
@@ -225,34 +100,36 @@ def test_a_long_folder_is_listed_part_by_part(run: Run, node: NodeProcess) -> No
 
 
 @pytest.mark.parametrize(
-    "arguments",
+    "words",
     [
-        ("ls", "/nope"),
-        ("tree", "/nope"),
-        ("stat", "/nope"),
-        ("cat", "/nope"),
-        ("get", "/nope"),
-        ("put", "nope", "/x"),
-        ("rm", "/nope"),
-        ("mv", "/nope", "/x"),
-        ("restore", "/nope"),
-        ("conflicts", "show", "/nope"),
-        ("conflicts", "diff", "/nope"),
-        ("conflicts", "resolve", "/nope", "--pick", "winner"),
-        ("fork", "promote", "nope"),
+        *(
+            f"{verb} /none"
+            for verb in ("ls", "tree", "stat", "cat", "get", "rm", "restore", "history")
+        ),
+        "put none /there",
+        "mv /none /there",
+        "cp /none /there",
+        "restore /none --snapshot none",
+        "snapshots restore none",
+        "snapshots delete none --yes",
+        "conflicts show /none",
+        "conflicts diff /none",
+        "conflicts resolve /none --pick winner",
+        "fork promote none",
+        "keys revoke none --yes",
+        "users remove none --yes",
     ],
 )
-def test_what_is_not_there_is_said_so_with_its_code(run: Run, arguments: tuple[str, ...]) -> None:
-    done = run(*arguments, code=Exit.NOT_FOUND)
-    assert done.stdout == b""
-    assert len(done.stderr.splitlines()) == 1
+def test_what_is_not_there_is_said_so_with_an_exit_code_of_its_own(run: Run, words: str) -> None:
+    done = run(*words.split(), code=Exit.NOT_FOUND)
+    assert (done.stdout, len(done.stderr.splitlines())) == (b"", 1)
+    if words.split(maxsplit=1)[0] != "cat" and "diff" not in words:
+        run(*words.split(), "--json", code=Exit.NOT_FOUND)
 
 
-@pytest.mark.parametrize("path", ["/a/../b", "/a//b", "/a\x1b[31m", ""])
+@pytest.mark.parametrize("path", ["/a/../b", "/a//b", "/a\x1b[31m"])
 def test_paths_that_cannot_be_are_refused_and_shown_escaped(run: Run, path: str) -> None:
-    if path:
-        done = run("ls", path, code=Exit.USAGE)
-        assert b"\x1b" not in done.stderr
+    assert b"\x1b" not in run("ls", path, code=Exit.USAGE).stderr
 
 
 def test_paths_on_two_servers_are_refused(run: Run) -> None:
@@ -263,11 +140,10 @@ def test_paths_on_two_servers_are_refused(run: Run) -> None:
 
 def in_conflict(run: Run, node: NodeProcess, path: str) -> None:
     run("put", "-", path, give=b"a\nb\nc\n")
-    with node.client() as http:
-        base = http.head(f"/files{path}").headers["etag"]
-        http.put(f"/files{path}", content=b"a\nB\nc\n").raise_for_status()
-        edit = {"X-AeorSync-Base": base}
-        http.put(f"/files{path}", content=b"a\nb\nC\n", headers=edit).raise_for_status()
+    base = node.ask("HEAD", f"/files{path}").headers["etag"]
+    node.put(path, b"a\nB\nc\n")
+    edit = {"X-AeorSync-Base": base}
+    node.told("PUT", f"/files{path}", content=b"a\nb\nC\n", headers=edit)
 
 
 def test_conflicts_are_listed_compared_and_settled(run: Run, node: NodeProcess) -> None:
@@ -320,10 +196,9 @@ def test_both_sides_of_a_conflict_are_kept(run: Run, node: NodeProcess) -> None:
 def test_what_both_sides_began_with_is_found_in_a_snapshot(run: Run, node: NodeProcess) -> None:
     run("put", "-", "/base/x", give=b"a\nb\nc\n")
     run("snapshot", "create", "begin")
-    with node.client() as http:
-        base = http.head("/files/base/x").headers["etag"]
-        http.put("/files/base/x", content=b"a\nB\nc\n").raise_for_status()
-        http.put("/files/base/x", content=b"C", headers={"X-AeorSync-Base": base})
+    base = node.ask("HEAD", "/files/base/x").headers["etag"]
+    node.put("/base/x", b"a\nB\nc\n")
+    node.ask("PUT", "/files/base/x", content=b"C", headers={"X-AeorSync-Base": base})
     difference = run("conflicts", "diff", "/base/x", "--from", "base", "--to", "1").stdout
     assert b"snapshot begin" in difference
     assert b"+C" in difference
@@ -331,42 +206,11 @@ def test_what_both_sides_began_with_is_found_in_a_snapshot(run: Run, node: NodeP
 
 
 def test_what_two_people_made_has_no_common_beginning(run: Run, node: NodeProcess) -> None:
-    with node.client() as http:
-        for text in (b"one", b"two"):
-            http.put("/files/made/x", content=text, headers={"X-AeorSync-Base": '""'})
+    for text in (b"one", b"two"):
+        node.ask("PUT", "/files/made/x", content=text, headers={"X-AeorSync-Base": '""'})
     told_why = run("conflicts", "diff", "/made/x", "--from", "base", code=Exit.NOT_FOUND).stderr
     assert b"what /made/x was before is not kept" in told_why
     run("conflicts", "resolve", "/made/x", "--pick", "winner")
-
-
-def test_changes_are_tried_in_a_fork(run: Run) -> None:
-    run("put", "-", "/fork/a", give=b"now")
-    run("fork", "create", "trial")
-    run("put", "-", "/fork/a", "--fork", "trial", give=b"maybe")
-    assert run("cat", "/fork/a").stdout == b"now"
-    assert run("cat", "/fork/a", "--fork", "trial").stdout == b"maybe"
-    assert b"trial" in run("fork", "list").stdout
-    assert told(run("fork", "promote", "trial", "--json"))["changed"] == 1
-    assert run("cat", "/fork/a").stdout == b"maybe"
-    run("fork", "create", "trial")
-    run("fork", "abandon", "trial")
-    assert told(run("fork", "list", "--json"))["items"] == []
-
-
-def test_the_past_is_looked_at_and_brought_back(run: Run) -> None:
-    run("put", "-", "/past/a", give=b"old")
-    run("snapshot", "create", "then")
-    run("put", "-", "/past/a", give=b"new")
-    assert run("cat", "/past/a", "--snapshot", "then").stdout == b"old"
-    assert [
-        item["name"] for item in told(run("ls", "/past", "--snapshot=then", "--json"))["items"]
-    ]
-    rows = told(run("history", "/past/a", "--json"))["history"]
-    run("restore", "/past/a", "--snapshot", "then")
-    assert run("cat", "/past/a").stdout == b"old"
-    run("restore", "/past/a", "--version", rows[0]["version"])
-    assert run("cat", "/past/a").stdout == b"new"
-    run("restore", "/past/a", "--version", "x", "--snapshot", "then", code=Exit.USAGE)
 
 
 def test_the_command_that_undoes_a_change_goes_to_the_server_that_was_changed(
@@ -374,27 +218,14 @@ def test_the_command_that_undoes_a_change_goes_to_the_server_that_was_changed(
 ) -> None:
     profile = {"AEORSYNC_URL": "", "AEORSYNC_KEY": ""}
     run("login", node.url, "--profile", "other", give=(node.key or "").encode(), **profile)
-    with node.client() as http:
-        for text in (b"one", b"two"):
-            http.put("/files/undone/x", content=text, headers={"X-AeorSync-Base": '""'})
+    for text in (b"one", b"two"):
+        node.ask("PUT", "/files/undone/x", content=text, headers={"X-AeorSync-Base": '""'})
     words = ("conflicts", "resolve", "/undone/x", "--pick", "winner", "--profile", "other")
     undo = f"aeorsync conflicts undo /undone/x --url {node.url}"
     assert undo.encode() in run(*words, **profile).stdout
 
 
-def test_a_folder_that_was_deleted_comes_back_by_one_command(run: Run) -> None:
-    for name in ("a", "sub/b"):
-        run("put", "-", f"/whole/{name}", give=name.encode())
-    run("rm", "-r", "/whole", "--yes")
-    assert b"/whole is back, with 3 paths in it" in run("restore", "/whole").stdout
-    assert run("cat", "/whole/sub/b").stdout == b"sub/b"
-    run("rm", "-r", "/whole", "--yes")
-    run("put", "-", "/whole/new", give=b"made since")
-    assert b"back in /whole: 3 paths" in run("restore", "/whole").stdout
-    assert run("cat", "/whole/new").stdout == b"made since"
-
-
-def test_events_are_shown_as_they_happen(run: Run, environment: dict[str, str]) -> None:
+def test_events_are_shown_as_they_happen(node: NodeProcess, environment: dict[str, str]) -> None:
     command = [*COMMAND, "events", "--prefix", "/live", "--kind", "entries_created"]
     process, plain = (
         subprocess.Popen([*command, *flags], stdout=subprocess.PIPE, env=environment)
@@ -402,8 +233,11 @@ def test_events_are_shown_as_they_happen(run: Run, environment: dict[str, str]) 
     )
     assert process.stdout is not None
     assert plain.stdout is not None
-    time.sleep(4)
-    run("put", "-", "/live/a", give=b"x")
+    # They tell nothing of what happened before they listened.
+    heard = [process.stdout, plain.stdout]
+    wait_until(
+        lambda: node.put("/live/a", os.urandom(8)) or select(heard, [], [], 0.1)[0] == heard
+    )
     event = json.loads(process.stdout.readline())
     assert event["kind"] == "entries_created"
     assert "/live/a" in [entry["path"] for entry in event["payload"]["entries"]]
@@ -423,17 +257,8 @@ def test_a_sync_is_asked_for(run: Run) -> None:
 def test_a_shell_completes_paths_but_none_that_it_would_run(
     run: Run, environment: dict[str, str]
 ) -> None:
-    for name in (
-        "apple",
-        "ap;reboot",
-        "ap$(reboot)",
-        "ap`reboot`",
-        "ap ple",
-        "ap*",
-        "ap'",
-        "ap\\",
-    ):
-        run("put", "-", f"/complete/{name}", give=b"x")
+    for end in ("ple", ";reboot", "$(reboot)", "`reboot`", " ple", "*", "'", "\\"):
+        run("put", "-", f"/complete/ap{end}", give=b"x")
     run("mkdir", "/complete/april")
     asked = {
         "_AEORSYNC_COMPLETE": "complete_bash",
@@ -441,13 +266,11 @@ def test_a_shell_completes_paths_but_none_that_it_would_run(
         "COMP_CWORD": "2",
     }
 
-    def completed() -> list[bytes]:
-        return subprocess.run(
-            COMMAND, env={**environment, **asked}, capture_output=True, timeout=60, check=True
-        ).stdout.splitlines()
+    def completed() -> list[str]:
+        return aeorsync(**environment, **asked).stdout.splitlines()
 
     # On a busy machine it may take too long, and then says nothing.
-    wait_until(lambda: completed() == [b"/complete/april/", b"/complete/apple"])
+    wait_until(lambda: completed() == ["/complete/april/", "/complete/apple"])
 
 
 def test_sizes_of_folders_and_changes_of_forks_are_shown(run: Run) -> None:
@@ -495,30 +318,6 @@ def test_a_move_replaces_no_folder_and_nothing_that_it_moved_itself(run: Run) ->
         assert run("cat", path).stdout == path.encode()
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        "ls /none",
-        "stat /none",
-        "mv /none /there",
-        "cp /none /there",
-        "rm /none",
-        "restore /none",
-        "restore /none --snapshot none",
-        "history /none",
-        "snapshots restore none",
-        "snapshots delete none --yes",
-        "conflicts show /none",
-        "fork promote none",
-        "peers set none --label x",
-        "keys revoke none --yes",
-        "users remove none --yes",
-    ],
-)
-def test_what_is_not_there_has_an_exit_code_of_its_own(run: Run, words: str) -> None:
-    run(*words.split(), "--json", code=Exit.NOT_FOUND)
-
-
 def test_files_are_searched_by_names_and_contents(run: Run) -> None:
     run("put", "-", "/searched/annual report.txt", give=b"nothing of it")
     run("put", "-", "/searched/notes.txt", give=b"where the annual report is")
@@ -537,3 +336,65 @@ def test_files_are_searched_by_names_and_contents(run: Run) -> None:
     run("search", "annual", "--kind", "else", code=Exit.USAGE)
     run("search", "?", code=Exit.FAILED)
     assert b"nothing was found" in run("search", "unheard").stderr
+
+
+# aeorsync find
+
+
+def test_files_are_found_by_size_time_type_and_name(run: Run) -> None:
+    for name, size in (("a.txt", 5), ("in/b.jpg", 2000), ("in/c [x].txt", 3000)):
+        run("put", "-", f"/find/{name}", give=b"x" * size)
+    assert run("find", "/find", "--larger", "2k").stdout == b"/find/in/b.jpg\n/find/in/c [x].txt\n"
+    assert run("find", "/find", "--glob", "*.txt", "--smaller", "1KiB").stdout == b"/find/a.txt\n"
+    assert run("find", "/find", "--type", "image/*", "--newer", "1h").stdout == b"/find/in/b.jpg\n"
+    assert run("find", "/find", "--older", "1h").stdout == b""
+    sorted_ = ("--type", "file", "--sort", "size", "-r", "--limit", "2", "--json")
+    report = told(run("find", "/find", *sorted_))
+    assert [item["name"] for item in report["items"]] == ["c [x].txt", "b.jpg"]
+    assert report["more"]
+    assert b"3.0 kB" in run("find", "/find", "-l", "--larger", "3k").stdout
+
+
+def test_a_long_name_stays_on_its_line_beside_its_size_and_time(run: Run) -> None:
+    path = f"/long/{'a long folder/' * 5}{'name ' * 20}.txt"
+    run("put", "-", path, give=b"x")
+    run("put", "-", "/long/gone" + path, give=b"x")
+    run("rm", "/long/gone" + path)
+    for words in (("find", "/long", "-l", "--type", "file"), ("ls", "/long", "--deleted")):
+        assert any(line.endswith(path.encode()) for line in run(*words).stdout.splitlines())
+
+
+def test_what_makes_no_sense_is_refused(run: Run) -> None:
+    run("find", "/nope", code=Exit.NOT_FOUND)
+    run("find", "/", "--larger", "much", code=Exit.USAGE)
+    run("find", "/", "--newer", "soon", code=Exit.USAGE)
+    run("find", "/", "--sort", "colour", code=Exit.USAGE)
+    run("find", "/", "--type", "dir", code=Exit.FAILED)
+    assert b"no --sort" in run("find", "/", "--watch", "--sort", "size", code=Exit.USAGE).stderr
+
+
+def test_watching_goes_on_until_it_is_interrupted(run: Run, environment: dict[str, str]) -> None:
+    run("put", "-", "/watched/old", give=b"1")
+    command = [*COMMAND, "find", "/watched", "--type", "file", "--watch"]
+    with ExitStack() as stack:
+        plain, other = (
+            stack.enter_context(
+                subprocess.Popen([*command, *flags], stdout=subprocess.PIPE, env=environment)
+            )
+            for flags in ((), ("--json",))
+        )
+        stack.callback(plain.kill)
+        stack.callback(other.kill)
+        assert plain.stdout is not None
+        assert other.stdout is not None
+        assert plain.stdout.readline() == b"/watched/old\n"
+        assert [json.loads(other.stdout.readline())["kind"] for _ in "12"] == ["enter", "ready"]
+        run("put", "-", "/watched/new", give=b"2")
+        assert plain.stdout.readline().endswith(b" + /watched/new\n")
+        run("rm", "/watched/old")
+        assert plain.stdout.readline().endswith(b" - /watched/old\n")
+        paths = [json.loads(other.stdout.readline())["entry"]["path"] for _ in "12"]
+        assert paths == ["/watched/new", "/watched/old"]
+        for process in (plain, other):
+            process.send_signal(signal.SIGINT)
+            assert process.wait(30) == 0

@@ -60,12 +60,10 @@ def test_nodes_that_start_at_once_are_one_cluster_also_after_a_restart(tmp_path:
         [key] = {node.key for node in nodes} - {None}
         for node in nodes:
             node.key = key
-            with node.client() as client:
-                client.put(f"/files/{node.port}", content=b"x").raise_for_status()
+            node.put(f"/{node.port}", b"x")
         wait_until(lambda: all(map(is_active, nodes)) and len(set(map(root_of, nodes))) == 1)
         first, *others = nodes
         assert first.stop() == 0
-        with others[0].client() as client:
-            client.put("/files/meanwhile", content=b"y").raise_for_status()
+        others[0].put("/meanwhile", b"y")
         first.start()
         wait_until(lambda: all(map(is_active, nodes)) and len(set(map(root_of, nodes))) == 1)

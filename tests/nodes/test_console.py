@@ -6,15 +6,14 @@ import pty
 import re
 import signal
 import subprocess
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import httpx
-import pytest
 
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import aeorsync, start_command
 from tests.support.certificates import Authority
-from tests.support.nodes import NodeProcess, pair, wait_until
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 
 PAGE = {"Sec-Fetch-Site": "same-origin"}
@@ -31,12 +30,6 @@ def sign_in(node: NodeProcess, client: httpx.Client) -> httpx.Response:
     return client.post("/console/session", json={"key": node.key}, headers=PAGE)
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    with NodeProcess(tmp_path_factory.mktemp("console") / "a") as node:
-        yield node
-
-
 def test_a_browser_finds_the_console_signs_in_works_and_signs_out(node: NodeProcess) -> None:
     with browser(node) as client:
         page = client.get("/", follow_redirects=True)
@@ -47,6 +40,8 @@ def test_a_browser_finds_the_console_signs_in_works_and_signs_out(node: NodeProc
         assert sign_in(node, client).json()["username"] == "root"
         assert client.put("/files/a.txt", content=b"1", headers=PAGE).status_code == 201
         assert client.get("/files/a.txt").content == b"1"
+        elsewhere = {"Sec-Fetch-Site": "same-site", "Origin": "http://127.0.0.1:1"}
+        assert client.put("/files/a.txt", content=b"2", headers=elsewhere).status_code == 403
         kept = dict(client.cookies)
         assert client.delete("/console/session", headers=PAGE).status_code == 204
         assert not client.cookies
@@ -62,53 +57,6 @@ def test_a_stream_of_events_ends_when_somebody_signs_out(node: NodeProcess) -> N
             assert next(lines)
             assert client.delete("/console/session", headers=PAGE).status_code == 204
             list(lines)  # ends
-
-
-@pytest.mark.parametrize(
-    "fields",
-    [
-        # A page of another port of this host: browsers send it the cookie.
-        {"Sec-Fetch-Site": "same-site", "Origin": "http://127.0.0.1:1"},
-        {"Origin": "http://127.0.0.1:1"},
-        # A page of another site, should a browser send the cookie all the same.
-        {"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"},
-        {"Origin": "null"},
-    ],
-)
-def test_no_other_page_uses_the_session_of_a_browser(
-    node: NodeProcess, fields: dict[str, str]
-) -> None:
-    with browser(node) as client:
-        sign_in(node, client)
-        simple = {**fields, "Content-Type": "text/plain"}
-        calls = [
-            client.put("/files/evil", content=b"x", headers=simple),
-            client.post("/auth/keys", content=b"{}", headers=simple),
-            client.post("/console/links", headers=simple),
-            client.delete("/console/session", headers=simple),
-            client.post("/console/session", content=json.dumps({"key": node.key}), headers=simple),
-        ]
-        assert [reply.status_code for reply in calls] == [403] * 5
-        assert client.get("/files/", headers=fields).status_code == 401
-        assert client.get("/files/").status_code == 200
-
-
-def test_a_session_that_ended_on_one_node_ends_on_all(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b), browser(a) as at_a, browser(b) as at_b:
-        sign_in(a, at_a)
-        ((name, token),) = at_a.cookies.items()
-        at_b.cookies.set(name.replace(str(a.port), str(b.port)), token)
-        wait_until(lambda: at_b.get("/files/").status_code == 200)
-        at_a.delete("/console/session", headers=PAGE)
-        wait_until(lambda: at_b.get("/files/").status_code == 401)
-
-
-def test_a_session_outlives_a_restart(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a") as node, browser(node) as client:
-        sign_in(node, client)
-        node.stop()
-        node.start()
-        assert client.get("/files/").status_code == 200
 
 
 def test_over_tls_and_behind_a_trusted_proxy_the_cookie_is_kept_to_tls(tmp_path: Path) -> None:
@@ -141,37 +89,33 @@ def test_without_auth_the_console_works_from_this_machine_alone(tmp_path: Path) 
         assert client.get("/console/session", headers=rebound).status_code == 403
 
 
-@pytest.mark.parametrize("way", ["flag", "variable", "file"])
-def test_who_wants_no_console_has_none(tmp_path: Path, way: str) -> None:
+def test_a_session_outlives_a_restart_unless_the_console_is_turned_off(tmp_path: Path) -> None:
     (tmp_path / "a.toml").write_text('[server]\nconsole = "off"\n')
-    flags = {"flag": ("--console", "off"), "file": ("--config", str(tmp_path / "a.toml"))}
-    variables = {"AEORSYNC_CONSOLE": "off"} if way == "variable" else {}
-    with NodeProcess(tmp_path / "a", *flags.get(way, ()), **variables) as node:
-        with browser(node) as client:
-            for url in ("/", "/console/", "/console/session"):
-                assert client.get(url).status_code == 404
-        with node.client() as client:
-            assert client.get("/files/").status_code == 200
-
-
-def test_a_console_that_is_turned_off_leaves_no_browser_signed_in(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node, browser(node) as client:
         sign_in(node, client)
-        [token] = client.cookies.values()
-    for setting, status in (("on", 200), ("off", 401)):
-        with NodeProcess(tmp_path / "a", "--console", setting) as node, browser(node) as client:
-            client.cookies.set(f"aeorsync-{node.port}", token)
-            assert client.get("/files/").status_code == status
+        node.restart()
+        assert client.get("/files/").status_code == 200
+
+        for node.flags, node.environment in (
+            (("--console", "off"), {}),
+            (("--config", str(tmp_path / "a.toml")), {}),
+            ((), {"AEORSYNC_CONSOLE": "off"}),
+        ):
+            node.restart()
+            urls = ("/", "/console/", "/console/session", "/files/")
+            assert [client.get(url).status_code for url in urls] == [404, 404, 404, 401]
+            assert node.paths() == set()
+        assert "has no web console" in run(node, code=Exit.NOT_FOUND).stderr
 
 
 # Links
 
 
-def run(node: NodeProcess, *flags: str, **variables: str) -> subprocess.CompletedProcess[str]:
-    environment = {**os.environ, "AEORSYNC_KEY": node.key or "", **variables}
-    command = [sys.executable, "-m", "aeorsync", "console", node.url, *flags]
-    return subprocess.run(
-        command, capture_output=True, text=True, check=False, timeout=60, env=environment
+def run(
+    node: NodeProcess, *flags: str, code: int = 0, **variables: str
+) -> subprocess.CompletedProcess[str]:
+    return aeorsync(
+        "console", node.url, *flags, code=code, AEORSYNC_KEY=node.key or "", **variables
     )
 
 
@@ -210,17 +154,9 @@ def test_the_command_opens_a_browser_where_there_is_a_screen(
     assert opened.read_text().strip() == shown.stdout.splitlines()[0]
 
 
-def test_a_node_without_a_console_is_called_so(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a", "--console", "off") as node:
-        done = run(node)
-    assert done.returncode == 12
-    assert "has no web console" in done.stderr
-
-
 def test_a_person_who_starts_a_node_gets_a_link_and_no_key_on_the_screen(tmp_path: Path) -> None:
     port = free_port()
-    command = [sys.executable, "-m", "aeorsync", "start", "-D", str(tmp_path / "a")]
-    command += ["--host", "127.0.0.1", "--port", str(port)]
+    command = start_command(tmp_path / "a", port=port)
     screen, terminal = pty.openpty()
     with (tmp_path / "log").open("wb") as log:
         process = subprocess.Popen(command, stdout=terminal, stderr=log)
@@ -243,8 +179,7 @@ def test_a_person_who_starts_a_node_gets_a_link_and_no_key_on_the_screen(tmp_pat
 
 
 def test_programs_that_start_a_node_are_told_the_key_and_no_link(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "aeorsync", "start", "-D", str(tmp_path / "a")]
-    command += ["--host", "127.0.0.1", "--port", "0", "--log-format", "json"]
+    command = start_command(tmp_path / "a", "--log-format", "json")
     with (tmp_path / "log").open("wb") as log:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
     assert process.stdout is not None

@@ -23,9 +23,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 @pytest.fixture
 def node(server: NodeProcess) -> NodeProcess:
     """A node without any files."""
-    with server.client() as client:
-        for item in client.get("/files/").json()["items"]:
-            client.delete(f"/files{item['path']}?recursive=true").raise_for_status()
+    for item in server.get("/files/")["items"]:
+        server.told("DELETE", f"/files{item['path']}?recursive=true")
     return server
 
 
@@ -66,11 +65,7 @@ def desktop(node: NodeProcess, tmp_path: Path) -> Iterator[Make]:
 
 
 def scoped(node: NodeProcess, *rules: tuple[str, str]) -> str:
-    with node.client() as client:
-        body = {"rules": [{glob: flags} for glob, flags in rules]}
-        reply = client.post("/auth/keys", json=body)
-        assert reply.status_code == 201, reply.text
-        return str(reply.json()["key"])
+    return str(node.post("/auth/keys", rules=[{glob: flags} for glob, flags in rules])["key"])
 
 
 def test_two_folders_become_equal_pass_by_pass(desktop: Make) -> None:
@@ -110,8 +105,7 @@ def test_changes_moves_and_deletions_travel(node: NodeProcess, desktop: Make) ->
     # Twice, or it would pull its own files again over what is edited next: a known habit.
     for client in (a, b, a):
         client.sync()
-    with node.client() as http:
-        created = http.head("/files/move").headers["x-aeordb-created-at"]
+    created = node.ask("HEAD", "/files/move").headers["x-aeordb-created-at"]
     write(a.folder, "edit", b"edited")
     write(a.folder, "sub/.keep", b"k")
     (a.folder / "move").rename(a.folder / "sub" / "moved")
@@ -122,8 +116,7 @@ def test_changes_moves_and_deletions_travel(node: NodeProcess, desktop: Make) ->
     b.sync()
     expected = {"stay": b"stay", "edit": b"edited", "sub/.keep": b"k", "sub/moved": b"move"}
     assert tree(a.folder) == tree(b.folder) == expected
-    with node.client() as http:
-        assert http.head("/files/sub/moved").headers["x-aeordb-created-at"] == created
+    assert node.ask("HEAD", "/files/sub/moved").headers["x-aeordb-created-at"] == created
     assert a.seen.failures == b.seen.failures == []
 
 
@@ -137,9 +130,8 @@ def test_without_propagation_nothing_is_deleted_anywhere(node: NodeProcess, desk
     b.sync()
     (a.folder / "x").unlink()
     a.sync()
-    with node.client() as client:
-        assert client.get("/files/x").content == b"1"
-        client.delete("/files/y").raise_for_status()
+    assert node.read("/x") == b"1"
+    node.delete("/y")
     b.sync()
     assert tree(b.folder) == {"x": b"1", "y": b"2"}
 
@@ -167,9 +159,7 @@ def test_what_one_writes_the_other_has_a_moment_later(desktop: Make) -> None:
         write(b.folder, "sub/back.txt", b"b")
         wait_until(lambda: len(tree(a.folder)) == 2 and b.has_heard(b"b"))
         (a.folder / "live.txt").rename(a.folder / "sub" / "moved.txt")
-        wait_until(
-            lambda: tree(b.folder) == {"sub/back.txt": b"b", "sub/moved.txt": b"two!"},
-        )
+        wait_until(lambda: tree(b.folder) == {"sub/back.txt": b"b", "sub/moved.txt": b"two!"})
         (b.folder / "sub" / "back.txt").unlink()
         wait_until(lambda: tree(a.folder) == {"sub/moved.txt": b"two!"})
         assert a.seen.failures == b.seen.failures == []
@@ -189,9 +179,8 @@ def test_it_comes_back_after_the_server_was_away(node: NodeProcess, desktop: Mak
 def test_a_key_with_rules_syncs_what_it_may_and_nothing_else(
     node: NodeProcess, desktop: Make
 ) -> None:
-    with node.client() as client:
-        for path in ("/docs/a", "/docs/secret/b", "/other/c"):
-            client.put(f"/files{path}", content=path.encode()).raise_for_status()
+    for path in ("/docs/a", "/docs/secret/b", "/other/c"):
+        node.put(path, path.encode())
     rules = (
         ("/docs/secret/**", "--------"),
         ("/docs/secret", "--------"),
@@ -221,11 +210,10 @@ def test_a_key_with_rules_hears_of_what_it_may_read_only(node: NodeProcess, desk
     key = scoped(node, ("/docs/**", "-r--l---"), ("/docs", "-r--l---"))
     with desktop("guest", key) as guest:
         wait_until(lambda: guest.seen.connects)
-        with node.client() as client:
-            for path in ("/other/x", "/docs/x", "/other/y", "/docs/y"):
-                client.put(f"/files{path}", content=b"1").raise_for_status()
-            client.delete("/files/other/x").raise_for_status()
-            client.delete("/files/docs/x").raise_for_status()
+        for path in ("/other/x", "/docs/x", "/other/y", "/docs/y"):
+            node.put(path, b"1")
+        node.delete("/other/x")
+        node.delete("/docs/x")
         wait_until(lambda: tree(guest.folder) == {"docs/y": b"1"})
         heard: list[Any] = [
             entry["path"] for event in guest.seen.events for entry in event["payload"]["entries"]
@@ -238,10 +226,9 @@ def test_a_revoked_key_ends_it(node: NodeProcess, desktop: Make) -> None:
     key = scoped(node, ("/**", "crudl---"))
     guest = desktop("guest", key)
     guest.sync()
-    with node.client() as client:
-        items = client.get("/auth/keys").json()
-        mine = next(item for item in items if item["key_id"].replace("-", "")[:16] in key)
-        client.delete(f"/auth/keys/{mine['key_id']}").raise_for_status()
+    items = node.ask("GET", "/auth/keys").json()
+    mine = next(item for item in items if item["key_id"].replace("-", "")[:16] in key)
+    node.told("DELETE", f"/auth/keys/{mine['key_id']}")
     write(guest.folder, "x", b"1")
     guest.sync()
     assert guest.seen.failures == ["diff: 401", "PUT /files/x: 401"]

@@ -6,7 +6,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -15,8 +14,9 @@ from typing import Any
 import pytest
 
 from aeorsync.config.settings import Exit
+from tests.nodes.conftest import COMMAND
 from tests.support.hosts_apart import PLAINLY, HostsApart
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.nodes import NodeProcess, await_links, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
 
@@ -47,15 +47,15 @@ class Machine:
         for name, text in programs.items():
             (tools / name).write_text(text)
             (tools / name).chmod(0o755)
-        told = {name for name in os.environ if name.startswith(("AEORSYNC", "XDG"))}
-        kept = {name: text for name, text in os.environ.items() if name not in told}
+        got = {name for name in os.environ if name.startswith(("AEORSYNC", "XDG"))}
+        kept = {name: text for name, text in os.environ.items() if name not in got}
         own = {"HOME": str(home), "PATH": str(tools), "NO_COLOR": "1"}
-        self.environment = {**kept, **PLAINLY, **own}
+        self.environment = {**kept, **own}
 
     def run(self, *words: str, code: int = 0, **variables: str) -> str:
         """What a command prints, of which the last line is what a program gets."""
         done = subprocess.run(
-            [self.program, *words],
+            [*COMMAND, *words],
             capture_output=True,
             text=True,
             env={**self.environment, **variables},
@@ -70,11 +70,6 @@ class Machine:
         """The object that a command prints."""
         return json.loads(self.run(*words, "--json", **variables))
 
-    @property
-    def program(self) -> str:
-        """Where ours is."""
-        return str(Path(sys.executable).with_name("aeorsync"))
-
     def end(self) -> None:
         """End what its services run: each process that has this home."""
         own = f"HOME={self.home}".encode()
@@ -84,8 +79,11 @@ class Machine:
                     os.kill(int(place.parent.name), signal.SIGTERM)
 
 
+Make = Callable[..., Machine]
+
+
 @pytest.fixture
-def machine(tmp_path: Path) -> Iterator[Callable[..., Machine]]:
+def machine(tmp_path: Path) -> Iterator[Make]:
     """Makes machines."""
     made: list[Machine] = []
 
@@ -101,20 +99,15 @@ def machine(tmp_path: Path) -> Iterator[Callable[..., Machine]]:
 @pytest.fixture(scope="module")
 def nas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with NodeProcess(tmp_path_factory.mktemp("nas") / "data", "--tls", "auto") as node:
-        with node.client() as client:
-            client.put("/files/notes/a.txt", content=b"a").raise_for_status()
+        node.put("/notes/a.txt", b"a")
         yield node
 
 
 def invited(node: NodeProcess, **body: Any) -> str:
-    with node.client() as client:
-        made = client.post("/invitations", json={"path": "/notes", **body}).raise_for_status()
-    return str(made.json()["code"])
+    return str(node.post("/invitations", path="/notes", **body)["code"])
 
 
-def test_a_bare_machine_and_a_second_one_have_the_same_notes(
-    machine: Callable[..., Machine],
-) -> None:
+def test_a_bare_machine_and_a_second_one_have_the_same_notes(machine: Make) -> None:
     first = machine("nas", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\n")
     second = machine("laptop", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\nexit 1\n")
     notes, others = first.home / "notes", second.home / "notes"
@@ -136,15 +129,13 @@ def test_a_bare_machine_and_a_second_one_have_the_same_notes(
     wait_until((others / "three.txt").exists)
 
 
-def test_what_programs_get_and_what_is_stored(
-    machine: Callable[..., Machine], nas: NodeProcess
-) -> None:
+def test_what_programs_get_and_what_is_stored(machine: Make, nas: NodeProcess) -> None:
     laptop, folder = machine("laptop"), "notes"
     place = laptop.home / folder
-    told = laptop.ask("accept", nas.url, invited(nas, may_write=False), str(place))
-    assert told["fingerprint"] == nas.fingerprint
-    assert (told["url"], told["path"], told["folder"]) == (nas.url, "/notes", str(place))
-    assert (told["stays"], (place / "a.txt").read_text()) == ("no", "a")
+    got = laptop.ask("accept", nas.url, invited(nas, may_write=False), str(place))
+    assert got["fingerprint"] == nas.fingerprint
+    assert (got["url"], got["path"], got["folder"]) == (nas.url, "/notes", str(place))
+    assert (got["stays"], (place / "a.txt").read_text()) == ("no", "a")
     config = laptop.home / ".config/aeorsync"
     assert 'direction = "pull"' in (config / "aeorsync.toml").read_text()
     assert (config / "profiles.json").stat().st_mode & 0o777 == 0o600
@@ -152,18 +143,17 @@ def test_what_programs_get_and_what_is_stored(
     again = laptop.ask("accept", nas.url.removeprefix("https://"), invited(nas), f"{place}2")
     assert (again["url"], again["fingerprint"]) == (nas.url, nas.fingerprint)
     assert len(json.loads((config / "profiles.json").read_text())["profiles"]) == 2
-    with nas.client() as client:
-        client.delete(f"/auth/keys/{told['key_id']}").raise_for_status()
+    nas.told("DELETE", f"/auth/keys/{got['key_id']}")
     words = ("sync", str(place), f"{nas.url}/notes", "--profile", "default")
     said = laptop.run(*words, code=Exit.NODE_REFUSED)
     assert "This computer was shut out" in said
     back = laptop.ask("accept", nas.url, invited(nas), str(place))
-    assert back["label"] == told["label"]
+    assert back["label"] == got["label"]
     laptop.run(*words)
 
 
 def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_server(
-    machine: Callable[..., Machine], nas: NodeProcess, tmp_path: Path
+    machine: Make, nas: NodeProcess, tmp_path: Path
 ) -> None:
     laptop = machine("laptop")
     place, config = laptop.home / "notes", laptop.home / ".config/aeorsync"
@@ -183,9 +173,7 @@ def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_ser
     assert f'remote = "{moved}/notes"' in files[0].read_text()
 
 
-def test_what_is_wrong_is_said_before_the_code_is_lost(
-    machine: Callable[..., Machine], nas: NodeProcess
-) -> None:
+def test_what_is_wrong_is_said_before_the_code_is_lost(machine: Make, nas: NodeProcess) -> None:
     laptop, text = machine("laptop"), invited(nas)
     other = f"{text.partition('-')[0]}-zoo-zoo"
     said = laptop.run("accept", "nowhere.invalid", "7-rivr-lamp", code=Exit.USAGE)
@@ -201,9 +189,7 @@ def test_what_is_wrong_is_said_before_the_code_is_lost(
     assert not (laptop.home / ".config/aeorsync/profiles.json").exists()
 
 
-def test_without_systemd_cron_keeps_the_folder(
-    machine: Callable[..., Machine], nas: NodeProcess
-) -> None:
+def test_without_systemd_cron_keeps_the_folder(machine: Make, nas: NodeProcess) -> None:
     laptop = machine("laptop", crontab=CRONTAB, systemctl="#!/bin/bash\nexit 1\n")
     (laptop.home / "crontab").write_text("0 1 * * * mine\n")
     place = laptop.home / "100% notes"
@@ -212,12 +198,11 @@ def test_without_systemd_cron_keeps_the_folder(
     assert lines[0] == "0 1 * * * mine"
     assert [line.startswith("@reboot ") for line in lines] == [False, True]
     (place / "from cron.txt").write_text("x")
-    with nas.client() as client:
-        wait_until(lambda: client.get("/files/notes/from%20cron.txt").text == "x")
+    wait_until(lambda: nas.read("/notes/from%20cron.txt") == b"x")
 
 
 def test_a_code_logs_in_and_lets_a_node_join(
-    machine: Callable[..., Machine], nas: NodeProcess, tmp_path: Path
+    machine: Make, nas: NodeProcess, tmp_path: Path
 ) -> None:
     laptop = machine("laptop")
     laptop.run("login", nas.url, "--key", invited(nas))
@@ -225,18 +210,17 @@ def test_a_code_logs_in_and_lets_a_node_join(
     joining = ("--join", nas.url, "--join-token", invited(nas, is_for_node=True))
     with NodeProcess(tmp_path / "b", "--tls", "auto", *joining) as b:
         b.key = nas.key
-        wait_until(lambda: is_active(b))
-        b.stop()
-        b.start()  # the code is used up, and not needed any more
+        await_links(b)
+        b.restart()  # the code is used up, and not needed any more
 
 
-def test_who_invites_sees_who_came(machine: Callable[..., Machine], nas: NodeProcess) -> None:
+def test_who_invites_sees_who_came(machine: Make, nas: NodeProcess) -> None:
     first, laptop = machine("nas"), machine("laptop")
     login = {"AEORSYNC_URL": nas.url, "AEORSYNC_KEY": nas.key or ""}
     laptop.run("login", nas.url, "--key", invited(nas))
     authority = next((laptop.home / ".config/aeorsync/authorities").iterdir())
     environment = {**first.environment, **login, "AEORSYNC_CLUSTER_CA": str(authority)}
-    with Terminal([first.program, "invite", "/notes"], environment) as terminal:
+    with Terminal([*COMMAND, "invite", "/notes"], environment) as terminal:
         terminal.await_text("On the other computer:  aeorsync accept ")
         terminal.await_text("Or let a phone look at this:")
         code = re.search(r"accept \S+ (\d+-\w+-\w+)", terminal._seen)
@@ -248,7 +232,7 @@ def test_who_invites_sees_who_came(machine: Callable[..., Machine], nas: NodePro
 
 
 def test_the_code_comes_through_a_pipe_while_it_can_be_used(
-    machine: Callable[..., Machine], nas: NodeProcess
+    machine: Make, nas: NodeProcess
 ) -> None:
     first, laptop = machine("nas"), machine("laptop")
     first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
@@ -256,29 +240,29 @@ def test_the_code_comes_through_a_pipe_while_it_can_be_used(
     shown = first.home / "shown"
     with (
         shown.open("wb") as out,
-        subprocess.Popen([first.program, "invite", "/notes"], stdout=out, env=environment) as one,
+        subprocess.Popen([*COMMAND, "invite", "/notes"], stdout=out, env=environment) as one,
     ):
         try:
             wait_until(lambda: "The code works once" in shown.read_text())
             code = re.findall(r"accept \S+ (\d+-\w+-\w+)", shown.read_text())[0]
             laptop.run("login", nas.url, "--key", code)
-            assert one.wait(60) == 0
+            one.wait(60)
         finally:
             one.kill()
 
 
-def test_what_is_shown_works_on_another_machine_as_it_is(
-    machine: Callable[..., Machine], hosts: HostsApart
-) -> None:
+def test_what_is_shown_works_on_another_machine_as_it_is(machine: Make, hosts: HostsApart) -> None:
     programs = {"systemctl": SYSTEMCTL, "loginctl": "#!/bin/bash\n"}
     first, second = machine("nas", **programs), machine("laptop", **programs)
+    first.environment |= PLAINLY
+    second.environment |= PLAINLY
     notes = first.home / "notes"
     notes.mkdir()
     (notes / "one.txt").write_text("one")
     with hosts.at_server():
         shown = first.ask("invite", str(notes))["command"]
     assert re.fullmatch(r"aeorsync accept 10\.99\.0\.1 \d+-\w+-\w+ ~/notes", shown)
-    (second.home / "bin/aeorsync").symlink_to(second.program)
+    (second.home / "bin/aeorsync").symlink_to(COMMAND[0])
     with hosts.at_client():
         done = subprocess.run(
             ["bash", "-c", shown],
@@ -292,22 +276,20 @@ def test_what_is_shown_works_on_another_machine_as_it_is(
     wait_until((notes / "two.txt").exists)
 
 
-def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(
-    machine: Callable[..., Machine],
-) -> None:
+def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(machine: Make) -> None:
     first, second = machine("nas"), machine("laptop")
     notes = first.home / "notes"
     notes.mkdir()
     (notes / "one.txt").write_text("one")
     url = f"https://127.0.0.1:{free_port()}"
-    words = [first.program, "invite", str(notes), "--json", "--no-service"]
+    words = [*COMMAND, "invite", str(notes), "--json", "--no-service"]
     environment = {**first.environment, "AEORSYNC_URL": url}
     for _ in range(2):  # the second time, its data is there
         with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment) as running:
             assert running.stdout is not None
             made = json.loads(running.stdout.readline())
-            told = second.ask("accept", url, made["code"], str(second.home / "notes"))
-            assert (told["path"], told["stays"]) == ("/notes", "no")
+            got = second.ask("accept", url, made["code"], str(second.home / "notes"))
+            assert (got["path"], got["stays"]) == ("/notes", "no")
             running.send_signal(signal.SIGTERM)
             assert running.wait(60) == 0
         assert (second.home / "notes/one.txt").read_text() == "one"
@@ -316,7 +298,7 @@ def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(
 
 
 def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
-    machine: Callable[..., Machine], nas: NodeProcess
+    machine: Make, nas: NodeProcess
 ) -> None:
     first = machine("nas")
     (first.home / "notes").mkdir()

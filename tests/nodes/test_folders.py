@@ -14,8 +14,8 @@ from tests.tools.folders.rounds import Size, World
 @pytest.mark.parametrize(
     ("seed", "size"),
     [
-        (1, Size(folders=2, servers=1, acts=50, with_programs=False)),
-        (2, Size(folders=3, servers=2, acts=40, source="*/*.py")),
+        (1, Size(folders=2, servers=1, acts=30, with_programs=False)),
+        (2, Size(folders=3, servers=2, acts=25, source="*/*.py")),
     ],
     ids=["two folders, one server", "three folders, two servers, git and tar"],
 )

@@ -1,10 +1,18 @@
-"""Three nodes, as users run them: what a majority held is there when nodes freeze and die."""
+"""Three nodes: what a majority held is there when nodes freeze, die and are cut apart."""
 
 import shutil
 import signal
+import time
+from contextlib import ExitStack
 from pathlib import Path
 
-from tests.support.nodes import NodeProcess, pair, wait_until
+import pytest
+
+from tests.nodes.conftest import backup, put_back
+from tests.support.network import on_a_network
+from tests.support.nodes import mesh, pair, wait_until
+from tests.tools.registers.clients import Client, Notes, read_everywhere, working
+from tests.tools.registers.cluster import Cluster
 
 STRONG = {"X-Consistency": "strong", "X-Ack-Timeout": "60"}
 QUORUM = {"X-Consistency": "quorum", "X-Ack-Timeout": "30"}
@@ -13,60 +21,37 @@ QUORUM = {"X-Consistency": "quorum", "X-Ack-Timeout": "30"}
 def test_a_quorum_write_outlives_the_node_that_took_it_while_another_one_is_frozen(
     tmp_path: Path,
 ) -> None:
-    with NodeProcess(tmp_path / "a") as a:
-        joining = ("--join", a.url, "--join-token", a.key or "")
-        with (
-            NodeProcess(tmp_path / "b", *joining) as b,
-            NodeProcess(tmp_path / "c", *joining) as c,
-        ):
-            b.key = c.key = a.key
-            with a.client() as client:
-                wait_until(lambda: client.put("/files/first", headers=STRONG).status_code == 201)
-                c.process.send_signal(signal.SIGSTOP)
-                reply = client.put("/files/kept", content=b"kept", headers=QUORUM)
-            a.kill()
-            c.process.send_signal(signal.SIGCONT)
-            told = set(reply.headers["x-acknowledged-by"].split(", "))
-            assert (reply.status_code, told) == (201, {str(a.node_id), str(b.node_id)})
-            with c.client() as client:
-                # Of three nodes two are left: a majority, one of which has the file.
-                wait_until(
-                    lambda: client.get("/files/kept", headers={"X-Read": "quorum"}).is_success
-                )
-                assert client.get("/files/kept").content == b"kept"
+    with mesh(tmp_path) as (a, b, c):
+        wait_until(lambda: a.ask("PUT", "/files/first", headers=STRONG).status_code == 201)
+        c.process.send_signal(signal.SIGSTOP)
+        reply = a.ask("PUT", "/files/kept", content=b"kept", headers=QUORUM)
+        a.kill()
+        c.process.send_signal(signal.SIGCONT)
+        holders = set(reply.headers["x-acknowledged-by"].split(", "))
+        assert (reply.status_code, holders) == (201, {str(a.node_id), str(b.node_id)})
+        # Of three nodes two are left: a majority, one of which has the file.
+        wait_until(lambda: c.ask("GET", "/files/kept", headers={"X-Read": "quorum"}).is_success)
+        assert c.read("/kept") == b"kept"
 
 
 def test_a_holder_put_back_to_an_older_copy_makes_up_no_majority(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a") as a:
-        joining = ("--join", a.url, "--join-token", a.key or "")
-        with (
-            NodeProcess(tmp_path / "b", *joining) as b,
-            NodeProcess(tmp_path / "c", *joining) as c,
-        ):
-            b.key = c.key = a.key
-            with a.client() as client:
-                old = {"content": b"old", "headers": STRONG}
-                wait_until(lambda: client.put("/files/f", **old).status_code in {200, 201})
-            b.stop()
-            shutil.copytree(b.data, tmp_path / "copy")
-            b.start()
-            c.kill()
-            with a.client() as client:
-                new = {"content": b"new", "headers": QUORUM}
-                wait_until(lambda: client.put("/files/f", **new).is_success)
-            b.kill()
-            a.kill()
-            shutil.rmtree(b.data)
-            shutil.copytree(tmp_path / "copy", b.data)
-            b.start()
-            c.start()
-            with c.client() as client:
-                wait_until(lambda: '"active"' in client.get("/sync/peers").text)
-                refused = client.get("/files/f", headers={"X-Read": "quorum"})
-                assert (refused.status_code, refused.json()["code"]) == (503, "QUORUM_UNAVAILABLE")
-                a.start()
-                wait_until(lambda: client.get("/files/f", headers={"X-Read": "quorum"}).is_success)
-                assert client.get("/files/f").content == b"new"
+    with mesh(tmp_path) as (a, b, c):
+        old = {"content": b"old", "headers": STRONG}
+        wait_until(lambda: a.ask("PUT", "/files/f", **old).status_code in {200, 201})
+        copy = backup(b)
+        c.kill()
+        new = {"content": b"new", "headers": QUORUM}
+        wait_until(lambda: a.ask("PUT", "/files/f", **new).is_success)
+        b.kill()
+        a.kill()
+        put_back(b, copy)
+        c.start()
+        wait_until(lambda: '"active"' in c.ask("GET", "/sync/peers").text)
+        refused = c.ask("GET", "/files/f", headers={"X-Read": "quorum"})
+        assert (refused.status_code, refused.json()["code"]) == (503, "QUORUM_UNAVAILABLE")
+        a.start()
+        wait_until(lambda: c.ask("GET", "/files/f", headers={"X-Read": "quorum"}).is_success)
+        assert c.read("/f") == b"new"
 
 
 def test_a_backup_that_is_all_that_is_left_votes_once_the_others_are_removed(
@@ -81,3 +66,36 @@ def test_a_backup_that_is_all_that_is_left_votes_once_the_others_are_removed(
         assert client.put("/files/next", headers=QUORUM).status_code == 503
         client.delete(f"/sync/members/{b.node_id}").raise_for_status()
         assert client.put("/files/next", headers=QUORUM).status_code == 201
+
+
+def test_what_a_majority_acknowledged_survives_all_cuts(tmp_path: Path) -> None:
+    notes = Notes()
+    with ExitStack() as stack:
+        try:
+            network = stack.enter_context(on_a_network(3))
+        except OSError as error:
+            pytest.skip(f"no network namespaces here: {error}")
+        cluster = Cluster(tmp_path, stack, network)
+        person = Client(cluster.nodes, (), notes, "person", cluster.inside)
+        others = [
+            Client(cluster.nodes, ("/f", "/g"), notes, f"c{number}", cluster.inside)
+            for number in range(3)
+        ]
+        with working(others):
+            network.part(2)
+            assert person.write(2, "/alone") in {503, 504}
+            assert person.write(0, "/together") == 201
+            assert person.write(1, "/together") == 201
+            # Once it knows that nobody answers, it does not even begin.
+            wait_until(lambda: person.write(2, "/alone") == 503)
+            network.heal()
+            network.cut((0, 1), (1, 2))
+            time.sleep(2)
+            network.heal()
+            network.cut((2, 0))
+            time.sleep(2)
+            network.heal()
+        cluster.settle()
+        read_everywhere(person, ("/f", "/g", "/alone", "/together"))
+    assert notes.judge() == []
+    assert notes.counts["writes: 201"] > 3

@@ -1,31 +1,24 @@
-"""A node whose keys are missing, or others than it had, waits for a person."""
+"""Keys of a node that are missing, others than it had, lost, or lie among its files."""
 
-import os
+import json
 import subprocess
-import sys
 from pathlib import Path
 
 import httpx
 import pytest
 
-from tests.support.buckets import S3Server
-from tests.support.nodes import NodeFailedError, NodeProcess, is_active, pair, service, wait_until
-from tests.support.postgres import serving
-
-S3_KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
-
-
-def refused(data: Path, *flags: str, **environment: str) -> str:
-    with pytest.raises(NodeFailedError) as error:
-        NodeProcess(data, *flags, **environment)
-    assert error.value.code == 5
-    return error.value.output.splitlines()[-1]
+from aeorsync.config.settings import Exit
+from aeorsync.folder.ledger.registry import FolderRegistry, Note
+from tests.nodes.conftest import Run, aeorsync, refused_start, told
+from tests.support.nodes import NodeProcess, await_links, pair, service, settle, wait_until
 
 
-def import_key(file: Path, data: Path, *flags: str, **environment: str) -> None:
-    command = [sys.executable, "-m", "aeorsync", "key", "import", file, "-D", data, "--yes"]
-    environment = {**os.environ, **environment}
-    subprocess.run([*command, *flags], check=True, capture_output=True, env=environment)
+def refused(data: Path, *flags: str) -> str:
+    return refused_start(Exit.DATA_UNUSABLE, data, *flags).splitlines()[-1]
+
+
+def import_key(file: Path, data: Path, *flags: str) -> None:
+    aeorsync("key", "import", file, "-D", data, "--yes", *flags)
 
 
 def new_key(folder: Path) -> Path:
@@ -39,8 +32,7 @@ def test_a_volume_that_is_not_mounted_makes_no_cluster_of_its_own(tmp_path: Path
     auth = ("--auth", f"file://{volume / 'identity'}")
     with NodeProcess(data, *auth) as node:
         key = node.key
-        with node.client() as client:
-            client.put("/files/a", content=b"1").raise_for_status()
+        node.put("/a", b"1")
     volume.rename(tmp_path / "elsewhere")
     volume.mkdir()
     assert "see that this is mounted" in refused(data, *auth)
@@ -79,8 +71,7 @@ def test_a_node_gets_an_identity_file_with_the_key_that_it_has(tmp_path: Path) -
     data, auth = tmp_path / "data", ("--auth", f"file://{tmp_path / 'identity'}")
     with NodeProcess(data) as node:
         key = node.key
-    other = NodeProcess(tmp_path / "other", *auth)
-    with other:
+    with NodeProcess(tmp_path / "other", *auth) as other:
         pass
     assert "cuts off logins and peers" in refused(data, *auth)
     import_key(data / "signing.key", data, *auth)
@@ -99,36 +90,152 @@ def test_a_node_with_a_new_key_asks_nobody_for_the_old_one(tmp_path: Path) -> No
         import_key(new_key(tmp_path), a.data)
         a.start()
         b.start()
-        wait_until(lambda: is_active(a) and is_active(b))
+        await_links(a, b)
 
 
-def test_the_second_machine_of_a_shared_store_needs_the_identity_file(tmp_path: Path) -> None:
-    with serving() as database, S3Server(tmp_path / "bucket") as bucket:
-        store = ("--store", "shared", "--postgres", database.conninfo, "--s3", bucket.url)
+# A lost root key
 
-        def auth(machine: str) -> tuple[str, str]:
-            return "--auth", f"file://{tmp_path / machine}"
 
-        with NodeProcess(tmp_path / "a", *store, *auth("one"), **S3_KEYS) as first:
-            said = refused(tmp_path / "b", *store, *auth("two"), **S3_KEYS)
-            assert "from another machine that has it" in said
-            assert not (tmp_path / "two").exists()
-            (tmp_path / "two").write_bytes((tmp_path / "one").read_bytes())
-            with NodeProcess(tmp_path / "b", *store, *auth("two"), **S3_KEYS) as second:
-                with first.client() as client:
-                    token = client.post("/auth/token", json={"api_key": first.key}).json()["token"]
-                with second.client(token) as client:
-                    assert client.get("/files/").status_code == 200
-                second.stop()
-            with pytest.raises(subprocess.CalledProcessError) as running:
-                import_key(new_key(tmp_path), tmp_path / "a", *store, *auth("one"), **S3_KEYS)
-            assert b"the node still runs" in running.value.stderr
-            first.stop()
-        import_key(new_key(tmp_path), tmp_path / "a", *store, *auth("one"), **S3_KEYS)
-        said = refused(tmp_path / "b", *store, *auth("two"), **S3_KEYS)
-        assert "cuts off logins and peers" in said
-        with (
-            NodeProcess(tmp_path / "a", *store, *auth("one"), **S3_KEYS) as node,
-            node.client(first.key) as client,
-        ):
-            assert client.get("/files/").status_code == 200
+def reset(folder: Path, *flags: str, code: int = 0) -> "subprocess.CompletedProcess[str]":
+    return aeorsync("emergency-reset", "-D", folder, *flags, code=code)
+
+
+def works(node: NodeProcess, key: str) -> bool:
+    return node.ask("GET", "/files/", key).status_code == 200
+
+
+def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: Path) -> None:
+    with pair(tmp_path) as (a, b):
+        old = a.key or ""
+        settle(a, b)
+        token = a.ask("POST", "/auth/token", json={"api_key": old}).json()["token"]
+        reset(a.data, "--yes", code=Exit.DATA_LOCKED)
+        a.stop()
+        done = reset(a.data, "--yes", "--json")
+        new = json.loads(done.stdout)
+        assert new["revoked"] == 1
+        a.start()
+        a.key = b.key = new["root_key"]
+        wait_until(lambda: works(b, new["root_key"]))
+        for node in (a, b):
+            assert works(node, new["root_key"])
+            assert not works(node, old)
+            assert not works(node, token)
+        await_links(a, b)
+        assert new["root_key"] not in a.log + b.log + done.stderr
+
+
+def test_the_file_with_the_root_key_has_the_new_one_or_stays_away(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "a") as node:
+        node.stop()
+        file = node.data / "root.key"
+        reset(node.data, "--yes")
+        assert not file.exists()
+        file.write_text(node.key or "")
+        new = json.loads(reset(node.data, "--yes", "--json").stdout)
+        assert file.read_text() == new["root_key"] + "\n"
+        assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_no_root_key_is_replaced_unasked_and_no_node_is_made_for_one(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "a") as node:
+        node.stop()
+        for flags in ((), ("--json",)):
+            assert "say --yes" in reset(node.data, *flags, code=Exit.USAGE).stderr
+        node.start()
+        assert works(node, node.key or "")
+
+    reset(tmp_path / "none", "--yes", code=Exit.DATA_UNUSABLE)
+    assert not (tmp_path / "none").exists()
+
+
+# Keys among the files
+
+
+@pytest.fixture
+def node(tmp_path: Path):
+    """One whose data folder was uploaded into itself, as clients once did."""
+    with NodeProcess(tmp_path / "data") as process:
+        for name in ("signing.key", "lock", "meta.sqlite3"):
+            content = (process.data / name).read_bytes()
+            process.put(f"/notes/data/{name}", content)
+        process.put("/work/signing.key", b"somebody else's")
+        yield process
+
+
+def exposed(node: NodeProcess) -> list[dict[str, object]]:
+    return node.get("/sync/status")["exposed_keys"]
+
+
+def health(node: NodeProcess) -> str:
+    return node.get("/system/health")["status"]
+
+
+def test_the_key_of_the_cluster_is_told_from_each_start_on_until_it_is_gone(
+    node: NodeProcess, run: Run
+) -> None:
+    key = {
+        "path": "/notes/data/signing.key",
+        "folder": "/notes/data",
+        "is_valid": True,
+        "is_deleted": False,
+    }
+    wait_until(lambda: exposed(node) == [key])
+    node.restart()
+    wait_until(lambda: exposed(node) == [key])
+    assert health(node) == "degraded"
+    assert "a key of this cluster lies among its files" in node.log
+    status = run("status").stdout.decode()
+    assert "Who may read it can read and change everything:" in status
+    assert "aeorsync purge /notes/data" in status
+
+    # Deleted, it can still be restored.
+    run("rm", "-ry", "/notes/data")
+    wait_until(lambda: exposed(node) == [{**key, "folder": None, "is_deleted": True}])
+    run("purge", "--yes", "/notes/data")
+    wait_until(lambda: exposed(node) == [])
+    assert health(node) == "healthy"
+    run("restore", "/notes/data")
+    run("cat", "/notes/data/signing.key", code=Exit.NOT_FOUND)
+    assert run("cat", "/work/signing.key").stdout == b"somebody else's"
+
+
+def test_once_the_key_was_replaced_it_is_only_a_file_to_remove(
+    node: NodeProcess, run: Run, tmp_path: Path
+) -> None:
+    wait_until(lambda: any(key["is_valid"] for key in exposed(node)))
+    node.stop()
+    run("key", "import", str(new_key(tmp_path)), "-D", str(node.data), "--yes")
+    node.start()
+    wait_until(lambda: exposed(node))
+    [key] = exposed(node)
+    assert not key["is_valid"]
+    assert health(node) == "healthy"
+    assert "Keys that open nothing here" in run("status").stdout.decode()
+    assert json.loads(run("status", "--json").stdout)["exposed_keys"] == [key]
+
+
+def test_a_root_key_is_told_while_it_is_good(node: NodeProcess, run: Run) -> None:
+    run("put", "-", "/elsewhere/root.key", give=f"{node.key}\n".encode())
+
+    def is_told() -> list[bool]:
+        return [key["is_valid"] for key in exposed(node) if key["path"] == "/elsewhere/root.key"]
+
+    wait_until(lambda: is_told() == [True])
+    node.stop()
+    node.key = told(run("emergency-reset", "-D", str(node.data), "--yes", "--json"))["root_key"]
+    node.start()
+    wait_until(lambda: is_told() == [False])
+
+
+def test_a_data_folder_in_a_folder_that_is_kept_is_warned_of(tmp_path: Path) -> None:
+    notes = tmp_path / "notes"
+    notes.mkdir()
+    state = {"XDG_STATE_HOME": str(tmp_path / "state")}
+    record = FolderRegistry(tmp_path / "state/aeorsync").new(notes, "cluster", "/notes")
+    record.make()
+    record.write(Note(local=str(notes), url="http://a", path="/notes"))
+    with NodeProcess(notes / "data.aeorsync", **state) as node:
+        assert f"lies in {notes}, which aeorsync sync keeps" in node.log
+    with NodeProcess(tmp_path / "data.aeorsync", **state) as node:
+        assert "which aeorsync sync keeps" not in node.log

@@ -72,7 +72,7 @@ def test_an_installed_node_serves_its_console(program: Path, tmp_path: Path) -> 
         assert process.wait(60) == 0
 
 
-def test_all_of_the_package_is_installed(program: Path) -> None:
+def test_all_of_the_package_and_its_pages_for_man_are_installed(program: Path) -> None:
     code = "import aeorsync; print(aeorsync.__path__[0])"
     done = subprocess.run(
         [program.with_name("python"), "-c", code], cwd="/", capture_output=True, check=True
@@ -85,7 +85,4 @@ def test_all_of_the_package_is_installed(program: Path) -> None:
         return {path.relative_to(package) for path in files}
 
     assert names(installed) == names(ROOT / "aeorsync")
-
-
-def test_the_pages_for_man_are_installed(program: Path) -> None:
     assert (program.parents[1] / "share/man/man1/aeorsync.1").exists()

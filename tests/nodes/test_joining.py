@@ -4,129 +4,98 @@ import json
 import os
 import pty
 import signal
+import socket
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
+from tests.nodes.conftest import SOON, start_command
 from tests.support.aeordb import AeorDB, serving
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
+    await_links,
     is_active,
+    pair,
     root_of,
+    settle,
     wait_until,
 )
+from tests.support.ports import free_port
 
-FLAGS = ("--sync-interval", "1")
 
-
-@pytest.fixture(scope="module")
-def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+@pytest.fixture
+def other(tmp_path: Path) -> Iterator[NodeProcess]:
     """A node of another cluster."""
-    with NodeProcess(tmp_path_factory.mktemp("other") / "data", *FLAGS) as node:
-        put(node, "/theirs")
+    with NodeProcess(tmp_path / "other", *SOON) as node:
+        node.put("/theirs")
         yield node
-
-
-def put(node: NodeProcess, path: str) -> None:
-    with node.client() as client:
-        client.put(f"/files{path}", content=path.encode()).raise_for_status()
-
-
-def names(node: NodeProcess) -> set[str]:
-    with node.client() as client:
-        items = client.get("/files/?depth=-1").json()["items"]
-    return {item["path"] for item in items}
-
-
-def peers(node: NodeProcess) -> list[dict[str, Any]]:
-    with node.client() as client:
-        items: list[dict[str, Any]] = client.get("/sync/peers").json()["items"]
-    return items
-
-
-def joining(node: NodeProcess) -> tuple[str, ...]:
-    return (*FLAGS, "--join", node.url, "--join-token", node.key or "")
 
 
 def test_a_node_with_files_joins_another_cluster_only_when_somebody_agrees(
     tmp_path: Path, other: NodeProcess
 ) -> None:
-    with NodeProcess(tmp_path / "a", *FLAGS) as a:
-        put(a, "/ours")
-        own, before = a.key, peers(other)
+    with NodeProcess(tmp_path / "a", *SOON) as a:
+        a.put("/ours")
+        own, before = a.key, other.peers()
         a.stop()
-        a.flags = joining(other)
+        a.flags = (*SOON, *other.joining)
         with pytest.raises(NodeFailedError) as caught:
             a.start()
         assert caught.value.code == Exit.WOULD_MERGE
         said = caught.value.output.splitlines()[-1]
         for words in ("another cluster", "1 file", "keys", "--merge", other.url, "new folder"):
             assert words in said
-        assert peers(other) == before
-        assert names(other) == {"/theirs"}
-        a.flags = FLAGS
+        assert other.peers() == before
+        assert other.paths() == {"/theirs"}
+        a.flags = SOON
         a.start()
-        assert (names(a), peers(a)) == ({"/ours"}, [])
-        a.stop()
-        a.flags = (*joining(other), "--merge")
-        a.start()
-        wait_until(lambda: is_active(a) and names(a) == names(other) == {"/ours", "/theirs"})
+        assert (a.paths(), a.peers()) == ({"/ours"}, [])
+        a.restart(*SOON, *other.joining, "--merge")
+        wait_until(lambda: is_active(a) and a.paths() == other.paths() == {"/ours", "/theirs"})
         with other.client(own) as client:
             assert client.get("/files/ours").status_code == 200
             kept = [item["name"] for item in client.get("/versions/snapshots").json()["items"]]
         assert [name for name in kept if name.startswith("auto-pre-join ")]
         # The same unit file from now on, without the consent.
-        a.stop()
-        a.flags = joining(other)
-        a.start()
+        a.restart(*SOON, *other.joining)
 
 
 def test_a_node_that_was_started_once_and_has_nothing_joins_at_once(
     tmp_path: Path, other: NodeProcess
 ) -> None:
-    with NodeProcess(tmp_path / "a", *FLAGS) as a:
-        a.stop()
-        a.flags = joining(other)
-        a.start()
-        wait_until(lambda: root_of(a) == root_of(other))
+    with NodeProcess(tmp_path / "a", *SOON) as a:
+        a.restart(*SOON, *other.joining)
+        settle(a, other)
 
 
 def test_a_member_may_name_any_node_of_its_cluster_and_nobody_is_asked(tmp_path: Path) -> None:
-    with (
-        NodeProcess(tmp_path / "a", *FLAGS) as a,
-        NodeProcess(tmp_path / "b", *joining(a)) as b,
-        NodeProcess(tmp_path / "c", *joining(a)) as c,
-    ):
-        put(a, "/x")
-        b.key = c.key = a.key
-        wait_until(lambda: names(b) == names(c) == {"/x"})
-        c.stop()
-        c.flags = joining(b)
-        c.start()
+    with pair(tmp_path, *SOON) as (a, b), a.admit(tmp_path / "c", *SOON) as c:
+        a.put("/x")
+        wait_until(lambda: b.paths() == c.paths() == {"/x"})
+        c.restart(*SOON, *b.joining)
         # One that is down is not asked either, once it let us in.
         c.stop()
         b.stop()
         c.start()
-        assert names(c) == {"/x"}
+        assert c.paths() == {"/x"}
 
 
 def test_a_person_at_a_terminal_is_asked(tmp_path: Path, other: NodeProcess) -> None:
-    with NodeProcess(tmp_path / "a", *FLAGS) as a:
-        put(a, "/asked")
+    with NodeProcess(tmp_path / "a", *SOON) as a:
+        a.put("/asked")
         a.stop()
-        command = [sys.executable, "-m", "aeorsync", "start", "-D", str(a.data)]
-        command += ["--host", "127.0.0.1", "--port", str(a.port), "--log-format", "json"]
+        command = start_command(a.data, "--log-format", "json", port=a.port)
         for answer, code in ((b"n\n", Exit.FAILED), (b"y\n", Exit.OK)):
             leader, follower = pty.openpty()
             process = subprocess.Popen(
-                [*command, *joining(other)],
+                [*command, *SOON, *other.joining],
                 stdin=follower,
                 stderr=follower,
                 stdout=subprocess.PIPE,
@@ -139,11 +108,11 @@ def test_a_person_at_a_terminal_is_asked(tmp_path: Path, other: NodeProcess) -> 
             os.write(leader, answer)
             if code is Exit.OK:
                 assert json.loads(process.stdout.readline())["event"] == "ready"
-                wait_until(lambda: "/asked" in names(other))
+                wait_until(lambda: "/asked" in other.paths())
                 process.send_signal(signal.SIGTERM)
             else:
                 assert process.wait(60) == Exit.FAILED
-                assert "/asked" not in names(other)
+                assert "/asked" not in other.paths()
             assert process.wait(60) == code
             process.stdout.close()
             os.close(leader)
@@ -159,10 +128,10 @@ def _read_until(terminal: int, words: bytes) -> bytes:
 
 
 def test_an_aeordb_node_is_another_cluster_until_it_is_joined(tmp_path: Path) -> None:
-    with serving(AeorDB()) as theirs, NodeProcess(tmp_path / "a", *FLAGS) as a:
-        put(a, "/ours")
+    with serving(AeorDB()) as theirs, NodeProcess(tmp_path / "a", *SOON) as a:
+        a.put("/ours")
         a.stop()
-        a.flags = (*FLAGS, "--join", theirs.url, "--join-token", theirs.key)
+        a.flags = (*SOON, "--join", theirs.url, "--join-token", theirs.key)
         with pytest.raises(NodeFailedError) as caught:
             a.start()
         assert caught.value.code == Exit.WOULD_MERGE
@@ -171,53 +140,128 @@ def test_an_aeordb_node_is_another_cluster_until_it_is_joined(tmp_path: Path) ->
         a.start()
         assert len(theirs.peers) == 1
         a.stop()
-        a.flags = (*FLAGS, "--join", theirs.url.replace("127.0.0.1", "localhost"))
+        a.flags = (*SOON, "--join", theirs.url.replace("127.0.0.1", "localhost"))
         a.environment = {"AEORSYNC_JOIN_TOKEN": theirs.key}
         a.start()
 
 
-def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None:
-    flags = (*FLAGS, "--grave-retention", "2s")
-    with (
-        NodeProcess(tmp_path / "a", *flags) as a,
-        NodeProcess(tmp_path / "b", *flags, *joining(a)) as b,
-    ):
-        b.key = a.key
-        put(a, "/x")
-        put(b, "/y")
-        wait_until(lambda: names(a) == {"/x", "/y"})
-        wait_until(lambda: names(b) == {"/x", "/y"} and is_active(a))
-        command = [sys.executable, "-m", "aeorsync", "leave", "--yes", "-D", str(b.data)]
-        assert subprocess.run(command, check=False, capture_output=True).returncode == (
-            Exit.DATA_LOCKED
-        )
-        b.stop()
-        left = b.node_id
-        done = subprocess.run(command, check=True, capture_output=True, text=True)
-        assert str(left) in done.stdout
-        b.flags = flags
+def test_joining_again_is_not_needed_and_makes_no_second_peer_also_from_another_address(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path) as (a, b):
+        token = a.post("/auth/token", api_key=a.key)["token"]
+        assert b.ask("GET", "/files/", token).status_code == 200
+        b.restart()
+        b.flags = ()
+        b.restart()
+        await_links(a, b)
+        assert len(a.peers()) == len(b.peers()) == 1
+
+        other = a.url.replace("127.0.0.1", "localhost")
+        b.port, b.flags = free_port(), ("--join", other, "--join-token", a.key or "")
+        b.restart()
+        await_links(a, b)
+        assert [one["address"] for one in a.peers()] == [f"http://localhost:{b.port}"]
+        assert [one["address"] for one in b.peers()] == [other]
+
+
+# While it runs
+
+
+def join(node: NodeProcess, to: NodeProcess, **more: Any) -> httpx.Response:
+    return node.ask("POST", "/sync/joining", json={"address": to.url, "key": to.key, **more})
+
+
+def test_a_node_joins_while_it_runs_or_stays_as_it_was(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
+        a.put("/theirs")
+        b.put("/ours")
+        wrong = b.ask("POST", "/sync/joining", json={"address": a.url, "key": b.key})
+        nobody = {"address": f"http://127.0.0.1:{free_port()}", "key": a.key}
+        silent = b.ask("POST", "/sync/joining", json=nobody)
+        assert [reply.status_code for reply in (wrong, silent)] == [400, 503]
+        assert "nothing was changed" in wrong.json()["error"]
+        asked = join(b, a)
+        assert (asked.status_code, asked.json()["code"]) == (409, "WOULD_MERGE")
+        assert "1 file" in " ".join(asked.json()["lines"])
+        assert (a.peers(), b.peers(), b.paths()) == ([], [], {"/ours"})
+
+        reply = join(b, a, merge=True).json()
+        assert (reply["node_id"], reply["is_restarting"]) == (a.node_id, True)
+        # The answer is a promise: the node is a member after any crash.
+        b.kill()
         b.start()
-        assert peers(b) == []
-        with b.client() as client:
-            client.delete("/files/y").raise_for_status()
-            # It waits for nobody whom it left.
-            wait_until(lambda: not client.get("/files/deleted").json()["items"])
-            assert client.get("/sync/members").json()["items"] == []
-        wait_until(lambda: "another cluster" in str(peers(a)[0]["reason"]))
-        with a.client() as client:
-            client.delete(f"/sync/members/{left}").raise_for_status()
-        assert (names(a), names(b)) == ({"/x", "/y"}, {"/x"})
-        # To come back is to join another cluster.
-        b.stop()
-        b.flags = (*flags, *joining(a))
-        with pytest.raises(NodeFailedError) as caught:
-            b.start()
-        assert caught.value.code == Exit.WOULD_MERGE
-        b.flags = (*b.flags, "--merge")
-        b.start()
-        # What either deleted alone is there again.
-        wait_until(lambda: is_active(a) and is_active(b) and names(a) == names(b) == {"/x", "/y"})
-        assert b.node_id != left
-        with b.client() as client:
-            there = client.get("/sync/members").json()["items"]
-            assert sum(not one["removed_at"] for one in there) == 2
+        await_links(a, b)
+        wait_until(lambda: a.paths() == b.paths() == {"/ours", "/theirs"})
+        for node in (a, b):
+            with node.client(a.key) as one, node.client(b.key) as other:
+                assert one.get("/files/ours").text == other.get("/files/ours").text == "/ours"
+        again = join(b, a).json()
+        assert (again["is_restarting"], len(b.peers())) == (False, 1)
+
+
+def test_who_is_alone_takes_over_the_key_of_the_others(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
+        order = {"address": a.url, "key": a.key}
+        assert b.ask("POST", "/sync/joining", json=order).json()["is_restarting"]
+        # One that is just starting anew may say nothing at all.
+        with suppress(httpx.TransportError):
+            assert not b.ask("GET", "/system/ready").is_success
+        await_links(a, b)
+        with NodeProcess(tmp_path / "c", *SOON) as c:
+            a.put("/x")
+            reply = join(a, c).json()
+            assert (reply["node_id"], reply["is_restarting"]) == (c.node_id, False)
+            await_links(c)
+            wait_until(lambda: c.paths() == {"/x"} and root_of(a) == root_of(b) == root_of(c))
+
+
+# Names
+
+
+def names(node: NodeProcess) -> dict[int, str | None]:
+    return {node_id: one["name"] for node_id, one in node.members().items()}
+
+
+def test_a_node_is_called_like_its_host_until_somebody_names_it(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "a") as node:
+        status = node.get("/sync/status")
+        assert (status["name"], status["address"]) == (f"{socket.gethostname()}:{node.port}", None)
+
+        node.flags = ("--name", " Zoë's NAS ", "--advertise-url", "http://nas:1")
+        node.restart()
+        status = node.get("/sync/status")
+        assert (status["name"], status["address"]) == ("Zoë's NAS", "http://nas:1")
+
+
+def test_all_nodes_know_all_names_also_of_those_that_are_away(tmp_path: Path) -> None:
+    def link(node: NodeProcess) -> tuple[str, str | None]:
+        peer = node.get("/sync/status")["peers"][0]
+        return peer["name"], peer["label"]
+
+    with NodeProcess(tmp_path / "a", *SOON, "--name", "alpha") as a:
+        with a.admit(tmp_path / "b", *SOON, "--name", "beta") as b:
+            a.change(b, label="mum's")
+            wait_until(lambda: names(a) == names(b) == {a.node_id: "alpha", b.node_id: "beta"})
+            assert (link(a), link(b)) == (("beta", "mum's"), ("alpha", None))
+        assert names(a)[b.node_id] == "beta"
+        with a.admit(tmp_path / "c", *SOON, AEORSYNC_NAME="gamma") as c:
+            wait_until(lambda: names(c).get(b.node_id) == "beta")
+        with NodeProcess(tmp_path / "b", *SOON, "--name", "bravo"):
+            wait_until(lambda: names(a)[b.node_id] == "bravo")
+
+
+def test_a_chosen_name_is_refused_while_its_node_is_there_and_never_at_a_restart(
+    tmp_path: Path,
+) -> None:
+    with NodeProcess(tmp_path / "a", *SOON, "--name", "nas") as a:
+        joining = (*a.joining, *SOON, "--name")
+        with pytest.raises(NodeFailedError, match="is called nas already") as refused:
+            NodeProcess(tmp_path / "b", *joining, "nas")
+        assert refused.value.code == Exit.JOIN_REFUSED
+        assert not (tmp_path / "b").exists()
+        with NodeProcess(tmp_path / "b", *joining, "attic") as b:
+            wait_until(lambda: names(a).get(b.node_id) == "attic")
+        # Renamed at a restart it has to run, and is told apart.
+        with NodeProcess(tmp_path / "b", *SOON, "--name", "nas") as b:
+            wait_until(lambda: names(a)[b.node_id] == f"nas-{str(b.node_id)[-4:]}")

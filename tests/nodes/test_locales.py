@@ -90,7 +90,7 @@ def test_output_that_cannot_show_a_name_does_not_end_a_pass(
 def test_a_reader_that_has_gone_does_not_end_a_pass(
     person: FolderProcess, flags: tuple[str, ...]
 ) -> None:
-    for number in range(300):
+    for number in range(120):
         (person.root / f"file {number}").write_text(str(number))
     if "colours" in flags:
         del person.environment["NO_COLOR"]

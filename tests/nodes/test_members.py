@@ -1,117 +1,94 @@
-"""Members on record, one removed for good, and deletions that are forgotten: real nodes."""
+"""Members that are removed, leave or come back: nothing is lost, and nothing deleted returns."""
 
+import os
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import contextmanager
+from itertools import count
 from pathlib import Path
-from typing import Any
 
+import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.tokens import ROOT, mint
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.nodes import NodeFailedError, NodeProcess, is_active, root_of, wait_until
+from tests.nodes.conftest import SOON, Run, aeorsync, backup, told
+from tests.support.nodes import (
+    NodeFailedError,
+    NodeProcess,
+    Pair,
+    await_links,
+    is_active,
+    mesh,
+    pair,
+    root_of,
+    settle,
+    wait_until,
+)
 
-FLAGS = ("--sync-interval", "1", "--grave-retention", "3s")
+SHORT = (*SOON, "--grave-retention", "3s")
 
 
 @pytest.fixture(scope="module")
 def trio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProcess]]:
-    """Three nodes in a star; the first is in the middle."""
-    tmp_path = tmp_path_factory.mktemp("trio")
-    with ExitStack() as stack:
-        a = stack.enter_context(NodeProcess(tmp_path / "a", *FLAGS))
-        nodes = [a]
-        for name in "bc":
-            joining = ("--join", a.url, "--join-token", a.key or "")
-            nodes.append(stack.enter_context(NodeProcess(tmp_path / name, *FLAGS, *joining)))
-            nodes[-1].key = a.key
-        wait_until(lambda: all(is_active(node) for node in nodes))
+    with mesh(tmp_path_factory.mktemp("trio"), *SHORT) as nodes:
         yield nodes
 
 
-def members(node: NodeProcess) -> dict[int, dict[str, Any]]:
-    with node.client() as client:
-        items = client.get("/sync/members").json()["items"]
-    return {item["node_id"]: item for item in items}
-
-
-def put(node: NodeProcess, path: str, body: bytes) -> None:
-    with node.client() as client:
-        client.put(f"/files{path}", content=body).raise_for_status()
-
-
-def delete(node: NodeProcess, path: str) -> None:
-    with node.client() as client:
-        client.delete(f"/files{path}").raise_for_status()
-
-
 def trash(node: NodeProcess) -> list[str]:
-    with node.client() as client:
-        return [item["path"] for item in client.get("/files/deleted").json()["items"]]
-
-
-def reads(node: NodeProcess, path: str) -> bool:
-    with node.client() as client:
-        return client.get(f"/files{path}").status_code == 200
+    return [item["path"] for item in node.get("/files/deleted")["items"]]
 
 
 def reason(node: NodeProcess) -> str:
-    with node.client() as client:
-        peers = client.get("/sync/peers").json()["items"]
-    return str(peers[0]["reason"]) if peers else ""
+    return next((str(one["reason"]) for one in node.peers()), "")
 
 
 def test_a_deletion_is_forgotten_by_all_once_all_have_heard_of_it(trio: list[NodeProcess]) -> None:
     a, b, c = trio
-    put(a, "/gone", b"x")
-    put(c, "/kept", b"x")
-    wait_until(lambda: all(reads(node, "/gone") and reads(node, "/kept") for node in trio))
-    delete(b, "/gone")
+    a.put("/gone", b"x")
+    c.put("/kept", b"x")
+    wait_until(lambda: all(node.read("/gone") and node.read("/kept") for node in trio))
+    b.delete("/gone")
     wait_until(lambda: trash(a) == trash(b) == trash(c) == ["/gone"])
     wait_until(lambda: all(trash(node) == [] for node in trio))
-    assert [reads(node, "/gone") for node in trio] == [False] * 3
-    assert all(item["acknowledged_at"] for item in members(a).values())
-    wait_until(lambda: root_of(a) == root_of(b) == root_of(c))
-    c.stop()
-    c.start()
+    assert [node.read("/gone") for node in trio] == [None] * 3
+    assert all(item["acknowledged_at"] for item in a.members().values())
+    settle(*trio)
+    c.restart()
     wait_until(lambda: is_active(c) and root_of(a) == root_of(b) == root_of(c))
-    assert [reads(node, "/gone") for node in trio] == [False] * 3
-    assert [reads(node, "/kept") for node in trio] == [True] * 3
+    assert [node.read("/gone") for node in trio] == [None] * 3
+    assert [node.read("/kept") for node in trio] == [b"x"] * 3
 
 
 def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     trio: list[NodeProcess],
 ) -> None:
     a, b, c = trio
-    put(a, "/gone", b"x")
-    wait_until(lambda: reads(c, "/gone") and reads(b, "/gone"))
+    a.put("/gone", b"x")
+    wait_until(lambda: c.read("/gone") and b.read("/gone"))
     c.stop()
-    delete(b, "/gone")
+    b.delete("/gone")
     wait_until(lambda: trash(a) == ["/gone"])
-    with a.client() as client:
-        removed = client.delete(f"/sync/members/{c.node_id}")
-        assert (removed.status_code, removed.json()["removed_at"] > 0) == (200, True)
-        again = client.delete(f"/sync/members/{c.node_id}")
-        assert again.json()["removed_at"] == removed.json()["removed_at"]
+    removed = a.ask("DELETE", f"/sync/members/{c.node_id}")
+    assert (removed.status_code, removed.json()["removed_at"] > 0) == (200, True)
+    again = a.ask("DELETE", f"/sync/members/{c.node_id}")
+    assert again.json()["removed_at"] == removed.json()["removed_at"]
     # Without it nothing holds the grave back; the link is gone on the other nodes, too.
     wait_until(lambda: trash(a) == trash(b) == [])
-    wait_until(lambda: is_active(a) and members(b)[c.node_id]["removed_at"])
+    wait_until(lambda: is_active(a) and b.members()[c.node_id]["removed_at"])
     c.start()
     wait_until(lambda: "removed from the cluster" in reason(c))
     assert "aeorsync leave -D" in reason(c)
-    with c.client() as client:
-        assert client.put("/files/from-the-removed", content=b"x").status_code == 403
-    with a.client() as client:
-        answer = client.post("/sync/peers", json={"address": c.url})
-        assert (answer.status_code, answer.json()["code"]) == (403, "REMOVED")
-    assert reads(c, "/gone")
-    assert not any(reads(node, path) for node in (a, b) for path in ("/gone", "/from-the-removed"))
+    assert c.ask("PUT", "/files/from-the-removed", content=b"x").status_code == 403
+    answer = a.ask("POST", "/sync/peers", json={"address": c.url})
+    assert (answer.status_code, answer.json()["code"]) == (403, "REMOVED")
+    assert c.read("/gone")
+    assert not any(node.read(path) for node in (a, b) for path in ("/gone", "/from-the-removed"))
     old = c.node_id
     c.stop()
-    c.flags = (*FLAGS, "--join", a.url.replace("127.0.0.1", "localhost"))
+    c.flags = (*SHORT, "--join", a.url.replace("127.0.0.1", "localhost"))
     c.environment = {"AEORSYNC_JOIN_TOKEN": a.key or ""}
     with pytest.raises(NodeFailedError, match="removed from the cluster") as caught:
         c.start()
@@ -120,23 +97,274 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     c.start()
     wait_until(lambda: is_active(c) and root_of(a) == root_of(c))
     assert c.node_id != old
-    assert not reads(c, "/gone")
-    assert members(a)[c.node_id]["removed_at"] is None
+    assert not c.read("/gone")
+    assert a.members()[c.node_id]["removed_at"] is None
 
 
-def test_another_node_lists_the_members_and_removes_none(tmp_path: Path) -> None:
+def test_another_node_lists_the_members_and_removes_none(node: NodeProcess) -> None:
+    now = int(time.time())
+    key = DataFolder(node.data).kept_key()
+    token = mint(key, ROOT, issued=now, expires=now + 60, scope="sync")
+    with node.client(token) as client:
+        assert client.get("/sync/members").json() == {"items": []}
+        refused = client.delete("/sync/members/7")
+        assert (refused.status_code, refused.json()["code"]) == (403, "FORBIDDEN")
+    assert node.ask("DELETE", f"/sync/members/{node.node_id}").status_code == 409
+    assert node.ask("DELETE", "/sync/members/77").status_code == 404
+    assert node.ask("DELETE", "/sync/members/x").status_code == 400
+    with node.client(token) as client:
+        odd = client.get("/sync/members", headers={"X-AeorSync-From": "me"})
+        assert odd.status_code == 400
+
+
+# Who is shut out keeps its files
+
+
+def try_put(node: NodeProcess, path: str) -> httpx.Response:
+    return node.ask("PUT", f"/files{path}", content=path.encode())
+
+
+def leave(data: Path, code: int = 0) -> str:
+    return aeorsync("leave", "--yes", "-D", data, code=code).stdout
+
+
+def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: Path) -> None:
+    with pair(tmp_path, *SOON) as (a, b):
+        b.put("/docs/plan")
+        wait_until(lambda: a.paths() == b.paths() != set())
+        a.told("DELETE", f"/sync/members/{b.node_id}")
+        wait_until(lambda: try_put(b, "/new").status_code == 403)
+        for _ in range(2):
+            refused = try_put(b, "/new").json()
+            assert refused["code"] == "READ_ONLY"
+            assert "aeorsync leave -D" in refused["error"]
+            ready = b.ask("GET", "/system/ready")
+            assert (ready.status_code, "removed" in ready.text) == (503, True)
+            assert b.get("/system/health")["status"] == "unhealthy"
+            assert b.read("/docs/plan") == b"/docs/plan"
+            # Nobody has to say it again after a start.
+            b.restart()
+        b.stop()
+        old = b.node_id
+        leave(b.data)
+        b.flags = SOON
+        b.start()
+        b.put("/alone")
+        b.restart(*SOON, *a.joining, "--merge")
+        assert b.node_id != old
+        wait_until(lambda: a.paths() == b.paths() >= {"/docs/plan", "/alone"})
+
+
+def test_a_copy_of_a_data_folder_becomes_a_node_of_its_own_beside_the_other(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path, *SOON) as (a, b):
+        b.put("/docs/plan")
+        wait_until(lambda: a.paths() == b.paths() != set())
+        copy = backup(b)
+        leave(copy)
+        with a.admit(copy, *SOON, "--merge") as clone:
+            b.put("/original")
+            assert clone.node_id != b.node_id
+            clone.put("/from-the-clone")
+            whole = {"/original", "/from-the-clone", "/docs/plan"}
+            wait_until(lambda: a.paths() == b.paths() == clone.paths() >= whole)
+
+
+def test_who_removes_the_last_writer_is_told_and_nobody_keeps_changes_to_himself(
+    tmp_path: Path, run: Run
+) -> None:
+    with mesh(tmp_path, *SOON) as (a, writer, c):
+        policy = {"path": "/photos", "writers": [writer.node_id]}
+        a.told("PUT", "/sync/policies", json=policy)
+        writer.put("/photos/a")
+        wait_until(lambda: "/photos/a" in c.paths())
+        here = ("--url", a.url, "--key", a.key or "")
+        name = str(writer.node_id)
+        asked = run("cluster", "remove", name, *here, code=2).stderr.decode()
+        assert "last node that may change /photos/**" in asked
+        # It is away, and may come back.
+        writer.stop()
+        c.put("/photos/kept-here")
+        removed = run("cluster", "remove", name, "--yes", "--json", *here)
+        assert told(removed)["removed_at"]
+        assert b"/photos/**" in removed.stderr
+        # What was written before it heard of that changes nothing when it is written again.
+        tries = count()
+        wait_until(lambda: try_put(c, f"/photos/try{next(tries)}").status_code == 403)
+        assert "aeorsync policies set" in try_put(c, "/photos/b").json()["error"]
+        c.put("/elsewhere")
+        run("policies", "set", "/photos", "--writers", "all", *here)
+        wait_until(lambda: try_put(c, "/photos/b").status_code == 201)
+        wait_until(lambda: {"/photos/b", "/photos/kept-here"} <= a.paths())
+
+
+def test_a_node_whose_key_is_lost_is_told_how_it_goes_on_with_its_files(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
-        now = int(time.time())
-        key = DataFolder(node.data).kept_key()
-        token = mint(key, ROOT, issued=now, expires=now + 60, scope="sync")
-        with node.client(token) as client:
-            assert client.get("/sync/members").json() == {"items": []}
-            refused = client.delete("/sync/members/7")
-            assert (refused.status_code, refused.json()["code"]) == (403, "FORBIDDEN")
-        with node.client() as client:
-            assert client.delete(f"/sync/members/{node.node_id}").status_code == 409
-            assert client.delete("/sync/members/77").status_code == 404
-            assert client.delete("/sync/members/x").status_code == 400
-        with node.client(token) as client:
-            odd = client.get("/sync/members", headers={"X-AeorSync-From": "me"})
-            assert odd.status_code == 400
+        node.put("/docs/plan")
+        node.stop()
+        (node.data / "signing.key").unlink()
+        with pytest.raises(NodeFailedError, match="aeorsync leave -D"):
+            node.start()
+        leave(node.data)
+        node.start()
+        node.put("/new")
+        assert node.paths() == {"/docs/plan", "/new"}
+
+
+def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None:
+    flags = (*SOON, "--grave-retention", "2s")
+    with pair(tmp_path, *flags) as (a, b):
+        a.put("/x")
+        b.put("/y")
+        wait_until(lambda: a.paths() == {"/x", "/y"})
+        wait_until(lambda: b.paths() == {"/x", "/y"} and is_active(a))
+        leave(b.data, Exit.DATA_LOCKED)
+        b.stop()
+        left = b.node_id
+        assert str(left) in leave(b.data)
+        b.flags = flags
+        b.start()
+        assert b.peers() == []
+        b.delete("/y")
+        # It waits for nobody whom it left.
+        wait_until(lambda: not b.get("/files/deleted")["items"])
+        assert b.get("/sync/members")["items"] == []
+        wait_until(lambda: "another cluster" in str(a.peers()[0]["reason"]))
+        a.told("DELETE", f"/sync/members/{left}")
+        assert (a.paths(), b.paths()) == ({"/x", "/y"}, {"/x"})
+        # To come back is to join another cluster.
+        b.stop()
+        b.flags = (*flags, *a.joining)
+        with pytest.raises(NodeFailedError) as caught:
+            b.start()
+        assert caught.value.code == Exit.WOULD_MERGE
+        b.flags = (*b.flags, "--merge")
+        b.start()
+        # What either deleted alone is there again.
+        wait_until(
+            lambda: is_active(a) and is_active(b) and a.paths() == b.paths() == {"/x", "/y"}
+        )
+        assert b.node_id != left
+        there = b.get("/sync/members")["items"]
+        assert sum(not one["removed_at"] for one in there) == 2
+
+
+@contextmanager
+def tidied_up(folder: Path) -> Iterator[Pair]:
+    """Two nodes that were parted, have deleted different files, and are one cluster again."""
+    with pair(folder, *SOON) as (a, b):
+        for name in ("both", "a-tidied", "b-tidied", "b-edited"):
+            a.put(f"/{name}", name.encode())
+        settle(a, b)
+        b.stop()
+        leave(b.data)
+        a.told("DELETE", f"/sync/members/{b.node_id}")
+        b.flags = SOON
+        b.start()
+        a.delete("/a-tidied")
+        b.delete("/b-tidied")
+        b.restart(*SOON, *a.joining, "--merge")
+        yield a, b
+
+
+@pytest.mark.parametrize("choice", ["keep", "delete"])
+def test_what_one_side_deleted_alone_is_deleted_only_if_somebody_says_so(
+    choice: str, tmp_path: Path
+) -> None:
+    with tidied_up(tmp_path) as (a, b):
+
+        def absence() -> dict[str, object]:
+            return b.get("/sync/status")["absence"] or {}
+
+        wait_until(lambda: absence().get("files") == 1)
+        assert absence()["examples"] == ["/a-tidied"]
+        assert absence()["apart"]
+        assert a.paths() == {"/both", "/b-tidied", "/b-edited"}
+        b.restart()
+        wait_until(lambda: absence().get("files") == 1)
+        b.post("/sync/absence", files=choice)
+        whole = {"/both", "/b-tidied", "/b-edited"} | (
+            {"/a-tidied"} if choice == "keep" else set()
+        )
+        wait_until(lambda: a.paths() == b.paths() == whole)
+        wait_until(lambda: is_active(a) and root_of(a) == root_of(b))
+        assert a.get("/sync/conflicts")["items"] == []
+
+
+# Who leaves takes nothing that only it has
+
+
+FILES = {f"/files/data/{number}": os.urandom(20_000) for number in range(10)}
+_LEAVING = "/sync/leaving"
+
+
+def write(node: NodeProcess, copies: int | None) -> None:
+    if copies is not None:
+        said = {"path": "/data", "copies": copies}
+        node.told("PUT", "/sync/policies", json=said)
+    for path, body in FILES.items():
+        node.told("PUT", path, content=body)
+
+
+@pytest.mark.parametrize("copies", [1, None])
+def test_what_only_one_node_had_is_on_others_when_it_may_be_switched_off(
+    copies: int | None, tmp_path: Path, run: Run
+) -> None:
+    # Without garbage collection, which drops what others keep already before the node leaves.
+    with mesh(tmp_path, "--gc-interval", "0") as (first, leaver, third):
+        write(leaver, copies)
+        leaver.told("PUT", _LEAVING)
+        refused = leaver.ask("PUT", "/files/data/new", content=b"new")
+        assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
+        leaver.kill()
+        leaver.start()
+        here = ("--url", leaver.url, "--key", leaver.key or "")
+        done = told(run("cluster", "leave", "--remove", "--yes", "--json", *here))
+        assert (done["done"], done["files"], done["removed"]) == (True, 0, True)
+        for path, body in FILES.items():
+            assert leaver.ask("GET", path).content == body, "nothing is dropped there"
+        leaver.kill()
+        for node in (first, third):
+            for path, body in FILES.items():
+                assert node.ask("GET", path).content == body
+            members = node.get("/sync/members")["items"]
+            assert [bool(one["removed_at"]) for one in members].count(True) == 1
+
+
+def test_a_node_stays_if_it_says_so_or_there_are_not_enough_others(
+    tmp_path: Path, run: Run
+) -> None:
+    with mesh(tmp_path, size=2) as (first, second):
+        here = ("--url", second.url, "--key", second.key or "")
+        assert b"may be switched off" in run("cluster", "leave", *here).stdout
+        run("cluster", "leave", "--stay", "--remove", *here, code=2)
+        assert second.get(_LEAVING)["done"]
+        assert b"stays" in run("cluster", "leave", "--stay", *here).stdout
+        assert not second.get(_LEAVING)["leaving"]
+        second.put("/new")
+
+        write(first, 2)
+        wait_until(lambda: b"/data" in run("policies", "list", *here).stdout)
+        refused = run("cluster", "leave", *here, code=1)
+        assert b"/data/** needs 2 nodes, and without this one there are 1" in refused.stderr
+        assert not second.get(_LEAVING)["leaving"]
+        run("policies", "set", "/data", "--copies", "1", *here)
+        first.kill()
+        wait_until(lambda: b"no other node" in run("cluster", "leave", *here, code=1).stderr)
+        assert not second.get(_LEAVING)["leaving"]
+
+
+def test_the_rest_of_a_star_meets_again_when_the_node_in_its_middle_leaves(
+    tmp_path: Path, run: Run
+) -> None:
+    flags = ("--topology", "explicit", *SOON)
+    with pair(tmp_path, *flags) as (hub, a), hub.admit(tmp_path / "c", *flags) as b:
+        await_links(hub, a, b)
+        a.put("/before")
+        settle(a, b)
+        run("cluster", "leave", "--remove", "--yes", "--url", hub.url, "--key", hub.key or "")
+        hub.stop()
+        a.put("/a")
+        b.put("/b")
+        wait_until(lambda: a.read("/b") and b.read("/a"))

@@ -1,45 +1,113 @@
-"""Hosts whose addresses change: nodes find each other again, as long as one way works."""
+"""Nodes find each other: by one address, by SRV records, and again when addresses change."""
 
 import http.server
+import json
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from tests.nodes.test_links import change, found, join, peers, put, read, root_of
-from tests.support.nodes import NodeProcess, wait_until
+from tests.nodes.conftest import SOON
+from tests.support.name_server import NAME, NameServer
+from tests.support.nodes import NodeProcess, await_links, is_active, pair, settle, wait_until
 from tests.support.ports import free_port
+
+
+def is_linked(*nodes: NodeProcess) -> bool:
+    """Whether each has an active link to each other one, where that is now, and no more."""
+    return all(
+        {
+            (peer["node_id"], peer["address"].replace("localhost", "127.0.0.1"), peer["state"])
+            for peer in node.peers()
+        }
+        == {(other.node_id, other.url, "active") for other in nodes if other is not node}
+        for node in nodes
+    )
+
+
+def test_nodes_that_joined_in_a_chain_go_on_when_the_first_dies(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        a = stack.enter_context(NodeProcess(tmp_path / "a", *SOON))
+        b = stack.enter_context(a.admit(tmp_path / "b", *SOON))
+        c = stack.enter_context(b.admit(tmp_path / "c", *SOON))
+        wait_until(lambda: is_linked(a, b, c))
+        a.kill()
+        b.put("/after", b"1")
+        wait_until(lambda: c.read("/after") == b"1")
+        # Who joins later hears of the dead one as well, and of those that it did not join.
+        d = stack.enter_context(c.admit(tmp_path / "d", *SOON))
+        wait_until(lambda: is_active(d) and d.node_id in {one["node_id"] for one in b.peers()})
+        a.start()
+        wait_until(lambda: is_linked(a, b, c, d))
+
+
+def srv(node: NodeProcess) -> dict[str, Any]:
+    return dict(node.get("/sync/status")["srv"])
+
+
+def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_path: Path) -> None:
+    auth = ("--auth", f"file://{tmp_path}/identity", "--topology", "explicit")
+    with ExitStack() as stack:
+        a, b = (stack.enter_context(NodeProcess(tmp_path / name, *auth)) for name in "ab")
+        server = stack.enter_context(NameServer(f"0 0 {a.port} 127.0.0.1.", "0 0 1 127.0.0.1."))
+        config = tmp_path / "c.toml"
+        config.write_text(f'[cluster]\npeers_srv = "{server.service}"\n')
+        flags = ("--config", str(config), "--peers-srv-interval", "1")
+        c = stack.enter_context(NodeProcess(tmp_path / "c", *auth, *flags))
+        c.key = a.key
+        await_links(c)
+        assert srv(c) == {
+            "name": NAME,
+            "addresses": ["http://127.0.0.1:1", a.url],
+            "silent": ["http://127.0.0.1:1"],
+            "read_at": srv(c)["read_at"],
+            "error": None,
+        }
+        server.fails = True
+        wait_until(lambda: srv(c)["error"])
+        assert srv(c)["addresses"][1] == a.url
+        # The record of one node goes, and that of another comes.
+        server.records, server.fails = [f"0 0 {b.port} 127.0.0.1."], False
+        wait_until(lambda: {one["node_id"] for one in c.peers()} == {a.node_id, b.node_id})
+        assert srv(c)["error"] is None
+        warned = [json.loads(line) for line in c.log.splitlines() if "SRV records" in line]
+        assert len(warned) == 1
+
+
+def test_one_living_seed_of_several_is_enough(tmp_path: Path) -> None:
+    auth = ("--auth", f"file://{tmp_path}/identity")
+    with ExitStack() as stack:
+        a = stack.enter_context(NodeProcess(tmp_path / "a", *auth))
+        b = stack.enter_context(NodeProcess(tmp_path / "b", *auth, "--peers", a.url))
+        seeds = f"http://127.0.0.1:1,{b.url},http://127.0.0.1:2"
+        c = stack.enter_context(NodeProcess(tmp_path / "c", *auth, AEORSYNC_PEERS=seeds))
+        c.key = a.key
+        both = {a.node_id, b.node_id}
+        wait_until(
+            lambda: {one["node_id"] for one in c.peers() if one["state"] == "active"} == both
+        )
+
+
+# Addresses that change
+
 
 SOON_S = 20.0
 """A few seconds, on a machine that has nothing else to do."""
 
-Nodes = tuple[NodeProcess, NodeProcess, NodeProcess]
+Nodes = list[NodeProcess]
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     folder = tmp_path_factory.mktemp("moves")
-    with NodeProcess(folder / "a") as a, join(folder, "b", a) as b, join(folder, "c", a) as c:
-        with b.client() as client:
-            client.post("/sync/peers", json={"address": c.url}).raise_for_status()
-        with c.client() as client:
-            client.post("/sync/peers", json={"address": b.url}).raise_for_status()
-        wait_until(lambda: all_linked(a, b, c))
-        yield a, b, c
-
-
-def all_linked(*nodes: NodeProcess) -> bool:
-    """Whether each has an active link to each other one, where that is now, and no more."""
-    return all(
-        {
-            (peer["node_id"], peer["address"].replace("localhost", "127.0.0.1"), peer["state"])
-            for peer in peers(node)
-        }
-        == {(other.node_id, other.url, "active") for other in nodes if other is not node}
-        for node in nodes
-    )
+    with pair(folder) as (a, b), a.admit(folder / "c") as c:
+        b.post("/sync/peers", address=c.url)
+        c.post("/sync/peers", address=b.url)
+        wait_until(lambda: is_linked(a, b, c))
+        yield [a, b, c]
 
 
 def start(*nodes: NodeProcess) -> None:
@@ -52,16 +120,16 @@ def start(*nodes: NodeProcess) -> None:
 
 def test_a_node_that_moves_tells_the_others_where_it_is(nodes: Nodes) -> None:
     a, b, c = nodes
-    change(a, b, label="west", excludes=["/not-here/**"])
+    a.change(b, label="west", excludes=["/not-here/**"])
     b.stop()
     b.port = free_port()
-    put(a, "/while-away", b"1")
+    a.put("/while-away", b"1")
     b.start()
-    wait_until(lambda: all_linked(*nodes), SOON_S)
-    assert (found(a, b)["label"], found(a, b)["excludes"]) == ("west", ["/not-here/**"])
-    put(b, "/from-there", b"2")
-    wait_until(lambda: read(c, "/from-there") and read(b, "/while-away"))
-    change(a, b, excludes=None)
+    wait_until(lambda: is_linked(*nodes), SOON_S)
+    assert (a.link(b)["label"], a.link(b)["excludes"]) == ("west", ["/not-here/**"])
+    b.put("/from-there", b"2")
+    wait_until(lambda: c.read("/from-there") and b.read("/while-away"))
+    a.change(b, excludes=None)
 
 
 def test_two_nodes_that_swap_addresses_are_up_for_each_other_and_for_a_third(nodes: Nodes) -> None:
@@ -70,8 +138,8 @@ def test_two_nodes_that_swap_addresses_are_up_for_each_other_and_for_a_third(nod
     b.stop()
     a.port, b.port = b.port, a.port
     start(a, b)
-    wait_until(lambda: all_linked(*nodes), SOON_S)
-    wait_until(lambda: len({root_of(node) for node in nodes}) == 1)
+    wait_until(lambda: is_linked(*nodes), SOON_S)
+    settle(*nodes)
 
 
 def test_two_that_both_move_find_each_other_by_a_third(nodes: Nodes) -> None:
@@ -80,7 +148,7 @@ def test_two_that_both_move_find_each_other_by_a_third(nodes: Nodes) -> None:
     b.stop()
     a.port, b.port = free_port(), free_port()
     start(a, b)
-    wait_until(lambda: all_linked(*nodes), SOON_S)
+    wait_until(lambda: is_linked(*nodes), SOON_S)
 
 
 def test_all_that_move_at_once_find_each_other_by_their_settings(nodes: Nodes) -> None:
@@ -91,8 +159,8 @@ def test_all_that_move_at_once_find_each_other_by_their_settings(nodes: Nodes) -
         # The same line for all, as from one template: each is in it itself.
         node.flags = ("--peers", ",".join(other.url for other in nodes))
     start(*nodes)
-    wait_until(lambda: all_linked(*nodes), SOON_S)
-    wait_until(lambda: len({root_of(node) for node in nodes}) == 1)
+    wait_until(lambda: is_linked(*nodes), SOON_S)
+    settle(*nodes)
 
 
 @contextmanager
@@ -114,13 +182,13 @@ def test_who_else_answers_at_an_old_address_is_left_alone(nodes: Nodes, tmp_path
     b.stop()
     c.stop()
     with NodeProcess(tmp_path / "other", port=was[0]) as other, web_page(was[1]):
-        put(other, "/other-cluster", b"1")
-        wait_until(lambda: "401" in found(a, b)["reason"], SOON_S)
-        wait_until(lambda: "answered 501" in found(a, c)["reason"], SOON_S)
+        other.put("/other-cluster", b"1")
+        wait_until(lambda: "401" in a.link(b)["reason"], SOON_S)
+        wait_until(lambda: "answered 501" in a.link(c)["reason"], SOON_S)
         b.port, c.port = free_port(), free_port()
         b.flags = c.flags = ()
         start(b, c)
-        wait_until(lambda: all_linked(*nodes), SOON_S)
-        assert peers(other) == []
-        assert read(a, "/other-cluster") is None
-        assert read(other, "/from-there") is None
+        wait_until(lambda: is_linked(*nodes), SOON_S)
+        assert other.peers() == []
+        assert a.read("/other-cluster") is None
+        assert other.read("/from-there") is None

@@ -4,27 +4,11 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Iterator
 from pathlib import Path
-
-import pytest
 
 from tests.support.mounts import mounted
 from tests.support.nodes import NodeProcess, wait_until
 from tests.tools.folders.clients import FolderProcess
-
-
-@pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[NodeProcess, NodeProcess]]:
-    """Two that know nothing of each other."""
-    work = tmp_path_factory.mktemp("nodes")
-    with NodeProcess(work / "a") as a, NodeProcess(work / "b") as b:
-        yield a, b
-
-
-@pytest.fixture
-def node(nodes: tuple[NodeProcess, NodeProcess]) -> NodeProcess:
-    return nodes[0]
 
 
 def keeps(node: NodeProcess, work: Path, name: str, root: Path, path: str) -> FolderProcess:
@@ -44,21 +28,21 @@ def also(one: FolderProcess, root: Path, path: str) -> FolderProcess:
 
 
 def test_of_two_users_who_keep_one_shared_folder_the_second_is_told_who_keeps_it(
-    nodes: tuple[NodeProcess, NodeProcess], tmp_path: Path
+    node: NodeProcess, tmp_path: Path
 ) -> None:
     shared = tmp_path / "shared"
     shared.mkdir()
     (shared / "a").write_text("1")
-    ada = keeps(nodes[0], tmp_path, "ada", shared, "/docs")
-    bob = keeps(nodes[0], tmp_path, "bob", shared, "/docs")
-    elsewhere = keeps(nodes[1], tmp_path, "elsewhere", shared, "/docs")
+    ada = keeps(node, tmp_path, "ada", shared, "/docs")
+    bob = keeps(node, tmp_path, "bob", shared, "/docs")
     ada.start()
     try:
         wait_until(lambda: ada.status()["state"] == "in-sync")
         done = bob.once()
         assert done.returncode == 4, done.stdout + done.stderr
         assert "you keep this folder" in done.stdout
-        assert elsewhere.once().returncode == 0
+        with NodeProcess(tmp_path / "stranger") as stranger:
+            assert keeps(stranger, tmp_path, "elsewhere", shared, "/docs").once().returncode == 0
         (tmp_path / "link").symlink_to(shared)
         bob.root = tmp_path / "link"
         assert bob.once().returncode == 4
@@ -230,8 +214,7 @@ def test_a_whole_home_is_kept_with_a_node_in_it_and_then_there_is_rest(
 
 
 def _sent(node: NodeProcess, work: Path, name: str) -> bool:
-    with node.client() as client:
-        return client.get(f"/files/{work.name}/home/{name}").status_code == 200
+    return node.ask("GET", f"/files/{work.name}/home/{name}").status_code == 200
 
 
 def test_a_disk_that_comes_and_goes_while_the_folder_is_watched_changes_nothing_for_others(

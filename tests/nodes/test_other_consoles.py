@@ -1,4 +1,4 @@
-"""Consoles that were written for other servers see and steer a cluster of real nodes."""
+"""Consoles and programs that were written for other servers see and steer real nodes."""
 
 import os
 from pathlib import Path
@@ -6,54 +6,50 @@ from typing import Any
 
 import httpx
 
-from tests.nodes.test_links import change, put, read
-from tests.support.nodes import NodeProcess, pair, wait_until
+from tests.nodes.conftest import SOON
+from tests.support.nodes import NodeProcess, Pair, await_links, pair, wait_until
 
 CLUSTER = "/api/console/cluster"
 
 
 def ask(at: NodeProcess, path: str, **query: Any) -> Any:
-    with at.client() as client:
-        reply = client.get(f"{CLUSTER}/{path}", params=query)
-    assert reply.status_code == 200, reply.text
-    return reply.json()
+    return at.get(f"{CLUSTER}/{path}", **query)
 
 
 def tell(node: NodeProcess, path: str, body: object = None) -> httpx.Response:
-    with node.client() as client:
-        return client.post(f"{CLUSTER}/{path}", json=body)
+    return node.ask("POST", f"{CLUSTER}/{path}", json=body)
 
 
-def test_a_cluster_is_shown_stopped_and_steered(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):
-        change(b, a, label="west", bandwidth_limit=500)
-        body = os.urandom(4_000_000)
-        put(a, "/slow", body)
-        wait_until(lambda: ask(b, "status")["replication"]["progress"] > 0)
-        status = ask(b, "status")
-        running = status["replication"]
-        assert (running["running"], running["current_peer"]) == (True, "west")
-        assert (running["direction"], running["current_file"]) == ("pull", "/slow")
-        assert running["start_time"] < running["estimated_end"]
-        assert (status["peers_count"], status["bandwidth_limit"]) == (1, 500)
-        assert (b.key or "") not in str(status)
-        [node] = ask(b, "nodes")["nodes"]
-        assert (node["name"], node["port"]) == ("west", a.port)
-        assert (node["id"], node["status"]) == (a.node_id, "syncing")
+def test_a_cluster_is_shown_stopped_and_steered(nodes: Pair) -> None:
+    a, b = nodes
+    b.change(a, label="west", bandwidth_limit=500)
+    body = os.urandom(4_000_000)
+    a.put("/slow", body)
+    wait_until(lambda: ask(b, "status")["replication"]["progress"] > 0)
+    status = ask(b, "status")
+    running = status["replication"]
+    assert (running["running"], running["current_peer"]) == (True, "west")
+    assert (running["direction"], running["current_file"]) == ("pull", "/slow")
+    assert running["start_time"] < running["estimated_end"]
+    assert (status["peers_count"], status["bandwidth_limit"]) == (1, 500)
+    assert (b.key or "") not in str(status)
+    [node] = ask(b, "nodes")["nodes"]
+    assert (node["name"], node["port"]) == ("west", a.port)
+    assert (node["id"], node["status"]) == (a.node_id, "syncing")
 
-        assert tell(b, "stop").json()["status"] == "stopping"
-        wait_until(lambda: ask(b, "history", status="partial")["events"])
-        assert tell(b, "stop").json()["status"] == "not_running"
-        change(b, a, bandwidth_limit=0)
-        assert tell(b, "replicate", {"peer": "west", "direction": "pull"}).status_code == 200
-        wait_until(lambda: read(b, "/slow") == body)
+    assert tell(b, "stop").json()["status"] == "stopping"
+    wait_until(lambda: ask(b, "history", status="partial")["events"])
+    assert tell(b, "stop").json()["status"] == "not_running"
+    b.change(a, bandwidth_limit=0)
+    assert tell(b, "replicate", {"peer": "west", "direction": "pull"}).status_code == 200
+    wait_until(lambda: b.read("/slow") == body)
 
-        wait_until(lambda: ask(b, "stats")["total_bytes_synced"] >= len(body))
-        stats = ask(b, "stats")
-        assert (stats["total_nodes"], stats["active_replications"]) == (1, 0)
-        assert stats["average_bandwidth"] > 0
-        events = ask(b, "history", node="west", direction="pull")["events"]
-        assert {event["node_name"] for event in events} == {"west"}
+    wait_until(lambda: ask(b, "stats")["total_bytes_synced"] >= len(body))
+    stats = ask(b, "stats")
+    assert (stats["total_nodes"], stats["active_replications"]) == (1, 0)
+    assert stats["average_bandwidth"] > 0
+    events = ask(b, "history", node="west", direction="pull")["events"]
+    assert {event["node_name"] for event in events} == {"west"}
 
 
 def test_nodes_are_added_changed_and_removed_by_name(tmp_path: Path) -> None:
@@ -70,24 +66,101 @@ def test_nodes_are_added_changed_and_removed_by_name(tmp_path: Path) -> None:
         assert ask(b, "stats")["total_nodes"] == 0
 
 
-def test_a_refusal_has_a_status_and_a_message(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a") as node:
-        for path, body, status in (
-            ("nodes/add", {"name": "x"}, 400),
-            ("nodes/add", {"name": "x", "address": "not an address"}, 400),
-            ("nodes/add", {"name": "x", "address": f"127.0.0.1:{node.port}"}, 409),
-            ("nodes/remove", {}, 400),
-            ("replicate", {"peer": "x"}, 404),
-            ("replicate", {"direction": "up"}, 400),
-        ):
-            reply = tell(node, path, body)
-            assert (reply.status_code, reply.json()["status"]) == (status, "error"), path
-            assert reply.json()["message"]
+def test_a_refusal_has_a_status_and_a_message(nodes: Pair) -> None:
+    node = nodes[0]
+    for path, body, status in (
+        ("nodes/add", {"name": "x"}, 400),
+        ("nodes/add", {"name": "x", "address": "not an address"}, 400),
+        ("nodes/add", {"name": "x", "address": f"127.0.0.1:{node.port}"}, 409),
+        ("nodes/remove", {}, 400),
+        ("replicate", {"peer": "x"}, 404),
+        ("replicate", {"direction": "up"}, 400),
+    ):
+        reply = tell(node, path, body)
+        assert (reply.status_code, reply.json()["status"]) == (status, "error"), path
+        assert reply.json()["message"]
 
 
-def test_a_dashboard_gets_the_facts(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b), a.client() as client:
-        cluster = client.get("/stats/dashboard/data").json()["cluster"]
-        assert (cluster["node_id"], cluster["static_peer_count"]) == (str(a.node_id), 1)
-        [peer] = cluster["peers"]
-        assert (peer["address"].endswith(f":{b.port}"), peer["reachable"]) == (True, True)
+def test_a_dashboard_gets_the_facts(nodes: Pair) -> None:
+    a, b = nodes
+    cluster = a.get("/stats/dashboard/data")["cluster"]
+    assert (cluster["node_id"], cluster["static_peer_count"]) == (str(a.node_id), 1)
+    [peer] = cluster["peers"]
+    assert (peer["address"].endswith(f":{b.port}"), peer["reachable"]) == (True, True)
+
+
+# The clustering operations of Harper
+
+
+def operate(node: NodeProcess, operation: str, **fields: Any) -> httpx.Response:
+    """Send an operation as ``curl -u`` does, to the root of the server."""
+    body = {"operation": operation, **fields}
+    return node.ask("POST", "/", auth=("", node.key or ""), json=body)
+
+
+def done(node: NodeProcess, operation: str, **fields: Any) -> Any:
+    reply = operate(node, operation, **fields)
+    assert reply.status_code == 200, reply.text
+    return reply.json()
+
+
+def host(node: NodeProcess) -> str:
+    return f"127.0.0.1:{node.port}"
+
+
+def let_in(node: NodeProcess, password: str | None = None) -> dict[str, Any]:
+    """What the documentation of Harper shows, for another host."""
+    login = {"username": "admin", "password": password or node.key}
+    return {"hostname": host(node), "verify_tls": False, "authorization": login}
+
+
+def test_a_cluster_is_built_and_taken_apart(tmp_path: Path) -> None:
+    with (
+        NodeProcess(tmp_path / "a", *SOON, "--name", "one") as a,
+        NodeProcess(tmp_path / "b", *SOON, "--name", "two") as b,
+        NodeProcess(tmp_path / "c", *SOON, "--name", "three") as c,
+    ):
+        a.put("/a")
+        b.put("/b")
+        refused = operate(a, "add_node", **let_in(b, "password"))
+        assert (refused.status_code, operate(a, "cluster_get_routes").json()) == (400, [])
+        assert done(b, "cluster_status")["is_enabled"] is False
+
+        reply = done(a, "add_node", **let_in(b))
+        assert reply == {"message": f"Successfully added '{host(b)}' to cluster"}
+        await_links(a, b)
+        wait_until(lambda: a.paths() == b.paths() == {"/a", "/b"})
+        shown = done(a, "cluster_status")
+        [connection] = shown["connections"]
+        assert (shown["type"], shown["node_name"], shown["is_enabled"]) == (
+            "cluster-status",
+            "one",
+            True,
+        )
+        assert (connection["name"], connection["subscriptions"]) == ("two", None)
+        assert connection["database_sockets"][0]["lastReceivedRemoteTime"].endswith("GMT")
+
+        connections = [let_in(b), let_in(c)]
+        reply = done(a, "configure_cluster", connections=connections)
+        assert reply == {"message": "Cluster successfully configured."}
+        await_links(c)
+        wait_until(lambda: c.paths() == {"/a", "/b"})
+        # A node may have heard by now under which name another one calls itself.
+        routes = done(a, "cluster_get_routes")
+        assert [route["port"] for route in routes] == [b.port, c.port]
+
+        # Only what is written there comes from now on, and nothing goes there.
+        wish = {"database": "dev", "table": "docs", "subscribe": True, "publish": False}
+        reply = done(a, "update_node", hostname=host(c), subscriptions=[wish])
+        assert reply == {"message": f"Successfully updated '{host(c)}'"}
+        assert done(a, "cluster_status")["connections"][1]["subscriptions"] == [wish]
+        c.put("/dev/docs/x")
+        wait_until(lambda: "/dev/docs/x" in a.paths())
+
+        reply = done(a, "remove_node", hostname=host(c))
+        assert reply == {"message": f"Successfully removed '{host(c)}' from cluster"}
+        assert done(a, "cluster_get_routes") == routes[:1]
+        assert operate(a, "remove_node", hostname=host(c)).status_code == 404
+        a.put("/later")
+        wait_until(lambda: "/later" in b.paths())
+        assert "/later" not in c.paths()

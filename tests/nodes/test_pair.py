@@ -1,245 +1,253 @@
-"""Two real nodes stay equal, keep conflicts, and settle them, whoever is asked."""
+"""Two real nodes stay equal, keep conflicts, and know who wrote what."""
 
 import json
 import os
-import time
-from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+from typing import Any
 
-import httpx
-import pytest
-
-from tests.support.nodes import NodeProcess, is_active, pair, root_of, wait_until
-
-Body = bytes | dict[str, str] | None
-Request = tuple[str, str, Body]
+from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
+from tests.support.relay import Relay
 
 
-@pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[NodeProcess, NodeProcess]]:
-    with pair(tmp_path_factory.mktemp("pair")) as made:
-        yield made
+def conflict_types(node: NodeProcess) -> dict[str, str]:
+    return {item["path"]: item["conflict_type"] for item in node.get("/sync/conflicts")["items"]}
 
 
-@pytest.fixture
-def clients(nodes: tuple[NodeProcess, NodeProcess]) -> Iterator[tuple[httpx.Client, httpx.Client]]:
-    with nodes[0].client() as a, nodes[1].client() as b:
-        yield a, b
-
-
-def put(client: httpx.Client, path: str, body: bytes, **headers: str) -> httpx.Response:
-    answer = client.put(f"/files{path}", content=body, headers=headers)
-    assert answer.status_code == 201, answer.text
-    return answer
-
-
-def read(client: httpx.Client, path: str) -> bytes | None:
-    answer = client.get(f"/files{path}")
-    return answer.content if answer.status_code == 200 else None
-
-
-def settle(nodes: tuple[NodeProcess, NodeProcess]) -> None:
-    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
-
-
-def apart(
-    nodes: tuple[NodeProcess, NodeProcess], on_a: list[Request], on_b: list[Request]
-) -> None:
-    """Let each do something while the other is down, then bring them together."""
+def test_everything_about_a_file_arrives(nodes: Pair) -> None:
     a, b = nodes
-    settle(nodes)
-    b.stop()
-    with a.client() as client:
-        for method, url, body in on_a:
-            assert send(client, method, url, body).is_success
-    a.stop()
-    b.start()
-    with b.client() as client:
-        for method, url, body in on_b:
-            assert send(client, method, url, body).is_success
-    a.start()
-    wait_until(lambda: is_active(a) and is_active(b))
-    settle(nodes)
-
-
-def send(client: httpx.Client, method: str, url: str, body: Body) -> httpx.Response:
-    if isinstance(body, bytes):
-        return client.request(method, url, content=body)
-    return client.request(method, url, json=body) if body else client.request(method, url)
-
-
-def conflict_types(client: httpx.Client) -> dict[str, str]:
-    items = client.get("/sync/conflicts").json()["items"]
-    return {item["path"]: item["conflict_type"] for item in items}
-
-
-def test_both_list_each_other(nodes: tuple[NodeProcess, NodeProcess]) -> None:
-    a, b = nodes
-    for node, other in ((a, b), (b, a)):
-        with node.client() as client:
-            (peer,) = client.get("/sync/peers").json()["items"]
-        assert (peer["node_id"], peer["state"]) == (other.node_id, "active")
-
-
-def test_a_write_on_either_is_on_the_other(
-    clients: tuple[httpx.Client, httpx.Client], nodes: tuple[NodeProcess, NodeProcess]
-) -> None:
-    a, b = clients
-    put(a, "/from/a.txt", b"a")
-    put(b, "/from/b.txt", b"b")
-    wait_until(lambda: read(b, "/from/a.txt") == b"a" and read(a, "/from/b.txt") == b"b")
-    settle(nodes)
-
-
-def test_everything_about_a_file_arrives(clients: tuple[httpx.Client, httpx.Client]) -> None:
-    a, b = clients
-    body = os.urandom(3_000_000)
+    body = os.urandom(1_000_000)
     headers = {"X-AeorSync-Mtime": "1234567890123.5", "X-AeorSync-Mode": "755"}
-    put(a, "/kept/tool.bin", body, **headers)
-    wait_until(lambda: read(b, "/kept/tool.bin") == body)
-    here, there = a.head("/files/kept/tool.bin").headers, b.head("/files/kept/tool.bin").headers
-    for name in ("etag", "x-aeorsync-mtime", "x-aeorsync-mode", "x-aeordb-created"):
+    a.told("PUT", "/files/kept/tool.bin", content=body, headers=headers)
+    wait_until(lambda: b.read("/kept/tool.bin") == body)
+
+    here, there = (node.ask("HEAD", "/files/kept/tool.bin").headers for node in nodes)
+    for name in ("etag", "x-aeordb-created"):
         assert here[name] == there[name]
-    assert there["x-aeorsync-mtime"] == "1234567890123.5"
-    assert there["x-aeorsync-mode"] == "755"
+    for name, stated in headers.items():
+        assert here[name] == there[name] == stated
 
 
-def test_folders_links_renames_and_deletes_arrive(
-    clients: tuple[httpx.Client, httpx.Client], nodes: tuple[NodeProcess, NodeProcess]
-) -> None:
-    a, b = clients
-    a.post("/files/mkdir", json={"path": "/empty/folder"}).raise_for_status()
-    a.put("/links/shortcut", json={"target": "old/name.txt"}).raise_for_status()
-    put(a, "/old/name.txt", b"content")
-    settle(nodes)
-    assert b.get("/links/shortcut").json()["target"] == "old/name.txt"
-    assert read(b, "/shortcut") == b"content"
-    names = [item["name"] for item in b.get("/files/empty/").json()["items"]]
-    assert names == ["folder"]
-    b.patch("/files/old", json={"to": "/new"}).raise_for_status()
-    settle(nodes)
-    assert read(a, "/new/name.txt") == b"content"
-    assert read(a, "/old/name.txt") is None
-    a.delete("/files/new/name.txt").raise_for_status()
-    settle(nodes)
-    assert read(b, "/new/name.txt") is None
+def test_folders_links_renames_and_deletes_arrive(nodes: Pair) -> None:
+    a, b = nodes
+    a.post("/files/mkdir", path="/empty/folder")
+    a.told("PUT", "/links/shortcut", json={"target": "old/name.txt"})
+    a.put("/old/name.txt", b"content")
+    settle(a, b)
+    assert b.get("/links/shortcut")["target"] == "old/name.txt"
+    assert b.read("/shortcut") == b"content"
+    assert [item["name"] for item in b.get("/files/empty/")["items"]] == ["folder"]
+
+    b.told("PATCH", "/files/old", json={"to": "/new"})
+    settle(a, b)
+    assert (a.read("/new/name.txt"), a.read("/old/name.txt")) == (b"content", None)
+
+    a.delete("/new/name.txt")
+    settle(a, b)
+    assert b.read("/new/name.txt") is None
 
 
-def test_a_live_client_of_one_hears_of_writes_on_the_other(
-    clients: tuple[httpx.Client, httpx.Client],
-) -> None:
-    a, b = clients
-    with b.stream("GET", "/system/events?events=entries_created&path_prefix=/heard") as events:
+def test_a_live_client_of_one_hears_of_writes_on_the_other(nodes: Pair) -> None:
+    a, b = nodes
+    url = "/system/events?events=entries_created&path_prefix=/heard"
+    with b.client() as client, client.stream("GET", url) as events:
         lines = events.iter_lines()
-        put(a, "/heard/news.txt", b"news")
+        a.put("/heard/news.txt", b"news")
         data = next(line for line in lines if line.startswith("data: "))
     paths = [entry["path"] for entry in json.loads(data[6:])["payload"]["entries"]]
     assert paths == ["/heard", "/heard/news.txt"]
 
 
-def test_edits_on_both_sides_are_kept_and_settled_by_one_call(
-    nodes: tuple[NodeProcess, NodeProcess],
-) -> None:
-    with nodes[0].client() as client:
-        put(client, "/c/both.txt", b"base")
-    apart(
-        nodes,
-        [("PUT", "/files/c/both.txt", b"from a")],
-        [("PUT", "/files/c/both.txt", b"from b")],
-    )
-    with nodes[0].client() as a, nodes[1].client() as b:
-        assert conflict_types(a) == conflict_types(b) == {"/c/both.txt": "ConcurrentModify"}
-        versions = a.get("/sync/conflicts/c/both.txt").json()["versions"]
-        contents = {a.get(version["href"]).content for version in versions}
-        assert contents == {b.get(version["href"]).content for version in versions}
-        assert contents == {b"from a", b"from b"}
-        shown = read(a, "/c/both.txt")
-        assert shown == read(b, "/c/both.txt") == b"from b"  # the later one
-        b.post("/sync/conflicts/c/both.txt", json={"pick": "loser"}).raise_for_status()
-        settle(nodes)
-        assert read(a, "/c/both.txt") == read(b, "/c/both.txt") == b"from a"
-        assert conflict_types(a) == conflict_types(b) == {}
+def test_what_both_did_while_apart_is_kept_on_both_and_settled_on_one(tmp_path: Path) -> None:
+    with pair(tmp_path) as (a, b):
+        for name in ("both", "delete-a", "delete-b", "same", "renamed", "kind"):
+            a.put(f"/{name}", b"base")
+        settle(a, b)
+        b.stop()
+        for name in ("both", "delete-b", "created", "kind"):
+            a.put(f"/{name}", b"by a")
+        a.put("/same")
+        a.delete("/delete-a")
+        a.told("PATCH", "/files/renamed", json={"to": "/moved"})
+        a.stop()
+        b.start()
+        for name in ("both", "delete-a", "created", "renamed"):
+            b.put(f"/{name}", b"by b")
+        b.put("/same")
+        b.delete("/delete-b")
+        b.told("PUT", "/links/kind", json={"target": "elsewhere"})
+        a.start()
+        settle(a, b)
 
-
-def test_what_else_can_be_done_on_both_sides_at_once(
-    nodes: tuple[NodeProcess, NodeProcess],
-) -> None:
-    with nodes[0].client() as a:
-        for name in ("delete-a", "delete-b", "same", "renamed", "kind"):
-            put(a, f"/m/{name}", b"base")
-    link = {"target": "elsewhere"}
-    apart(
-        nodes,
-        [
-            ("DELETE", "/files/m/delete-a", None),
-            ("PUT", "/files/m/delete-b", b"edited"),
-            ("PUT", "/files/m/same", b"equal"),
-            ("PUT", "/files/m/created", b"by a"),
-            ("PATCH", "/files/m/renamed", {"to": "/m/moved"}),
-            ("PUT", "/files/m/kind", b"still a file"),
-        ],
-        [
-            ("PUT", "/files/m/delete-a", b"edited"),
-            ("DELETE", "/files/m/delete-b", None),
-            ("PUT", "/files/m/same", b"equal"),
-            ("PUT", "/files/m/created", b"by b"),
-            ("PUT", "/files/m/renamed", b"edited"),
-            ("PUT", "/links/m/kind", link),
-        ],
-    )
-    with nodes[0].client() as a, nodes[1].client() as b:
         expected = {
-            "/m/created": "ConcurrentCreate",
-            "/m/delete-a": "ModifyDelete",
-            "/m/delete-b": "ModifyDelete",
-            "/m/kind": "ConcurrentModify",
-            "/m/renamed": "ModifyDelete",
+            "/both": "ConcurrentModify",
+            "/created": "ConcurrentCreate",
+            "/delete-a": "ModifyDelete",
+            "/delete-b": "ModifyDelete",
+            "/kind": "ConcurrentModify",
+            "/renamed": "ModifyDelete",
         }
-        assert conflict_types(a) == conflict_types(b) == expected
-        for client in (a, b):
-            assert read(client, "/m/delete-a") == read(client, "/m/delete-b") == b"edited"
-            assert read(client, "/m/same") == b"equal"
-            assert read(client, "/m/renamed") == b"edited"
-            assert read(client, "/m/moved") == b"base"
-        for path in expected:
-            b.post(f"/sync/resolve{path}", json={"pick": "winner"}).raise_for_status()
-        settle(nodes)
+        versions = a.get("/sync/conflicts/both")["versions"]
+        for node in (a, b):
+            assert conflict_types(node) == expected
+            assert {node.ask("GET", one["href"]).content for one in versions} == {b"by a", b"by b"}
+            assert node.read("/both") == node.read("/delete-a") == node.read("/renamed") == b"by b"
+            assert node.read("/delete-b") == b"by a"
+            assert (node.read("/same"), node.read("/moved")) == (b"/same", b"base")
+
+        b.post("/sync/conflicts/both", pick="loser")
+        for path in expected.keys() - {"/both"}:
+            b.post(f"/sync/resolve{path}", pick="winner")
+        settle(a, b)
+        assert a.read("/both") == b.read("/both") == b"by a"
         assert conflict_types(a) == conflict_types(b) == {}
 
 
-def test_a_node_that_was_away_catches_up_by_itself(
-    nodes: tuple[NodeProcess, NodeProcess],
-) -> None:
+def test_a_node_that_was_away_catches_up_by_itself(nodes: Pair) -> None:
     a, b = nodes
-    settle(nodes)
+    settle(*nodes)
     b.kill()
-    with a.client() as client:
-        for number in range(50):
-            put(client, f"/away/{number}", b"%d" % number)
-        client.delete("/files/away/7").raise_for_status()
+    for number in range(10):
+        a.put(f"/away/{number}")
+    a.delete("/away/7")
     b.start()
-    settle(nodes)
-    with b.client() as client:
-        assert read(client, "/away/49") == b"49"
-        assert read(client, "/away/7") is None
+    await_links(a, b)
+    settle(*nodes)
+    assert (b.read("/away/9"), b.read("/away/7")) == (b"/away/9", None)
 
 
-def test_an_idle_pair_stays_quiet(nodes: tuple[NodeProcess, NodeProcess]) -> None:
-    # Equal trees do not mean that both links are up: after a start one of them may follow, and
-    # its first cycles with it.
-    wait_until(lambda: is_active(nodes[0]) and is_active(nodes[1]))
-    settle(nodes)
-    wait_until(lambda: is_quiet(nodes, seconds=2), seconds=20)
+EDITED = 4_000_000
 
 
-def is_quiet(nodes: tuple[NodeProcess, NodeProcess], seconds: float) -> bool:
-    """Whether neither asks the other for anything for so long."""
-    before = [syncs(node) for node in nodes]
-    time.sleep(seconds)
-    return [syncs(node) for node in nodes] == before
+def test_scattered_edits_of_a_large_file_move_a_hundredth_of_their_chunks(tmp_path: Path) -> None:
+    source = Random(1)
+    old = source.randbytes(EDITED)
+    new = bytearray(old)
+    for _ in range(8):
+        at = source.randrange(EDITED - 8)
+        new[at : at + 8] = source.randbytes(8)
+    with NodeProcess(tmp_path / "a") as a, Relay(a.port) as relay:
+        joining = ("--join", relay.url, "--join-token", a.key or "")
+        with NodeProcess(tmp_path / "b", *joining) as b:
+            b.key = a.key
+            await_links(b)
+            a.put("/f", old)
+            settle(a, b)
+            before = relay.passed + relay.returned
+            a.put("/f", bytes(new))
+            settle(a, b)
+            assert relay.passed + relay.returned - before < 25_000
+            assert b.read("/f") == new
 
 
-def syncs(node: NodeProcess) -> int:
-    with node.client() as client:
-        (peer,) = client.get("/sync/peers").json()["items"]
-    total: int = peer["sync_status"]["total_syncs"]
-    return total
+# Authors
+
+
+def key(node: NodeProcess, label: str) -> str:
+    """A key for everything, called so."""
+    return str(node.post("/auth/keys", label=label)["key"])
+
+
+def author(node: NodeProcess, path: str) -> str | None:
+    """The label of the key that wrote what readers see."""
+    rows = node.ask("GET", f"/versions/history{path}").json().get("history")
+    return rows[0]["author"]["label"] if rows else None
+
+
+def test_who_wrote_a_file_is_known_on_every_node(nodes: Pair) -> None:
+    a, b = nodes
+    with a.client(key(a, "ada")) as ada, a.client(key(a, "bob")) as bob:
+        first = ada.put("/files/x/plan", content=b"one").raise_for_status()
+        wait_until(lambda: author(b, "/x/plan") == "ada")
+        said = b.get("/versions/history/x/plan")["history"][0]["author"]
+        assert said["username"] == "root"
+        # The same bytes from somebody else are no new version, and Ada's stay Ada's.
+        again = bob.put("/files/x/plan", content=b"one").raise_for_status()
+        assert again.headers["etag"] == first.headers["etag"]
+        assert author(a, "/x/plan") == "ada"
+        bob.put("/files/x/plan", content=b"two").raise_for_status()
+        assert author(a, "/x/plan") == "bob"
+        moved = ada.request("PATCH", "/files/x/plan", json={"to": "/x/moved"})
+        assert moved.status_code == 200, moved.text
+        assert author(a, "/x/moved") == "bob"
+        head = ada.get("/files/x/moved")
+        assert head.headers["content-type"] == bob.get("/files/x/moved").headers["content-type"]
+        assert "by=" not in head.headers["content-type"]
+
+
+def test_each_side_of_a_conflict_has_its_author(nodes: Pair) -> None:
+    a, b = nodes
+    with a.client(key(a, "cyd")) as cyd, a.client(key(a, "dan")) as dan:
+        base = cyd.put("/files/c", content=b"base").headers["etag"]
+        cyd.put("/files/c", content=b"cyd's").raise_for_status()
+        dan.put("/files/c", content=b"dan's", headers={"X-AeorSync-Base": base}).raise_for_status()
+
+        def sides(node: NodeProcess) -> list[str]:
+            said = node.ask("GET", "/sync/conflicts/c").json().get("versions", [])
+            return [one["author"]["label"] for one in said]
+
+        assert sides(a) == ["dan", "cyd"]
+        wait_until(lambda: sides(b) == ["dan", "cyd"])
+        cyd.post("/sync/conflicts/c", json={"pick": "winner"}).raise_for_status()
+        said = a.get("/versions/history/c")
+        assert said["history"][0]["author"]["label"] == "dan"
+        assert {one["author"]["label"] for one in said["kept"]} == {"cyd"}
+
+
+def test_who_changes_copies_or_brings_back_is_the_author_of_that(nodes: Pair) -> None:
+    a, _ = nodes
+    with a.client(key(a, "eve")) as eve, a.client(key(a, "fay")) as fay:
+        eve.put("/files/d/a.json", content=b'{"a": 1}').raise_for_status()
+        kind = {"Content-Type": "application/merge-patch+json"}
+        fay.patch("/files/d/a.json", content=b'{"a": 2}', headers=kind).raise_for_status()
+        assert author(a, "/d/a.json") == "fay"
+        eve.post("/files/copy", json={"paths": ["/d/a.json"], "destination": "/e"})
+        assert author(a, "/e/a.json") == "eve"
+        fay.delete("/files/e/a.json").raise_for_status()
+        fay.post("/files/restore", json={"path": "/e/a.json"}).raise_for_status()
+        assert author(a, "/e/a.json") == "fay"
+        commit = {"files": [{"path": "/d/b", "chunks": []}]}
+        eve.post("/blobs/commit", json=commit).raise_for_status()
+        assert author(a, "/d/b") == "eve"
+
+
+def test_an_author_whose_key_is_gone_is_still_told_from_others(nodes: Pair) -> None:
+    a, _ = nodes
+    made = a.ask("POST", "/auth/keys", json={"label": "gus"}).json()
+    with a.client(made["key"]) as gus:
+        gus.put("/files/g", content=b"1").raise_for_status()
+    a.told("DELETE", f"/auth/keys/{made['key_id']}")
+    assert author(a, "/g") == "gus"
+
+
+# Tasks
+
+
+def status_of(node: NodeProcess, task: dict[str, Any]) -> str:
+    return str(node.get(f"/system/tasks/{task['id']}")["status"])
+
+
+def test_tasks_the_timetable_and_the_lifecycle_outlive_a_crash(tmp_path: Path) -> None:
+    preflight = {"Origin": "https://app.example", "Access-Control-Request-Method": "PUT"}
+    with NodeProcess(tmp_path / "a", "--cors-origins", preflight["Origin"]) as node:
+        assert node.ask("OPTIONS", "/files/a", headers=preflight).status_code == 204
+        task = node.post("/system/tasks/gc")
+        wait_until(lambda: status_of(node, task) == "completed")
+        node.post("/system/cron", id="often", task_type="verify", schedule="*/5 * * * *")
+        node.ask("DELETE", "/system/cron/cleanup").raise_for_status()
+        node.told("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
+        node.kill()
+        node.start()
+
+        assert status_of(node, task) == "completed"
+        assert [one["id"] for one in node.get("/system/cron")["items"]] == ["gc", "often"]
+        assert node.ask("POST", "/versions/snapshots", json={"name": "s"}).status_code == 403
+
+
+def test_what_is_kept_how_long_is_for_all_and_the_timetable_for_one(nodes: Pair) -> None:
+    a, b = nodes
+    a.post("/system/cron", id="x", task_type="snapshot", schedule="0 1 1 1 *")
+    a.told("PUT", "/system/lifecycle", json={"snapshot_retention": {"auto_months": 2}})
+
+    wait_until(lambda: b.get("/system/lifecycle")["snapshot_retention"]["auto_months"] == 2)
+    assert [one["id"] for one in b.get("/system/cron")["items"]] == ["cleanup", "gc"]

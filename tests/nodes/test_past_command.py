@@ -1,5 +1,6 @@
 """Somebody looks for a text that was saved over, on a real node, and gets it back."""
 
+import json
 import re
 import time
 from collections.abc import Iterator
@@ -11,7 +12,7 @@ import pytest
 from aeorsync.client import Client
 from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, NotFoundError
-from tests.nodes.conftest import Done, Run, told
+from tests.nodes.conftest import Done, Run, aeorsync, told
 from tests.support.clock import skewed
 from tests.support.nodes import NodeProcess
 
@@ -23,19 +24,17 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     """A node on which files were saved yesterday, and again today."""
     data = tmp_path_factory.mktemp("past") / "data"
     with NodeProcess(data, **skewed(-DAY_S)) as node:
-        with node.client() as client:
-            for name in ("plan.txt", "tried/plan.txt", "tried/gone.txt", "tried/same.txt", "x"):
-                client.put(f"/files/docs/{name}", content=b"first\nof yesterday\n")
+        for name in ("plan.txt", "tried/plan.txt", "tried/gone.txt", "tried/same.txt", "x"):
+            node.put(f"/docs/{name}", b"first\nof yesterday\n")
         node.stop()
         node.environment = {}
         node.start()
-        with node.client() as client:
-            for name in ("plan.txt", "tried/plan.txt", "tried/new.txt"):
-                client.put(f"/files/docs/{name}", content=b"first\nof this morning, longer\n")
-            client.delete("/files/docs/tried/gone.txt")
-            client.delete("/files/docs/x")
-            time.sleep(1.1)  # what the same key replaces within a second is not kept
-            client.put("/files/docs/plan.txt", content=b"first\nof now\n")
+        for name in ("plan.txt", "tried/plan.txt", "tried/new.txt"):
+            node.put(f"/docs/{name}", b"first\nof this morning, longer\n")
+        node.ask("DELETE", "/files/docs/tried/gone.txt")
+        node.ask("DELETE", "/files/docs/x")
+        time.sleep(1.1)  # what the same key replaces within a second is not kept
+        node.put("/docs/plan.txt", b"first\nof now\n")
         yield node
 
 
@@ -134,3 +133,102 @@ def test_a_program_gets_it_back_too(node: NodeProcess) -> None:
             client.read(path, at=today, version=gone.id)
         with pytest.raises(BadRequestError, match="only files"):
             client.read("/docs", at=today)
+
+
+# Snapshots, forks and what was deleted
+
+
+@pytest.fixture
+def empty(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[NodeProcess]:
+    """A node without a past, which the commands ask instead."""
+    assert run
+    with NodeProcess(tmp_path / "empty") as node:
+        monkeypatch.setenv("AEORSYNC_URL", node.url)
+        monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
+        yield node
+
+
+def test_changes_are_tried_in_a_fork(run: Run) -> None:
+    run("put", "-", "/fork/a", give=b"now")
+    run("fork", "create", "trial")
+    run("put", "-", "/fork/a", "--fork", "trial", give=b"maybe")
+    assert run("cat", "/fork/a").stdout == b"now"
+    assert run("cat", "/fork/a", "--fork", "trial").stdout == b"maybe"
+    assert b"trial" in run("fork", "list").stdout
+    assert told(run("fork", "promote", "trial", "--json"))["changed"] == 1
+    assert run("cat", "/fork/a").stdout == b"maybe"
+    run("fork", "create", "trial")
+    run("fork", "abandon", "trial")
+    assert told(run("fork", "list", "--json"))["items"] == []
+
+
+def test_the_past_is_looked_at_and_brought_back(run: Run) -> None:
+    run("put", "-", "/past/a", give=b"old")
+    run("snapshot", "create", "then")
+    run("put", "-", "/past/a", give=b"new")
+    assert run("cat", "/past/a", "--snapshot", "then").stdout == b"old"
+    assert [
+        item["name"] for item in told(run("ls", "/past", "--snapshot=then", "--json"))["items"]
+    ]
+    rows = told(run("history", "/past/a", "--json"))["history"]
+    run("restore", "/past/a", "--snapshot", "then")
+    assert run("cat", "/past/a").stdout == b"old"
+    run("restore", "/past/a", "--version", rows[0]["version"])
+    assert run("cat", "/past/a").stdout == b"new"
+    run("restore", "/past/a", "--version", "x", "--snapshot", "then", code=Exit.USAGE)
+
+
+def test_a_folder_that_was_deleted_comes_back_by_one_command(run: Run) -> None:
+    for name in ("a", "sub/b"):
+        run("put", "-", f"/whole/{name}", give=name.encode())
+    run("rm", "-r", "/whole", "--yes")
+    assert b"/whole is back, with 3 paths in it" in run("restore", "/whole").stdout
+    assert run("cat", "/whole/sub/b").stdout == b"sub/b"
+    run("rm", "-r", "/whole", "--yes")
+    run("put", "-", "/whole/new", give=b"made since")
+    assert b"back in /whole: 3 paths" in run("restore", "/whole").stdout
+    assert run("cat", "/whole/new").stdout == b"made since"
+
+
+def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: NodeProcess) -> None:
+    def said(*words: str) -> str:
+        return run("snapshots", *words).stdout.decode()
+
+    assert said("list") == "no snapshots\n"
+    empty.put("/a b.txt", b"one")
+    assert "snapshot first one made" in said("create", "first one")
+    assert "nothing has changed since" in said("create", "first one")
+    empty.put("/a b.txt", b"three")
+    assert re.search(r"(?s)first one.*manual|manual.*first one", said("list"))
+    [shown] = json.loads(said("list", "--json"))["items"]
+    assert shown["name"] == "first one"
+    assert b"already" in run("snapshots", "create", "first one", code=Exit.FAILED).stderr
+    for words in (b"there now", b"replaced", b"snapshot first one"):
+        assert words in run("history", "/a b.txt").stdout
+
+    back = said("restore", "first one", "--path", "a b.txt")
+    assert "1 path is as it was; what was there is kept as snapshot auto-pre" in back
+    assert empty.read("/a b.txt") == b"one"
+    assert "nothing to do" in said("restore", "first one")
+    empty.put("/a b.txt", b"x")
+    assert json.loads(said("restore", shown["id"], "--json"))["changed"] == 1
+
+    assert "forgotten" in said("delete", "first one")
+    gone = run("snapshots", "delete", "first one", code=Exit.NOT_FOUND)
+    assert b"there is no snapshot first one" in gone.stderr
+    run("snapshots", "list", "--key", "wrong", code=Exit.NODE_REFUSED)
+
+
+@pytest.mark.parametrize(
+    ("kind", "words"), [("snapshots", "snapshots delete"), ("forks", "fork abandon")]
+)
+def test_what_is_final_is_asked_at_a_terminal(
+    node: NodeProcess, environment: dict[str, str], kind: str, words: str
+) -> None:
+    node.post(f"/versions/{kind}", name="final")
+    for typed, code, stays in ((b"n\n", Exit.FAILED, True), (b"y\n", Exit.OK, False)):
+        asked = aeorsync(*words.split(), "final", typed=typed, code=code, **environment)
+        assert "brought back" in asked.stderr
+        assert (
+            "final" in {one["name"] for one in node.get(f"/versions/{kind}")["items"]}
+        ) is stays

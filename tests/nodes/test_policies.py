@@ -1,5 +1,7 @@
 """What is said of a folder or of a node holds between real nodes."""
 
+import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -8,86 +10,76 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.model.events import Why
 from aeorsync.folder.model.options import Options
-from tests.nodes.conftest import Run, told
-from tests.nodes.test_filters import edge_of, has, names, put, settle
-from tests.support.nodes import NodeProcess, wait_until
+from tests.nodes.conftest import Run, backup, pull_twice, put_back, told
+from tests.support.nodes import NodeProcess, mesh, pair, settle, wait_until
 from tests.support.people import Synced
 
 
 def say(node: NodeProcess, path: str, **said: Any) -> None:
     """Say something of a folder."""
-    with node.client() as client:
-        answer = client.put("/sync/policies", json={"path": path, **said})
-        assert answer.status_code == 200, answer.text
+    node.told("PUT", "/sync/policies", json={"path": path, **said})
 
 
 def role(node: NodeProcess, of: NodeProcess, **said: bool | None) -> None:
     """Say what a node is there for."""
-    with node.client() as client:
-        answer = client.patch(f"/sync/members/{of.node_id}", json=said)
-        assert answer.status_code == 200, answer.text
+    node.told("PATCH", f"/sync/members/{of.node_id}", json=said)
 
 
 def knows(node: NodeProcess, path: str) -> bool:
     """Whether a node has heard that a folder has a policy."""
-    with node.client() as client:
-        items = client.get("/sync/policies").json()["items"]
-    return path in {item["path"] for item in items}
+    return path in {item["path"] for item in node.get("/sync/policies")["items"]}
 
 
 def diverged(node: NodeProcess) -> set[str]:
     """What was changed on a node and stays there."""
-    with node.client() as client:
-        reply = client.get("/sync/diverged").raise_for_status().json()
-    return {item["path"] for item in reply["items"]}
+    return {item["path"] for item in node.get("/sync/diverged")["items"]}
 
 
 def test_only_writers_change_a_folder_and_who_becomes_one_brings_what_it_has(
     tmp_path: Path,
 ) -> None:
-    with NodeProcess(tmp_path / "a") as a, edge_of(a, tmp_path / "b") as b:
-        put(b, "/photos/early")
-        wait_until(lambda: has(a, "/photos/early"))
+    with pair(tmp_path) as (a, b):
+        b.put("/photos/early")
+        wait_until(lambda: a.read("/photos/early"))
         say(a, "/photos", writers=[a.node_id])
         wait_until(lambda: knows(b, "/photos/**"))
-        put(b, "/photos/mine")
-        put(b, "/notes/mine")
-        put(a, "/photos/theirs")
-        wait_until(lambda: has(a, "/notes/mine") and has(b, "/photos/theirs"))
-        settle(a, b)
-        assert names(a) == {"/photos/early", "/photos/theirs", "/notes/mine"}
-        assert names(b) == names(a) | {"/photos/mine"}
+        b.put("/photos/mine")
+        b.put("/notes/mine")
+        a.put("/photos/theirs")
+        wait_until(lambda: a.read("/notes/mine") and b.read("/photos/theirs"))
+        pull_twice(a, b)
+        assert a.paths() == {"/photos/early", "/photos/theirs", "/notes/mine"}
+        assert b.paths() == a.paths() | {"/photos/mine"}
         assert diverged(a) == set()
         assert diverged(b) == {"/photos/mine"}
-        with b.client() as client:
-            client.delete("/files/photos/early").raise_for_status()
+        b.delete("/photos/early")
         assert diverged(b) == {"/photos/early", "/photos/mine"}
-        put(b, "/photos/early")
+        b.put("/photos/early")
         say(b, "/photos", writers=[a.node_id, b.node_id])
-        wait_until(lambda: has(a, "/photos/mine"))
-        assert names(a) == names(b)
+        wait_until(lambda: a.read("/photos/mine"))
+        assert a.paths() == b.paths()
 
 
 def test_a_replica_gives_nothing_until_it_is_none(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a") as a, edge_of(a, tmp_path / "b") as b:
+    with pair(tmp_path) as (a, b):
         role(b, b, replica_only=True)
-        put(b, "/mine")
-        put(a, "/theirs")
-        wait_until(lambda: has(b, "/theirs"))
-        settle(a, b)
-        assert names(a) == {"/theirs"}
+        b.put("/mine")
+        a.put("/theirs")
+        wait_until(lambda: b.read("/theirs"))
+        pull_twice(a, b)
+        assert a.paths() == {"/theirs"}
         role(b, b, replica_only=None)
-        wait_until(lambda: has(a, "/mine"))
+        wait_until(lambda: a.read("/mine"))
 
 
 @pytest.mark.parametrize("is_replica", [True, False])
 def test_a_folder_carries_nothing_from_a_node_that_may_not_give_it(
     tmp_path: Path, *, is_replica: bool
 ) -> None:
-    with NodeProcess(tmp_path / "a") as a, edge_of(a, tmp_path / "b") as b:
+    with pair(tmp_path) as (a, b):
         for name in ("keep", "gone", "edited"):
-            put(a, f"/n/{name}")
-        wait_until(lambda: names(b) == names(a))
+            a.put(f"/n/{name}")
+        wait_until(lambda: b.paths() == a.paths())
         if is_replica:
             role(b, b, replica_only=True)
         else:
@@ -95,47 +87,42 @@ def test_a_folder_carries_nothing_from_a_node_that_may_not_give_it(
             wait_until(lambda: knows(b, "/n/**"))
         folder = Synced(tmp_path / "folder", b, "/n", Options())
         folder.sync()
-        with b.client() as client:
-            client.delete("/files/n/gone").raise_for_status()
-            client.put("/files/n/edited", content=b"by b").raise_for_status()
-            client.put("/files/n/new", content=b"by b").raise_for_status()
+        b.delete("/n/gone")
+        b.put("/n/edited", b"by b")
+        b.put("/n/new", b"by b")
         assert folder.sync().failures == ()
         folder.node = a
         for _ in range(2):
             left = {(one.path, one.why) for one in folder.sync().failures}
             assert left == {(name, Why.UNHEARD) for name in ("gone", "edited", "new")}
-        assert names(a) == {"/n/keep", "/n/gone", "/n/edited"}
+        assert a.paths() == {"/n/keep", "/n/gone", "/n/edited"}
         assert folder.names == ["edited", "keep", "new"]
 
 
 def test_what_a_new_node_cannot_have_since_its_only_writer_is_gone_is_said_with_what_to_do(
     run: Run, tmp_path: Path
 ) -> None:
-    with NodeProcess(tmp_path / "nas", "--name", "nas") as nas:
-        join = ("--join", nas.url, "--join-token", nas.key or "")
-        with NodeProcess(tmp_path / "old", "--name", "old", *join) as old:
-            old.key = nas.key
-            put(nas, "/photos/one")
-            say(nas, "/photos", writers=[nas.node_id])
-            wait_until(lambda: has(old, "/photos/one") and knows(old, "/photos/**"))
-            nas.stop()
-            here = ("--url", old.url, "--key", old.key or "")
-            run("cluster", "remove", "nas", "--yes", *here)
-            join = ("--join", old.url, "--join-token", old.key or "")
-            with NodeProcess(tmp_path / "new", "--name", "new", *join) as new:
-                new.key = old.key
-                put(old, "/notes")
-                wait_until(lambda: has(new, "/notes"))
-                assert not has(new, "/photos/one")
-                there = ("--url", new.url, "--key", new.key or "")
-                text = run("cluster", "status", *there).stdout.decode()
-                assert "in step" not in text
-                assert (
-                    "/photos/**: nodes that came later lack files, which were last on nas" in text
-                )
-                run("policies", "set", "/photos", "--writers", "old", *there)
-                wait_until(lambda: has(new, "/photos/one"))
-                assert "/photos" not in run("cluster", "status", *there).stdout.decode()
+    with (
+        NodeProcess(tmp_path / "nas", "--name", "nas") as nas,
+        nas.admit(tmp_path / "old", "--name", "old") as old,
+    ):
+        nas.put("/photos/one")
+        say(nas, "/photos", writers=[nas.node_id])
+        wait_until(lambda: old.read("/photos/one") and knows(old, "/photos/**"))
+        nas.stop()
+        here = ("--url", old.url, "--key", old.key or "")
+        run("cluster", "remove", "nas", "--yes", *here)
+        with old.admit(tmp_path / "new", "--name", "new") as new:
+            old.put("/notes")
+            wait_until(lambda: new.read("/notes"))
+            assert not new.read("/photos/one")
+            there = ("--url", new.url, "--key", new.key or "")
+            text = run("cluster", "status", *there).stdout.decode()
+            assert "in step" not in text
+            assert "/photos/**: nodes that came later lack files, which were last on nas" in text
+            run("policies", "set", "/photos", "--writers", "old", *there)
+            wait_until(lambda: new.read("/photos/one"))
+            assert "/photos" not in run("cluster", "status", *there).stdout.decode()
 
 
 def test_a_person_says_what_holds_in_a_folder(run: Run, node: NodeProcess) -> None:
@@ -164,32 +151,124 @@ def test_a_person_says_what_holds_in_a_folder(run: Run, node: NodeProcess) -> No
 
 
 def test_what_a_node_was_started_with_wins_and_all_others_know_it(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a") as a:
-        joining = ("--join", a.url, "--join-token", a.key or "")
-        with NodeProcess(tmp_path / "b", *joining, "--reject-local-writes", "on") as b:
-            b.key = a.key
+    closed = ("--reject-local-writes", "on")
+    with NodeProcess(tmp_path / "a") as a, a.admit(tmp_path / "b", *closed) as b:
+        wait_until(lambda: a.members().get(b.node_id, {}).get("reject_local_writes"))
+        assert not a.members()[a.node_id]["reject_local_writes"]
+        url = f"/sync/members/{b.node_id}"
+        answer = a.ask("PATCH", url, json={"reject_local_writes": False})
+        assert answer.status_code == 409
+        assert "--reject-local-writes" in answer.json()["error"]
+        assert a.told("PATCH", url, json={"replica_only": False})["given"] == [
+            "reject_local_writes"
+        ]
 
-            def is_known() -> bool:
-                with a.client() as client:
-                    members = client.get("/sync/members").json()["items"]
-                closed = {one["node_id"] for one in members if one["reject_local_writes"]}
-                return closed == {b.node_id}
+        assert b.ask("PUT", "/files/x", content=b"1").status_code == 403
+        for enabled in (False, True):  # by this, a request starts the link
+            b.change(a, enabled=enabled)
+        a.put("/theirs")
+        wait_until(lambda: b.read("/theirs"))
+        assert b.link(a)["sync_status"]["last_error"] is None
 
-            wait_until(is_known)
-            with a.client() as client:
-                url = f"/sync/members/{b.node_id}"
-                answer = client.patch(url, json={"reject_local_writes": False})
-                assert answer.status_code == 409
-                assert "--reject-local-writes" in answer.json()["error"]
-                told = client.patch(url, json={"replica_only": False}).json()
-                assert told["given"] == ["reject_local_writes"]
-            with b.client() as client:
-                assert client.put("/files/x", content=b"1").status_code == 403
-                for enabled in (False, True):  # by this, a request starts the link
-                    link = f"/sync/peers/{a.node_id}"
-                    client.patch(link, json={"enabled": enabled}).raise_for_status()
-            put(a, "/theirs")
-            wait_until(lambda: has(b, "/theirs"))
-            with b.client() as client:
-                [link] = client.get("/sync/peers").json()["items"]
-            assert link["sync_status"]["last_error"] is None
+
+# A folder that some nodes keep can be read on all, whoever is away
+
+
+SIZE = 20_000
+Nodes = list[NodeProcess]
+
+
+@pytest.fixture
+def nodes(tmp_path: Path) -> Iterator[Nodes]:
+    with mesh(tmp_path, "--replace-after", "10") as three:
+        yield three
+
+
+def spread(nodes: Nodes, copies: int, bodies: dict[str, bytes]) -> None:
+    """Store files in a folder that so many nodes keep."""
+    nodes[0].told("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
+    wait_until(lambda: all(knows(node, "/data/**") for node in nodes))
+    for path, body in bodies.items():
+        nodes[0].put(path, body)
+    settle(*nodes)
+
+
+def some_files(count: int) -> dict[str, bytes]:
+    return {f"/data/{number}": os.urandom(SIZE) for number in range(count)}
+
+
+def bytes_after_collection(nodes: Nodes) -> int:
+    for node in nodes:
+        node.post("/system/gc")
+    return sum(node.get("/system/stats")["sizes"]["chunk_bytes"] for node in nodes)
+
+
+def serves(node: NodeProcess, bodies: dict[str, bytes]) -> bool:
+    return {path: node.read(path) for path in bodies} == bodies
+
+
+def test_two_of_three_nodes_keep_each_file_and_all_can_read_it(nodes: Nodes) -> None:
+    large = os.urandom(2_500_000)
+    bodies = some_files(20) | {"/data/large": large}
+    spread(nodes, 2, bodies)
+    wait_until(lambda: bytes_after_collection(nodes) < 2.02 * sum(map(len, bodies.values())))
+
+    for node in nodes:
+        part = node.ask("GET", "/files/data/large", headers={"Range": "bytes=2000000-2000099"})
+        assert part.content == large[2_000_000:2_000_100]
+        assert serves(node, bodies)
+    nodes[2].kill()
+    assert serves(nodes[0], bodies)
+    assert serves(nodes[1], bodies)
+
+
+def test_a_holder_with_packs_of_yesterday_has_its_share_again_before_one_dies(
+    nodes: Nodes,
+) -> None:
+    first, _, third = nodes
+    bodies, copy = some_files(16), backup(third, "packs")
+    spread(nodes, 2, bodies)
+    wait_until(lambda: bytes_after_collection(nodes) < 2.3 * len(bodies) * SIZE)
+
+    put_back(third, copy, "packs")
+    wait_until(lambda: third.ask("GET", "/system/ready").is_success)
+    first.kill()
+    assert serves(third, bodies)
+
+
+def is_placed(node: NodeProcess, *failed: NodeProcess) -> bool:
+    """Whether a node has all that it has to keep, without those that failed."""
+    now = node.get("/sync/placement")
+    is_known = len(now["items"]) == 2 and now["failed"] == [one.node_id for one in failed]
+    return is_known and now["moves"]["is_complete"]
+
+
+def test_others_take_over_what_a_node_kept_that_is_away(nodes: Nodes) -> None:
+    first, second, third = nodes
+    bodies = some_files(16)
+    spread(nodes, 2, bodies)
+    wait_until(lambda: all(map(is_placed, nodes)))
+    (rule,) = first.get("/sync/placement?path=/data/1")["items"]
+    (partition,) = rule["partitions"]
+    assert len(partition["holders"]) == 2
+    assert [one["copies"] for one in rule["nodes"]] == pytest.approx([181] * 3, abs=1)
+    for node in (second, third):
+        is_here = node.get("/sync/placement?path=/data/1")["is_here"]
+        assert is_here == (node.node_id in partition["holders"])
+
+    third.kill()
+    wait_until(lambda: is_placed(first, third) and is_placed(second, third))
+    first.kill()
+    assert serves(second, bodies)
+
+
+def test_an_export_that_needs_a_node_which_is_away_sends_nothing(nodes: Nodes) -> None:
+    first, _, third = nodes
+    spread(nodes, 1, some_files(40))
+    wait_until(lambda: all(map(is_placed, nodes)))
+    wait_until(lambda: bytes_after_collection(nodes) < 1.1 * 40 * SIZE)
+    assert len(first.ask("POST", "/versions/export").raise_for_status().content) > 40 * SIZE
+
+    third.kill()
+    wait_until(lambda: first.ask("POST", "/versions/export").status_code == 503, 15)
+    assert "nothing was sent" in first.ask("POST", "/versions/export").json()["error"]

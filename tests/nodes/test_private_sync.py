@@ -1,10 +1,22 @@
-"""`aeorsync sync --private` as a user calls it, with a real node."""
+"""Private folders as a user keeps them with a real node, and as others meet them there."""
 
+import io
+import os
+import random
 import re
+import shlex
 import shutil
+import time
+import zipfile
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
 
+from aeorsync import Client
 from aeorsync.folder.ledger.private_key import FILE
-from tests.support.nodes import wait_until
+from tests.nodes.conftest import COMMAND, aeorsync
+from tests.support import second_reader
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.terminal import Terminal
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
@@ -60,9 +72,8 @@ def test_two_homes_keep_a_folder_of_which_the_node_has_no_name_and_no_content(no
     assert not is_on_the_node(node, TEXT)
 
     # Whatever the node shows, and whatever was lost here, it does not become plain.
-    with node.client() as client:
-        for path in (tmp_path.name, f"{tmp_path.name}.private"):
-            client.delete(f"/files/{path}", params={"recursive": "true"}).raise_for_status()
+    for path in (tmp_path.name, f"{tmp_path.name}.private"):
+        node.told("DELETE", f"/files/{path}", params={"recursive": "true"})
     (one.root / f"{NAME}-3").write_text(TEXT)
     assert one.once().returncode == 33
     key.unlink()
@@ -98,3 +109,85 @@ def test_a_plain_home_around_the_records_does_not_send_the_key(node, tmp_path):
     around.environment["XDG_STATE_HOME"] = str(around.root / "state")
     assert FILE not in around.once().stdout
     assert not is_on_the_node(node, next(one.state.rglob(FILE)).read_text())
+
+
+PASSPHRASE = "grüne Wiese"
+
+
+def test_the_second_reader_reads_what_the_client_wrote(node: NodeProcess, tmp_path: Path) -> None:
+    one = home(node, tmp_path, "one", PASSPHRASE)
+    contents = {
+        "empty": b"",
+        "sixteen letters.": b"needs no zeros",
+        "large.bin": random.Random(1).randbytes(1_500_000),
+        f"{'é' * 127}/{'x' * 255}": b"long names",
+        **{f"{'n' * size}": b"near the cut" for size in (160, 161, 176)},
+        "run.sh": b"#!/bin/sh\n",
+    }
+    for name, content in {**contents, "gone.txt": b"for a while"}.items():
+        (one.root / name).parent.mkdir(exist_ok=True)
+        (one.root / name).write_bytes(content)
+        (one.root / name).chmod(0o755 if name == "run.sh" else 0o600)
+        os.utime(one.root / name, ns=(0, 1_700_000_000_123_456_789))
+    (one.root / "nothing in it").mkdir()
+    (one.root / "now").symlink_to("large.bin")
+    assert one.once("--private").returncode == 0
+    (one.root / "gone.txt").unlink()
+    assert one.once().returncode == 0
+
+    reply = node.ask("POST", "/files/download", json={"paths": [f"/{tmp_path.name}.private"]})
+    with zipfile.ZipFile(io.BytesIO(reply.raise_for_status().content)) as archive:
+        archive.extractall(tmp_path / "zip")
+    folder = second_reader.read(tmp_path / "zip" / f"{tmp_path.name}.private", PASSPHRASE)
+
+    link = folder.files.pop("now")
+    assert (link.kind, link.target, link.mode) == ("symlink", "large.bin", 0)
+    assert {name: file.content for name, file in folder.files.items()} == contents
+    assert {file.mtime_ns for file in folder.files.values()} == {1_700_000_000_123_456_789}
+    assert (folder.files["run.sh"].mode, folder.files["empty"].mode) == (0o755, 0o600)
+    assert folder.folders == {"é" * 127, "nothing in it"}
+    assert (bool(folder.deleted_at("gone.txt")), folder.deleted_at("empty")) == (True, None)
+
+
+def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
+    tmp_path: Path,
+) -> None:
+    with NodeProcess(tmp_path / "node") as node:
+        one = home(node, tmp_path, "one", PASSPHRASE)
+        command = partial(aeorsync, AEORSYNC_URL=node.url, AEORSYNC_KEY=node.key or "")
+        (one.root / "a.txt").write_text("monday")
+        assert one.once("--private").returncode == 0
+        command("snapshots", "create", "monday")
+        monday = time.time_ns() // 1_000_000 + 1
+        command("fork", "create", "trial")
+        node.told("DELETE", f"/files/{tmp_path.name}?fork=trial")
+        (one.root / "a.txt").write_text("tuesday")
+        assert one.once().returncode == 0
+        moment = datetime.fromtimestamp(monday / 1000, UTC).isoformat()
+        for words in (
+            ("snapshots", "restore", "monday"),
+            ("restore", "/", "--at", moment),
+            ("fork", "promote", "trial"),
+        ):
+            done = command(*words)
+            assert done.stderr == ""
+            assert f"/{tmp_path.name} is private, and stays as it is" in " ".join(
+                done.stdout.split()
+            )
+        refused = command("get", "/", "-o", tmp_path / "then", "--at", moment, code=1)
+        assert "it is private" in refused.stderr
+        assert not (tmp_path / "then" / f"{tmp_path.name}.private").exists()
+        assert one.once().returncode == 0
+        assert (one.root / "a.txt").read_text() == "tuesday"
+
+
+def test_it_is_asked_for_while_a_file_comes_through_standard_input(node, environment):
+    with Client(node.url, node.key) as client:
+        client.make_private("/diary", passphrase="open sesame")
+        line = f"echo text | {shlex.join(COMMAND)} put - /diary/a"
+        with Terminal(["sh", "-c", line], environment) as terminal:
+            terminal.await_text("Passphrase of /diary (not shown): ", 120)
+            terminal.type("open sesame\n")
+            terminal.await_text("1 file stored", 120)
+            assert "sesame" not in terminal._seen
+        assert client.private("/diary", passphrase="open sesame").read("/diary/a") == b"text\n"

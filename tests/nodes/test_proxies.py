@@ -1,4 +1,4 @@
-"""A node behind nginx, HAProxy and Caddy, as `docs/settings.md` sets them up, compression on."""
+"""A node behind nginx, HAProxy and Caddy as the docs set them up, and forward proxies."""
 
 import http.client
 import http.server
@@ -6,7 +6,6 @@ import json
 import os
 import ssl
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,9 +15,14 @@ from typing import Any
 import httpx
 import pytest
 
+from aeorsync import Client
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import aeorsync
 from tests.support.certificates import Authority
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.forwarding import ForwardProxy
+from tests.support.nodes import NodeProcess, await_links, wait_until
 from tests.support.proxies import KINDS, example, standing
+from tests.tools.folders.clients import FolderProcess
 
 COMPRESSING = {
     "nginx": (
@@ -67,18 +71,13 @@ class Place:
         key = {"Authorization": f"Bearer {self.node.key}"}
         return httpx.Client(base_url=self.url, headers=key, timeout=30, transport=way)
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def run(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         """A command of ours that talks to the proxy."""
-        environment = {
-            **os.environ,
-            "AEORSYNC_URL": self.url,
+        known = {
             "AEORSYNC_KEY": self.node.key or "",
             "AEORSYNC_CLUSTER_CA": str(self.authority.file),
         }
-        command = [sys.executable, "-m", "aeorsync", *words]
-        return subprocess.run(
-            command, env=environment, capture_output=True, text=True, timeout=60, check=False
-        )
+        return aeorsync(*words, code=code, AEORSYNC_URL=self.url, **known)
 
 
 @pytest.fixture(scope="module")
@@ -107,8 +106,8 @@ def ask(connection: http.client.HTTPConnection, path: str, key: str | None) -> t
     """What storing a file at a path is answered with, the path as it is."""
     connection.request("PUT", path, b"x", {"Authorization": f"Bearer {key}"})
     reply = connection.getresponse()
-    told = json.loads(reply.read())
-    return reply.status, told.get("path") or told.get("error")
+    said = json.loads(reply.read())
+    return reply.status, said.get("path") or said.get("error")
 
 
 def test_every_name_arrives_as_it_was_sent(place: Place) -> None:
@@ -180,7 +179,7 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
     trusting = ("--cluster-ca", str(place.authority.file))
     with NodeProcess(tmp_path / "b", *joining, *trusting) as b, place.node.client() as there:
         b.key = place.node.key
-        wait_until(lambda: is_active(b))
+        await_links(b)
         with b.client() as here:
             there.put("/files/there", content=b"there" * 100_000)
             here.put(f"/files/{tmp_path.name}", content=b"here" * 100_000)
@@ -192,10 +191,10 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
 def test_a_folder_is_kept_equal_through_a_proxy(place: Place, tmp_path: Path) -> None:
     (tmp_path / "large").write_bytes(os.urandom(3_000_000))
     name = f"{place.url}/{tmp_path.name}"
-    assert place.run("sync", str(tmp_path), name).returncode == 0
+    place.run("sync", str(tmp_path), name)
     with place.node.client() as client:
         client.put(f"/files/{tmp_path.name}/note", content=b"hello")
-    assert place.run("sync", str(tmp_path), name).returncode == 0
+    place.run("sync", str(tmp_path), name)
     assert (tmp_path / "note").read_bytes() == b"hello"
 
 
@@ -241,12 +240,11 @@ def test_what_a_proxy_says_for_itself_is_told_in_words(
     (tmp_path / "large").write_bytes(os.urandom(2_000_000))
     with standing("nginx", AS_IT_COMES, folder / "bare", node.port, authority) as url:
         place = Place(node, url, authority)
-        refused = place.run("put", str(tmp_path / "large"), "/large")
-        assert refused.returncode != 0
+        refused = place.run("put", str(tmp_path / "large"), "/large", code=Exit.FAILED)
         assert "413: Request Entity Too Large, says a web page" in " ".join(refused.stderr.split())
-        moved = Place(node, f"{url}/old", authority).run("ls", "/")
+        moved = Place(node, f"{url}/old", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
         assert "it sends its callers to https://localhost" in " ".join(moved.stderr.split())
-        paged = Place(node, f"{url}/page", authority).run("ls", "/")
+        paged = Place(node, f"{url}/page", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
         assert "answered with a web page" in " ".join(paged.stderr.split())
         assert "<html" not in refused.stderr + moved.stderr + paged.stderr
 
@@ -267,3 +265,54 @@ def test_a_proxy_that_keeps_answers_gives_nobody_what_another_one_got(
             askers = ({}, {"Authorization": ""}, {})
             codes = [client.get(path, headers=asker).status_code for asker in askers]
             assert codes == [200, 401, 200], path
+
+
+# Forward proxies
+
+
+BEHIND = "127.0.0.9"
+"""Where nobody listens; the proxy leads from there to this machine's usual address."""
+
+
+def test_plain_requests_pass_through_a_proxy_with_its_login(
+    node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    body = bytes(range(256)) * 20_000
+    url = f"http://{BEHIND}:{node.port}"
+    with ForwardProxy({BEHIND: "127.0.0.1"}) as proxy:
+        monkeypatch.setenv("http_proxy", f"http://ada:se%20cret@{proxy.address}")
+        with Client(url, node.key) as client:
+            client.put("/large", body)
+            assert client.read("/large") == body
+    assert all(url in line for line in proxy.asked)
+    assert b"Proxy-Authorization: Basic YWRhOnNlIGNyZXQ=" in proxy.heads[0]
+
+
+def test_news_come_to_a_watched_folder_through_a_proxy(node: NodeProcess, tmp_path: Path) -> None:
+    with ForwardProxy({BEHIND: "127.0.0.1"}) as proxy:
+        url = f"http://{BEHIND}:{node.port}/notes"
+        folder = FolderProcess(tmp_path, "f", url, node.key or "")
+        folder.environment["http_proxy"] = proxy.address
+        folder.start()
+        with folder, node.client() as client:
+            wait_until(lambda: folder.status()["state"] == "in-sync")
+            client.put("/files/notes/news", content=b"x").raise_for_status()
+            wait_until((folder.root / "news").exists, 10)
+        assert proxy.asked
+
+
+@pytest.mark.parametrize("host", [BEHIND, "127.0.0.1"])
+def test_nodes_go_by_a_proxy_with_tls_where_there_is_no_way_without(
+    tmp_path: Path, host: str
+) -> None:
+    ours = Authority(tmp_path, "ours")
+    flags = ("--cluster-ca", str(ours.file))
+    with (
+        NodeProcess(tmp_path / "a", *ours.issue(host), *flags) as a,
+        ForwardProxy({BEHIND: "127.0.0.1"}) as proxy,
+    ):
+        joining = ("--join", f"https://{host}:{a.port}", "--join-token", a.key or "")
+        with NodeProcess(tmp_path / "b", *joining, *flags, HTTPS_PROXY=proxy.address) as b:
+            b.key = a.key
+            await_links(b)
+        assert set(proxy.asked) == ({f"CONNECT {host}:{a.port}"} if host == BEHIND else set())

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, told
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.nodes import NodeProcess, await_links, wait_until
 
 
 def curl(*words: str, data: bytes = b"") -> bytes:
@@ -15,10 +15,8 @@ def curl(*words: str, data: bytes = b"") -> bytes:
 
 
 def test_a_link_opens_every_node(tmp_path: Path, node: NodeProcess, run: Run) -> None:
-    joining = ("--join", node.url, "--join-token", node.key or "")
-    with NodeProcess(tmp_path / "b", *joining) as other, node.client() as client:
-        other.key = node.key
-        wait_until(lambda: is_active(node) and is_active(other))
+    with node.admit(tmp_path / "b") as other, node.client() as client:
+        await_links(other)
         client.put("/files/docs/plan.txt", content=b"Monday").raise_for_status()
         client.post("/files/mkdir", json={"path": "/inbox"}).raise_for_status()
 
@@ -50,21 +48,17 @@ def test_the_last_downloads_of_many_are_known_to_other_nodes_and_after_a_restart
     tmp_path: Path, node: NodeProcess
 ) -> None:
     def downloads(at: NodeProcess) -> int:
-        with at.client() as client:
-            return int(client.get("/auth/keys").json()[-1]["public_link"]["downloads"])
+        return int(at.get("/auth/keys")[-1]["public_link"]["downloads"])
 
-    with node.client() as client:
-        client.put("/files/a", content=b"1").raise_for_status()
-        url = client.post("/auth/keys", json={"public_link": {"path": "/a"}}).json()["url"]
-    joining = ("--join", node.url, "--join-token", node.key or "")
-    with NodeProcess(tmp_path / "b", *joining) as other:
-        other.key, url = node.key, url.replace(node.url, other.url)
+    node.put("/a", b"1")
+    url = node.ask("POST", "/auth/keys", json={"public_link": {"path": "/a"}}).json()["url"]
+    with node.admit(tmp_path / "b") as other:
+        url = url.replace(node.url, other.url)
         wait_until(lambda: curl("-H", "Accept: application/json", url).count(b'"size":1') == 1)
         assert curl(url, url, url) == b"111"
         wait_until(lambda: downloads(node) == 3)
         assert curl(url, url, url) == b"111"
-        other.stop()
-        other.start()
+        other.restart()
         assert downloads(other) == 6
 
 

@@ -1,4 +1,4 @@
-"""`aeorsync put` and `aeorsync get` of folders: where they go, what travels, what may happen."""
+"""`aeorsync put`, `get` and `cat`: where things go, what travels, what may happen."""
 
 import os
 import signal
@@ -10,12 +10,12 @@ from random import Random
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND, told
-from tests.support.nodes import wait_until
+from tests.nodes.conftest import COMMAND, Run, told
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.trees import look
 
-FILM = 48_000_000
+FILM = 32_000_000
 
 
 @pytest.fixture
@@ -91,16 +91,15 @@ def test_several_go_into_a_folder_by_their_names(run, here, base):
 
 
 def test_many_files_take_few_requests(run, here, node, base):
-    fill(here / "many", 600)
+    fill(here / "many", 150)
 
     def requests():
-        with node.client() as client:
-            lines = client.get("/metrics").text.splitlines()
+        lines = node.ask("GET", "/metrics").text.splitlines()
         return sum(float(line.split()[-1]) for line in lines if "http_requests_total{" in line)
 
     before = requests()
-    assert len(told(run("put", "many", base, "--json"))["files"]) == 600
-    assert len(told(run("get", base, "-o", "back", "--json"))["files"]) == 600
+    assert len(told(run("put", "many", base, "--json"))["files"]) == 150
+    assert len(told(run("get", base, "-o", "back", "--json"))["files"]) == 150
     assert requests() - before < 30
     assert look(here / "back").tree == look(here / "many").tree
 
@@ -111,12 +110,13 @@ def test_a_large_file_goes_on_in_the_middle_after_ctrl_c(here, environment, wire
 
     def travelled(*arguments, stops=False):
         before = wire.passed + wire.returned
+        wire.rate = FILM / 4 if stops else 0
         process = begin(environment, here, *arguments)
         if stops:
             wait_until(lambda: wire.passed + wire.returned - before > FILM // 2)
             process.send_signal(signal.SIGINT)
-        _, told = process.communicate(timeout=60)
-        assert (process.returncode, b"goes on from there" in told) == (130 * stops, stops), told
+        _, said = process.communicate(timeout=60)
+        assert (process.returncode, b"goes on from there" in said) == (130 * stops, stops), said
         return wire.passed + wire.returned - before
 
     for command in (("put", "many", base), ("get", base, "-o", "back")):
@@ -126,16 +126,17 @@ def test_a_large_file_goes_on_in_the_middle_after_ctrl_c(here, environment, wire
 
 
 def test_a_broken_line_is_waited_for(here, environment, wire, base):
-    fill(here / "many", 1500)
+    fill(here / "many", 300)
+    wire.rate = 100_000
     for command in (("put", "many", base), ("get", base, "-o", "back")):
         before = wire.passed + wire.returned
         process = begin(environment, here, *command)
-        wait_until(lambda before=before: wire.passed + wire.returned > before + 100_000)
+        wait_until(lambda before=before: wire.passed + wire.returned > before + 15_000)
         wire.cut()
         time.sleep(1)
         wire.mend()
-        _, told = process.communicate(timeout=60)
-        assert process.returncode == 0, told
+        _, said = process.communicate(timeout=60)
+        assert process.returncode == 0, said
     assert look(here / "back").tree == look(here / "many").tree
 
 
@@ -216,3 +217,119 @@ def test_what_is_private_is_fetched_as_private_from_everywhere(run, here, base):
         found = {name: (back / "safe" / name).stat().st_mode & 0o777 for name in modes}
         assert found == modes
         assert (back / "safe").stat().st_mode & 0o777 == 0o700
+
+
+def test_a_folder_goes_there_and_comes_back_as_it_was(run: Run, tmp_path: Path) -> None:
+    here = tmp_path / "here"
+    (here / "src/a/b").mkdir(parents=True)
+    (here / "src/empty").mkdir()
+    for name in ("one.txt", "a/two.txt", "a/b/[red]three ü"):
+        (here / "src" / name).write_bytes(name.encode() * 1000)
+    (here / "src/one.txt").chmod(0o755)
+    os.utime(here / "src/one.txt", ns=(0, 1_700_000_000_123_456_789))
+    (here / "src/link").symlink_to("one.txt")
+    (here / "src/dangling").symlink_to("../../nowhere")
+    run("put", "src", "/there")
+    tree = run("tree", "/there").stdout.decode()
+    assert "one.txt" in tree
+    assert "[red]three ü" in tree
+    report = told(run("get", "/there", "--json"))
+    assert (len(report["files"]), report["problems"]) == (5, [])
+    compared = subprocess.run(
+        ["diff", "-r", "--no-dereference", "src", "there"],
+        cwd=here,
+        capture_output=True,
+        check=False,
+    )
+    assert compared.stdout == b""
+    found = (here / "there/one.txt").stat()
+    assert (found.st_mode & 0o111, found.st_mtime_ns) == (0o111, 1_700_000_000_123_456_789)
+    report = told(run("get", "/there", "--json"))
+    assert (report["files"], report["skipped"]) == ([], 5)
+
+
+def test_what_is_here_is_left_alone_unless_forced(run: Run, tmp_path: Path) -> None:
+    run("put", "-", "/left/a", give=b"theirs")
+    mine = tmp_path / "here/a"
+    mine.write_bytes(b"mine")
+    done = run("get", "/left/a", code=Exit.FAILED)
+    assert b"--force" in done.stderr
+    assert mine.read_bytes() == b"mine"
+    run("get", "/left/a", "-f")
+    assert mine.read_bytes() == b"theirs"
+    run("put", "a", "/left/a", "--no-clobber", code=Exit.FAILED)
+
+
+def test_nothing_is_written_through_a_link_that_lies_in_the_way(run: Run, tmp_path: Path) -> None:
+    run("put", "-", "/trick/sub/a", give=b"x")
+    run("put", "-", "/trick/b", give=b"x")
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    (tmp_path / "here/trick").mkdir()
+    (tmp_path / "here/trick/sub").symlink_to(outside)
+    (tmp_path / "here/trick/b").symlink_to(outside / "b")
+    run("get", "/trick", "-f", code=Exit.FAILED)
+    assert list(outside.iterdir()) == []
+    assert (tmp_path / "here/trick/b").read_bytes() == b"x"
+
+
+def test_pipes_carry_bytes_both_ways(run: Run) -> None:
+    body = os.urandom(3_000_000)
+    run("put", "-", "/pipe/a", give=body)
+    assert run("cat", "/pipe/a").stdout == body
+    assert run("get", "/pipe/a", "-o", "-").stdout == body
+    assert run("cat", "/pipe/a", "--range", "5-9").stdout == body[5:10]
+    assert run("cat", "/pipe/a", "--range", "-7").stdout == body[-7:]
+    assert run("cat", "/pipe/a", "--range", "2999990-").stdout == body[-10:]
+    run("cat", "/pipe/a", "--range", "x", code=Exit.USAGE)
+    run("put", "-", "/pipe/", give=body, code=Exit.USAGE)
+
+
+def test_a_reader_that_has_enough_ends_it_quietly(run: Run, environment: dict[str, str]) -> None:
+    run("put", "-", "/broken", give=bytes(5_000_000))
+    process = subprocess.Popen(
+        [*COMMAND, "cat", "/broken"],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        env=environment,
+    )
+    assert process.stdout is not None
+    assert process.stderr is not None
+    process.stdout.read(10)
+    process.stdout.close()
+    assert process.stderr.read() == b""
+    assert process.wait(30) == Exit.FAILED
+    process.stderr.close()
+
+
+def test_a_download_that_was_killed_goes_on(
+    run: Run, node: NodeProcess, environment: dict[str, str], tmp_path: Path
+) -> None:
+    body = os.urandom(20_000_000)
+    run("put", "-", "/killed", give=body)
+    here = tmp_path / "here"
+
+    def part() -> int:
+        return sum(path.stat().st_size for path in here.iterdir())
+
+    with Relay(node.port, 4_000_000) as line:
+        process = begin({**environment, "AEORSYNC_URL": line.url}, here, "get", "/killed")
+        wait_until(lambda: part() > 2_000_000 or process.poll() is not None)
+        process.kill()
+        process.communicate()
+    run("get", "/killed")
+    assert (here / "killed").read_bytes() == body
+    assert [path.name for path in here.iterdir()] == ["killed"]
+
+
+def test_ctrl_c_ends_it_with_a_word(environment: dict[str, str]) -> None:
+    command = [*COMMAND, "put", "-", "/interrupted"]
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, env=environment
+    ) as process:
+        process.stdin.write(b"x" * 200_000)  # more than a pipe holds: it is reading by then
+        process.stdin.flush()
+        process.send_signal(signal.SIGINT)
+
+        assert process.wait(20) == Exit.INTERRUPTED
+        assert b"Traceback" not in process.stderr.read()

@@ -1,5 +1,6 @@
-"""A real node whose data folder is put back to a backup while its peer went on."""
+"""Real nodes whose data folder, or a part of it, is put back to a backup while others went on."""
 
+import os
 import shutil
 import time
 from collections.abc import Iterator
@@ -9,186 +10,142 @@ from typing import Any
 
 import pytest
 
-from tests.support.nodes import NodeProcess, is_active, pair, root_of, wait_until
+from tests.nodes.conftest import SOON, aeorsync, backup, put_back
+from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
 
 
 def test_a_node_put_back_gets_what_it_forgot_and_gives_what_it_wrote_since(tmp_path: Path) -> None:
     with pair(tmp_path, "--sync-interval", "2") as (a, b):
-        with a.client() as client:
-            client.put("/files/old", content=b"1").raise_for_status()
-        wait_until(lambda: root_of(a) == root_of(b))
-        a.stop()
-        shutil.copytree(a.data, tmp_path / "backup")
-        a.start()
-        with a.client() as client:
-            client.put("/files/old", content=b"2").raise_for_status()
-            client.put("/files/since", content=b"s").raise_for_status()
-        wait_until(lambda: is_active(a) and is_active(b) and root_of(a) == root_of(b))
-        a.stop()
-        shutil.rmtree(a.data)
-        shutil.copytree(tmp_path / "backup", a.data)
-        a.start()
+        a.put("/old", b"1")
+        settle(a, b)
+        a.put("/gone")
+        copy = backup(a)
+        a.delete("/gone")
+        a.put("/old", b"2")
+        a.put("/since", b"s")
+        await_links(a, b)
+        settle(a, b)
+        put_back(a, copy)
         # At once, under numbers that it may have given out before.
-        with a.client() as client:
-            client.put("/files/again", content=b"a").raise_for_status()
-        wait_until(lambda: is_active(a) and is_active(b) and root_of(a) == root_of(b), 60)
+        a.put("/again", b"a")
+        await_links(a, b)
+        settle(a, b)
         for node in (a, b):
-            with node.client() as client:
-                found = {
-                    name: client.get(f"/files/{name}").text for name in ("old", "since", "again")
-                }
-                assert found == {"old": "2", "since": "s", "again": "a"}
-                assert client.get("/sync/conflicts").json()["items"] == []
+            assert [node.read(path) for path in ("/old", "/since", "/again")] == [b"2", b"s", b"a"]
+            assert node.read("/gone") is None
+            assert node.get("/sync/conflicts")["items"] == []
 
 
 # Copies that are older than deletions are remembered
 
-SHORT = ("--sync-interval", "1", "--grave-retention", "3s")
+SHORT = (*SOON, "--grave-retention", "3s")
 
 
-def names(node: NodeProcess) -> set[str]:
-    with node.client() as client:
-        items = client.get("/files/?depth=-1").json()["items"]
-    return {item["path"] for item in items}
-
-
-def has_graves(node: NodeProcess) -> bool:
-    with node.client() as client:
-        return bool(client.get("/files/deleted").json()["items"])
-
-
-def absence(node: NodeProcess) -> dict[str, Any] | None:
-    with node.client() as client:
-        found: dict[str, Any] | None = client.get("/sync/status").json()["absence"]
-    return found
-
-
-def put(node: NodeProcess, *paths: str) -> None:
-    with node.client() as client:
-        for path in paths:
-            client.put(f"/files{path}", content=path.encode()).raise_for_status()
+def absence(node: NodeProcess) -> dict[str, Any]:
+    return node.get("/sync/status")["absence"] or {}
 
 
 @contextmanager
-def put_back_late(folder: Path) -> Iterator[tuple[NodeProcess, NodeProcess]]:
+def put_back_late(folder: Path) -> Iterator[Pair]:
     """Two nodes; the second has files that both had deleted and forgotten since its copy."""
     with pair(folder, *SHORT) as (a, b):
-        put(a, "/gone", "/docs/gone", "/kept")
-        wait_until(lambda: root_of(a) == root_of(b))
+        for path in ("/gone", "/docs/gone", "/kept"):
+            a.put(path)
+        settle(a, b)
+        copy = backup(b)
+        await_links(a, b)
+        for path in ("/gone", "/docs/gone"):
+            a.delete(path)
+        wait_until(lambda: b.paths() == {"/kept"} and b.get("/files/deleted")["items"])
+        wait_until(
+            lambda: not (a.get("/files/deleted")["items"] or b.get("/files/deleted")["items"])
+        )
         b.stop()
-        shutil.copytree(b.data, folder / "backup")
-        b.start()
-        wait_until(lambda: is_active(a) and is_active(b))
-        with a.client() as client:
-            for path in ("/gone", "/docs/gone"):
-                client.delete(f"/files{path}").raise_for_status()
-        wait_until(lambda: names(b) == {"/kept"} and has_graves(b))
-        wait_until(lambda: not (has_graves(a) or has_graves(b)))
-        b.stop()
-        shutil.rmtree(b.data)
-        shutil.copytree(folder / "backup", b.data)
-        put(a, "/since")
-        b.start()
+        a.put("/since")
+        put_back(b, copy)
         yield a, b
 
 
 def test_a_copy_from_before_what_was_forgotten_waits_for_a_person(tmp_path: Path) -> None:
     with put_back_late(tmp_path) as (a, b):
-        wait_until(lambda: (absence(b) or {}).get("files") == 2)
-        found = absence(b)
-        assert found is not None
-        assert found["examples"] == ["/docs/gone", "/gone"]
-        with b.client() as client:
-            # It serves, and takes what is written, but exchanges nothing, however it is asked.
-            assert client.get("/files/gone").text == "/gone"
-            client.put("/files/written", content=b"w").raise_for_status()
-            client.post("/sync/trigger?force_activate=true").raise_for_status()
-            refused = client.post("/sync/diff", json={})
-            assert (refused.status_code, refused.json()["code"]) == (503, "AWAY")
-            assert (
-                "aeorsync peers decide" in client.get("/sync/peers").json()["items"][0]["reason"]
-            )
-            wait_until(lambda: not client.get("/sync/health").json()["healthy"])
+        wait_until(lambda: absence(b).get("files") == 2)
+        assert absence(b)["examples"] == ["/docs/gone", "/gone"]
+        # It serves, and takes what is written, but exchanges nothing, however it is asked.
+        assert b.read("/gone") == b"/gone"
+        b.put("/written", b"w")
+        b.post("/sync/trigger?force_activate=true")
+        refused = b.ask("POST", "/sync/diff", json={})
+        assert (refused.status_code, refused.json()["code"]) == (503, "AWAY")
+        assert "aeorsync peers decide" in b.peers()[0]["reason"]
+        wait_until(lambda: not b.get("/sync/health")["healthy"])
         assert "a person has to decide" in b.log
-        assert names(a) == {"/kept", "/since"}
-        assert names(b) == {"/gone", "/docs/gone", "/kept", "/written"}
+        assert a.paths() == {"/kept", "/since"}
+        assert b.paths() == {"/gone", "/docs/gone", "/kept", "/written"}
         # A start changes nothing of that.
-        b.stop()
-        b.start()
-        wait_until(lambda: (absence(b) or {}).get("files") == 2)
-        with b.client() as client:
-            client.put("/files/gone", content=b"edited").raise_for_status()
-            reply = client.post("/sync/absence", json={"files": "delete"})
-            assert reply.json() == {"deleted": 1}
-            assert client.post("/sync/absence", json={"files": "delete"}).status_code == 409
+        b.restart()
+        wait_until(lambda: absence(b).get("files") == 2)
+        b.put("/gone", b"edited")
+        reply = b.ask("POST", "/sync/absence", json={"files": "delete"})
+        assert reply.json() == {"deleted": 1}
+        assert b.ask("POST", "/sync/absence", json={"files": "delete"}).status_code == 409
         # What somebody edited meanwhile is their work.
         whole = {"/kept", "/since", "/written", "/gone"}
-        wait_until(lambda: names(a) == names(b) == whole)
-        with b.client() as client:
-            client.post("/files/restore", json={"path": "/docs/gone"}).raise_for_status()
+        wait_until(lambda: a.paths() == b.paths() == whole)
+        b.post("/files/restore", path="/docs/gone")
 
 
 def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> None:
     with put_back_late(tmp_path) as (a, b):
-        wait_until(lambda: (absence(b) or {}).get("files") == 2)
-        with b.client() as client:
-            client.post("/sync/absence", json={"files": "keep"}).raise_for_status()
+        wait_until(lambda: absence(b).get("files") == 2)
+        b.post("/sync/absence", files="keep")
         whole = {"/kept", "/since", "/gone", "/docs/gone"}
-        wait_until(lambda: names(a) == names(b) == whole)
-        assert absence(b) is None
+        wait_until(lambda: a.paths() == b.paths() == whole)
+        assert not absence(b)
 
 
 def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
-        with b.client() as client:
-            terms = {"sync_paths": ["/docs"]}
-            client.patch(f"/sync/peers/{a.node_id}", json=terms).raise_for_status()
-        put(a, "/gone", "/docs/gone", "/docs/kept")
-        wait_until(lambda: names(b) == {"/docs/gone", "/docs/kept"})
-        b.stop()
-        shutil.copytree(b.data, tmp_path / "backup")
-        b.start()
-        with a.client() as client:
-            for path in ("/gone", "/docs/gone"):
-                client.delete(f"/files{path}").raise_for_status()
-        wait_until(lambda: not has_graves(a), 120)
-        assert names(b) == {"/docs/kept"}
-        b.stop()
-        shutil.rmtree(b.data)
-        shutil.copytree(tmp_path / "backup", b.data)
-        b.start()
-        wait_until(lambda: (absence(b) or {}).get("examples") == ["/docs/gone"])
-        assert names(a) == {"/docs/kept"}
+        terms = {"sync_paths": ["/docs"]}
+        b.told("PATCH", f"/sync/peers/{a.node_id}", json=terms)
+        for path in ("/gone", "/docs/gone", "/docs/kept"):
+            a.put(path)
+        wait_until(lambda: b.paths() == {"/docs/gone", "/docs/kept"})
+        copy = backup(b)
+        for path in ("/gone", "/docs/gone"):
+            a.delete(path)
+        wait_until(lambda: not a.get("/files/deleted")["items"], 120)
+        assert b.paths() == {"/docs/kept"}
+        put_back(b, copy)
+        wait_until(lambda: absence(b).get("examples") == ["/docs/gone"])
+        assert a.paths() == {"/docs/kept"}
 
 
 def test_who_was_switched_off_for_long_goes_on_by_itself(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
-        put(a, "/gone", "/kept")
-        wait_until(lambda: root_of(a) == root_of(b))
+        for path in ("/gone", "/kept"):
+            a.put(path)
+        settle(a, b)
         b.stop()
-        with a.client() as client:
-            client.delete("/files/gone").raise_for_status()
+        a.delete("/gone")
         time.sleep(4)
         b.start()
-        wait_until(lambda: names(b) == {"/kept"} and is_active(b))
-        assert absence(b) is None
+        wait_until(lambda: b.paths() == {"/kept"} and is_active(b))
+        assert not absence(b)
 
 
 def test_a_whole_cluster_that_was_put_back_goes_on_by_itself(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
-        put(a, "/x")
-        wait_until(lambda: root_of(a) == root_of(b))
+        a.put("/x")
+        settle(a, b)
         a.stop()
         b.stop()
         time.sleep(4)
         a.start()
-        refused = absence(a)
-        assert refused is not None
-        assert refused["files"] is None
+        assert absence(a)["files"] is None
         b.start()
-        wait_until(lambda: is_active(a) and is_active(b))
-        put(b, "/y")
-        wait_until(lambda: names(a) == {"/x", "/y"})
+        await_links(a, b)
+        b.put("/y")
+        wait_until(lambda: a.paths() == {"/x", "/y"})
 
 
 @pytest.mark.parametrize("what", ["moved", "unpacked over"])
@@ -208,3 +165,108 @@ def test_a_node_whose_folder_goes_while_it_runs_takes_nothing_more(
             assert reply.status_code == 503
             assert "was moved or replaced" in reply.text
         assert node.stop() == 0
+
+
+# Packs and a database of two days
+
+
+FILES = {f"/data/{number}": os.urandom(30_000) for number in range(8)}
+
+
+def is_ready(node: NodeProcess) -> bool:
+    return node.ask("GET", "/system/ready").is_success
+
+
+def write_files(a: NodeProcess, b: NodeProcess) -> None:
+    for path, body in FILES.items():
+        a.put(path, body)
+    await_links(b)
+    settle(a, b)
+
+
+def has_files(node: NodeProcess) -> bool:
+    return {path: node.read(path) for path in FILES} == FILES
+
+
+def leave(node: NodeProcess) -> None:
+    """Let a node hand everything over, and switch it off."""
+    await_links(node)
+    node.told("PUT", "/sync/leaving")
+    wait_until(lambda: node.get("/sync/leaving")["done"])
+    node.kill()
+
+
+@pytest.mark.parametrize("packs", ["of yesterday", "none"])
+def test_a_node_without_its_packs_fetches_what_it_lacks_before_it_relies_on_it(
+    tmp_path: Path, packs: str
+) -> None:
+    with pair(tmp_path) as (a, b):
+        copy = backup(b, "packs")
+        write_files(a, b)
+        b.stop()
+        shutil.rmtree(b.data / "packs")
+        if packs == "of yesterday":
+            shutil.copytree(copy, b.data / "packs")
+        b.start()
+        wait_until(lambda: is_ready(b))
+        a.kill()
+        assert has_files(b)
+
+
+def test_a_database_of_yesterday_beside_the_packs_of_today_lacks_nothing_for_long(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path) as (a, b):
+        b.stop()
+        shutil.copy2(b.data / "meta.sqlite3", tmp_path)
+        b.start()
+        write_files(a, b)
+        b.stop()
+        shutil.copy2(tmp_path / "meta.sqlite3", b.data)
+        b.start()
+        leave(a)
+        assert has_files(b)
+
+
+def test_who_leaves_one_node_behind_has_it_read_its_files_first(tmp_path: Path) -> None:
+    with pair(tmp_path) as (a, b):
+        write_files(a, b)
+        b.stop()
+        for pack in (b.data / "packs").iterdir():
+            text = bytearray(pack.read_bytes())
+            text[len(text) // 2 :] = bytes(len(text) - len(text) // 2)
+            pack.write_bytes(text)
+        b.start()
+        leave(a)
+        assert has_files(b)
+
+
+def test_a_node_alone_without_packs_says_so(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "node") as node:
+        node.put("/a", b"a" * 30_000)
+        node.stop()
+        (node.data / "packs").rename(tmp_path / "away")
+        node.start()
+        ready, file = node.ask("GET", "/system/ready"), node.ask("GET", "/files/a")
+        assert (ready.status_code, file.status_code) == (503, 503)
+        assert "packs" in ready.json()["error"]
+        node.stop()
+        shutil.rmtree(node.data / "packs")
+        (tmp_path / "away").rename(node.data / "packs")
+        node.start()
+        wait_until(lambda: is_ready(node))
+        assert node.read("/a") == b"a" * 30_000
+
+
+def test_a_node_alone_names_the_files_that_were_in_the_packs_it_lacks(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "node") as node, node.client() as client:
+        copy = backup(node, "packs")
+        client.put("/files/lost.txt", content=b"a" * 30_000).raise_for_status()
+        node.stop()
+        shutil.copytree(copy, node.data / "packs", dirs_exist_ok=True)
+        node.start()
+        assert " 0 files" not in client.get("/system/ready").text
+        wait_until(lambda: "delete them" in client.get("/sync/status").json()["lost_packs"])
+        assert "lost.txt" not in client.get("/system/ready").text
+        for words in (["status"], ["cluster", "status"]):
+            assert "/lost.txt" in aeorsync(*words, "--url", node.url, "--key", node.key).stdout

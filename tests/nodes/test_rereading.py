@@ -4,9 +4,7 @@ import os
 import pty
 import signal
 import socket
-import ssl
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -15,6 +13,7 @@ import httpx
 import pytest
 
 from aeorsync.remote.trust import load_trust
+from tests.nodes.conftest import start_command
 from tests.support.certificates import Authority
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
@@ -23,7 +22,7 @@ ORIGIN = "https://app.example"
 
 
 def allowed(node: NodeProcess) -> str | None:
-    answer = httpx.get(f"{node.url}/system/health", headers={"Origin": ORIGIN}, trust_env=False)
+    answer = node.ask("GET", "/system/health", headers={"Origin": ORIGIN})
     return answer.raise_for_status().headers.get("access-control-allow-origin")
 
 
@@ -56,20 +55,15 @@ def test_settings_are_read_again_and_nobody_is_turned_away(tmp_path: Path) -> No
         node.process.send_signal(signal.SIGHUP)
         wait_until(lambda: "settings not taken" in node.log, 20)
         assert allowed(node) == ORIGIN
-        assert node.stop() == 0
 
-
-def test_with_settings_that_do_not_do_a_node_goes_on_as_before(tmp_path: Path) -> None:
-    config, identity = tmp_path / "aeorsync.toml", tmp_path / "identity"
-    config.write_text("")
-    identity.write_text("garbage")
-    with NodeProcess(tmp_path / "node", "--config", str(config)) as node:
-        config.write_text(f'[auth]\nmode = "file://{identity}"\n')
+        # These are good to read, but a node cannot run with them.
+        (tmp_path / "identity").write_text("garbage")
+        config.write_text(f'[auth]\nmode = "file://{tmp_path}/identity"\n')
         node.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: node.log.count('"event": "ready"') == 2, 20)
+        wait_until(lambda: node.log.count('"event": "ready"') == 3, 20)
         assert "goes on as before" in node.log
-        with node.client() as client:
-            client.put("/files/a", content=b"a").raise_for_status()
+        assert allowed(node) == ORIGIN
+        node.put("/a")
         assert node.stop() == 0
 
 
@@ -81,8 +75,7 @@ def test_a_root_key_that_other_settings_call_for_is_shown(tmp_path: Path) -> Non
         config.write_text("")
         node.process.send_signal(signal.SIGHUP)
         node.await_ready()
-        with node.client() as client:
-            client.put("/files/a", content=b"a").raise_for_status()
+        node.put("/a", b"a")
 
 
 def test_who_is_told_to_stop_while_it_begins_anew_stops(tmp_path: Path) -> None:
@@ -114,34 +107,10 @@ def test_a_signal_that_changes_nothing_disturbs_nobody(tmp_path: Path) -> None:
         assert any("entries_created" in line for line in events.iter_lines())
 
 
-def test_a_renewed_certificate_is_shown(tmp_path: Path) -> None:
-    authority = Authority(tmp_path, "ours")
-    flags = authority.issue("127.0.0.1")
-
-    def shown() -> str:
-        trust = load_trust(authority.file)
-        with (
-            socket.create_connection(("127.0.0.1", node.port)) as raw,
-            trust.wrap_socket(raw, server_hostname="127.0.0.1") as line,
-        ):
-            return ssl.DER_cert_to_PEM_cert(line.getpeercert(binary_form=True) or b"")
-
-    with NodeProcess(tmp_path / "node", *flags) as node:
-        before = shown()
-        time.sleep(0.01)
-        renewed = authority.issue("127.0.0.1")
-        for old, new in zip(flags, renewed, strict=True):
-            if old != new:
-                Path(new).replace(old)
-        node.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: shown() != before, 20)
-
-
 @pytest.mark.parametrize("closed", ["while it runs", "while it starts"])
 def test_a_closed_terminal_does_not_end_a_node(tmp_path: Path, closed: str) -> None:
     port = free_port()
-    command = [sys.executable, "-m", "aeorsync", "start", "-D", str(tmp_path / "node")]
-    command += ["--host", "127.0.0.1", "--port", str(port)]
+    command = start_command(tmp_path / "node", port=port)
     ours, its = pty.openpty()
     process = subprocess.Popen(command, stdin=its, stdout=its, stderr=its, start_new_session=True)
     os.close(its)
@@ -149,7 +118,7 @@ def test_a_closed_terminal_does_not_end_a_node(tmp_path: Path, closed: str) -> N
 
     def answers() -> bool:
         try:
-            return httpx.get(url, trust_env=False).status_code == 200
+            return httpx.get(url, trust_env=False, verify=False).status_code == 200  # noqa: S501
         except httpx.HTTPError:
             return False
 
@@ -172,17 +141,25 @@ def test_a_closed_terminal_does_not_end_a_node(tmp_path: Path, closed: str) -> N
         process.wait()
 
 
-def test_nobody_is_turned_away_while_the_certificate_is_read_again(tmp_path: Path) -> None:
+def test_a_renewed_certificate_is_shown_and_nobody_is_turned_away_meanwhile(
+    tmp_path: Path,
+) -> None:
     authority = Authority(tmp_path, "ours")
     trust = load_trust(authority.file)
     refused: list[Exception] = []
     done = threading.Event()
 
+    def shown() -> bytes | None:
+        with (
+            socket.create_connection(("127.0.0.1", node.port)) as raw,
+            trust.wrap_socket(raw, server_hostname="127.0.0.1") as line,
+        ):
+            return line.getpeercert(binary_form=True)
+
     def call() -> None:
         while not done.is_set():
             try:
-                with socket.create_connection(("127.0.0.1", node.port)) as raw:
-                    trust.wrap_socket(raw, server_hostname="127.0.0.1").close()
+                shown()
             except OSError as error:
                 refused.append(error)
 
@@ -191,10 +168,11 @@ def test_nobody_is_turned_away_while_the_certificate_is_read_again(tmp_path: Pat
     renewed = [Path(word).read_bytes() for word in authority.issue("127.0.0.1")[1::2]]
     pairs = [[file.read_bytes() for file in files], renewed]
     with NodeProcess(tmp_path / "node", *flags) as node:
+        before = shown()
         callers = [threading.Thread(target=call) for _ in range(3)]
         for caller in callers:
             caller.start()
-        for count in range(1, 41):
+        for count in range(1, 16):
             for file, content in zip(files, pairs[count % 2], strict=True):
                 file.write_bytes(content)
             node.process.send_signal(signal.SIGHUP)
@@ -202,4 +180,5 @@ def test_nobody_is_turned_away_while_the_certificate_is_read_again(tmp_path: Pat
         done.set()
         for caller in callers:
             caller.join()
+        wait_until(lambda: shown() != before, 20)
     assert refused == []

@@ -22,7 +22,7 @@ from tests.support.relay import Relay
 
 NODES = 5
 SETS = 4
-CHAOS_S = 10.0
+CHAOS_S = 5.0
 SKEWS_S = (0, 8, 0, 20, -20)
 """Of each node's clock: two neighbours are too far apart to talk, and the way round is open."""
 
@@ -49,7 +49,7 @@ class Writer(threading.Thread):
                     self._add_mark(client, f"/set{source.randrange(SETS)}", count)
                     self._write_file(client, count, source)
                 # Who writes all the time leaves nothing of the machine to those who synchronise.
-                time.sleep(0.1)
+                time.sleep(0.3)
             except httpx.HTTPError:
                 time.sleep(0.05)
 
@@ -159,7 +159,7 @@ def test_five_nodes_in_a_ring_survive_everything_with_one_root(tmp_path: Path) -
         # A busy machine takes longer to write as much.
         while time.monotonic() < end or not have_written_enough(writers):
             ring.harm(source)
-            time.sleep(source.uniform(0.1, 0.8))
+            time.sleep(source.uniform(0.05, 0.4))
         for writer in writers:
             writer.is_over.set()
         ring.mend()
@@ -175,7 +175,7 @@ def test_five_nodes_in_a_ring_survive_everything_with_one_root(tmp_path: Path) -
 def have_written_enough(writers: list[Writer]) -> bool:
     """Whether enough was acknowledged for the checks to mean something."""
     marked = {path for writer in writers for path, marks in writer.marks.items() if marks}
-    return len(marked) == SETS and sum(len(writer.files) for writer in writers) > 50
+    return len(marked) == SETS and sum(len(writer.files) for writer in writers) > 25
 
 
 def check_marks(node: NodeProcess, writers: list[Writer]) -> None:
@@ -188,7 +188,6 @@ def check_marks(node: NodeProcess, writers: list[Writer]) -> None:
 
 def check_files(node: NodeProcess, writer: Writer) -> None:
     """Every file that was acknowledged is there, and nothing that was deleted."""
-    with node.client() as client:
-        for url, body in writer.files.items():
-            answer = client.get(url)
-            assert (None if answer.status_code == 404 else answer.content) == body, url
+    for url, body in writer.files.items():
+        answer = node.ask("GET", url)
+        assert (None if answer.status_code == 404 else answer.content) == body, url

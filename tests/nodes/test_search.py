@@ -1,12 +1,22 @@
-"""Nodes search together, and what is done in the background harms nobody."""
+"""Nodes search together, and live queries tell each change once, whatever breaks meanwhile."""
 
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 
+from aeorsync.client import Client
+from aeorsync.client.model import Change
+from aeorsync.errors import AeorError
 from tests.search import samples
-from tests.support.nodes import NodeProcess, is_active, pair, wait_until
+from tests.support.nodes import NodeProcess, Pair, await_links, mesh, wait_until
+from tests.support.relay import Relay
 
 
 def find(client: httpx.Client, words: str, **query: str) -> dict[str, Any]:
@@ -19,8 +29,9 @@ def paths(found: dict[str, Any]) -> list[str]:
     return [item["entry"]["path"] for item in found["items"]]
 
 
-def test_linked_nodes_find_together_what_the_asker_may_know(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b), a.client() as ask, b.client() as other:
+def test_linked_nodes_find_together_what_the_asker_may_know(nodes: Pair) -> None:
+    a, b = nodes
+    with a.client() as ask, b.client() as other:
         for path in ("/open/a.txt", "/open/b.txt", "/closed/c.txt"):
             ask.put(f"/files{path}", content=f"the word is in {path}".encode()).raise_for_status()
         wait_until(lambda: len(paths(find(other, "word"))) == 3)
@@ -39,22 +50,21 @@ def test_linked_nodes_find_together_what_the_asker_may_know(tmp_path: Path) -> N
 
 
 def test_a_node_that_does_not_search_is_named(tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "a", "--name", "a") as a:
-        joining = ("--join", a.url, "--join-token", a.key or "", "--search", "off")
-        with NodeProcess(tmp_path / "b", "--name", "b", *joining) as b, a.client() as ask:
-            b.key = a.key
-            wait_until(lambda: is_active(a) and is_active(b))
-            ask.put("/files/a.txt", content=b"word").raise_for_status()
-            wait_until(lambda: find(ask, "word", nodes="all")["unanswered"][0]["name"] == "b")
-            [silent] = find(ask, "word", nodes="all")["unanswered"]
-            assert silent["node_id"] == b.node_id
-            assert "does not search" in silent["reason"]
-            made = ask.post(
-                "/auth/keys", json={"rules": [{"/**": "-r--l---"}, {"/x": "--------"}]}
-            )
-            with a.client(made.raise_for_status().json()["key"]) as guest:
-                [silent] = find(guest, "word", nodes="all")["unanswered"]
-                assert (silent["name"], silent["reason"]) == (None, "it did not answer")
+    with (
+        NodeProcess(tmp_path / "a", "--name", "a") as a,
+        a.admit(tmp_path / "b", "--name", "b", "--search", "off") as b,
+        a.client() as ask,
+    ):
+        await_links(a, b)
+        ask.put("/files/a.txt", content=b"word").raise_for_status()
+        wait_until(lambda: find(ask, "word", nodes="all")["unanswered"][0]["name"] == "b")
+        [silent] = find(ask, "word", nodes="all")["unanswered"]
+        assert silent["node_id"] == b.node_id
+        assert "does not search" in silent["reason"]
+        made = ask.post("/auth/keys", json={"rules": [{"/**": "-r--l---"}, {"/x": "--------"}]})
+        with a.client(made.raise_for_status().json()["key"]) as guest:
+            [silent] = find(guest, "word", nodes="all")["unanswered"]
+            assert (silent["name"], silent["reason"]) == (None, "it did not answer")
 
 
 def test_a_node_goes_on_with_its_index_and_removes_it_when_told_to(tmp_path: Path) -> None:
@@ -76,23 +86,136 @@ def test_a_node_goes_on_with_its_index_and_removes_it_when_told_to(tmp_path: Pat
         node.flags = ("--search", "off")
         node.start()
         assert not list(node.data.glob("search.sqlite3*"))
-        with node.client() as client:
-            assert client.get("/search?q=word").status_code == 404
-            assert client.get("/sync/status").json()["search"] is None
+        assert node.ask("GET", "/search?q=word").status_code == 404
+        assert node.get("/sync/status")["search"] is None
 
 
-def test_texts_that_only_some_nodes_keep_are_found_on_all(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b), a.client() as one, b.client() as other:
+def test_texts_that_only_some_nodes_keep_are_found_on_all(nodes: Pair) -> None:
+    a, b = nodes
+    with a.client() as one, b.client() as other:
         policy = {"path": "/films", "copies": 1}
         one.put("/sync/policies", json=policy).raise_for_status()
         names = [f"/films/{number}.txt" for number in range(12)]
         for name in names:
-            one.put(f"/files{name}", content=f"a word, {name}".encode()).raise_for_status()
+            one.put(f"/files{name}", content=f"a title, {name}".encode()).raise_for_status()
 
         def own(client: httpx.Client) -> set[str]:
-            return set(paths(find(client, "word", nodes="own")))
+            return set(paths(find(client, "title", nodes="own")))
 
         wait_until(lambda: own(one) | own(other) == {*names})
         for client in (one, other):
-            wait_until(lambda client=client: {*paths(find(client, "word"))} == {*names})  # type: ignore[misc]
+            wait_until(lambda client=client: {*paths(find(client, "title"))} == {*names})  # type: ignore[misc]
         assert own(other) != {*names}
+
+
+# Live queries
+
+
+@pytest.fixture(scope="module")
+def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProcess]]:
+    with mesh(tmp_path_factory.mktemp("queries")) as made:
+        yield made
+
+
+class Listener(threading.Thread):
+    """Hears what changes about a query, for as long as a test wants."""
+
+    def __init__(self, url: str, key: str | None, path: str) -> None:
+        super().__init__(daemon=True)
+        self.client = Client(url, key)
+        self.path = path
+        self.changes: list[Change] = []
+        self.items: dict[str, str | None] = {}
+        self.is_over = threading.Event()
+        self.start()
+        wait_until(lambda: self.count("ready"))
+
+    def run(self) -> None:
+        with suppress(AeorError):
+            for change in self.client.watch(self.path, type="file"):
+                if self.is_over.is_set():
+                    return
+                self.changes.append(change)
+                if change.kind == "reset":
+                    self.items.clear()
+                elif change.kind == "leave" and change.entry is not None:
+                    del self.items[change.entry.path]
+                elif change.entry is not None:
+                    self.items[change.entry.path] = change.entry.content_hash
+
+    def end(self, node: NodeProcess) -> None:
+        """Stop listening; a last change wakes the thread."""
+        self.is_over.set()
+        write(node, [f"{self.path}/last"])
+        self.join(30)
+        assert not self.is_alive()
+        self.client.close()
+
+    def count(self, kind: str) -> int:
+        return sum(change.kind == kind for change in list(self.changes))
+
+    def has(self, paths: set[str]) -> bool:
+        return self.items.keys() == paths
+
+    def told(self) -> Counter[tuple[str, str]]:
+        """How often each change was told."""
+        return Counter(
+            (change.kind, change.entry.path) for change in list(self.changes) if change.entry
+        )
+
+
+def write(node: NodeProcess, paths: list[str], data: bytes = b"x") -> None:
+    for path in paths:
+        node.put(path, data)
+
+
+def test_writes_at_other_nodes_are_told_once_through_cuts(three: list[NodeProcess]) -> None:
+    a, b, c = three
+    write(a, ["/cut/first"])
+    relay = Relay(a.port)
+    listener = Listener(relay.url, a.key, "/cut")
+    there = {"/cut/first"}
+    for turn in range(2):
+        names = [f"/cut/{turn}-{at}" for at in range(8)]
+        write(b, names[:4])
+        relay.cut()
+        write(c, names[4:])
+        c.delete(f"{names[4]}")
+        moved = {"to": f"{names[5]}-moved"}
+        c.told("PATCH", f"/files{names[5]}", json=moved)
+        wait_until(partial(a.read, moved["to"]))
+        relay.mend()
+        there |= {*names[:4], *names[6:], moved["to"]}
+        wait_until(partial(listener.has, there))
+    first = listener.items["/cut/first"]
+    write(b, ["/cut/first"], b"changed")
+    wait_until(lambda: listener.items["/cut/first"] != first)
+    expected = Counter(("enter", name) for name in there)
+    expected["update", "/cut/first"] = 1
+    assert listener.told() == expected
+    assert listener.count("reset") == 0
+    listener.end(a)
+    relay.close()
+
+
+def test_a_killed_node_costs_no_change(three: list[NodeProcess]) -> None:
+    a, b, c = three
+    write(a, ["/killed/0"])
+    listener = Listener(a.url, a.key, "/killed")
+    write(b, [f"/killed/{at}" for at in range(1, 5)])
+    b.kill()
+    write(c, [f"/killed/{at}" for at in range(5, 10)])
+    b.start()
+    write(b, [f"/killed/{at}" for at in range(10, 15)])
+    names = {f"/killed/{at}" for at in range(15)}
+    wait_until(partial(listener.has, names))
+    assert listener.told() == Counter(("enter", name) for name in names)
+    # Now the node that tells it. It forgets what its clients have, and says so if it matters.
+    a.kill()
+    write(c, ["/killed/new", "/killed/0"], b"changed")
+    a.start()
+    rows = c.get("/files/killed")["items"]
+    wait_until(lambda: listener.items == {row["path"]: row["content_hash"] for row in rows})
+    assert len(rows) == 16
+    assert listener.count("reset") <= 1
+    listener.end(a)

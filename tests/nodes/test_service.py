@@ -58,8 +58,7 @@ def node(tmp_path: Path) -> Iterator[Service]:
 
 
 def finds(node: NodeProcess, word: str) -> bool:
-    with node.client() as client:
-        return bool(client.get("/search", params={"q": word}).raise_for_status().json()["items"])
+    return bool(node.told("GET", "/search", params={"q": word})["items"])
 
 
 def test_every_rule_of_the_units_is_known_to_the_tests() -> None:
@@ -68,8 +67,7 @@ def test_every_rule_of_the_units_is_known_to_the_tests() -> None:
 
 
 def test_a_service_has_https_search_and_peers(node: Service, tmp_path: Path) -> None:
-    with node.client() as client:
-        client.put("/files/a.txt", content=b"ripe banana").raise_for_status()
+    node.put("/a.txt", b"ripe banana")
     wait_until(lambda: finds(node, "banana"))
     assert "cannot be listed" not in node.log
     joining = {"AEORSYNC_JOIN": node.url, "AEORSYNC_JOIN_TOKEN": node.key or ""}
@@ -126,8 +124,7 @@ def test_a_unit_of_before_costs_what_it_refuses_and_nothing_else(
     monkeypatch.setattr(Service, "unit", unit)
     with Service(tmp_path / "state/data.aeorsync", "--tls", "auto") as node:
         assert "a systemd unit needs AF_NETLINK" in node.log
-        with node.client() as client:
-            client.put("/files/a.txt", content=b"ripe banana").raise_for_status()
+        node.put("/a.txt", b"ripe banana")
         wait_until(lambda: finds(node, "banana"))
 
 
@@ -143,10 +140,9 @@ def test_folders_are_kept_under_the_rules_of_their_unit(tmp_path: Path) -> None:
         with (tmp_path / "log").open("wb") as log:
             keeper = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         try:
-            with node.client() as client:
-                wait_until(lambda: client.get("/files/notes/a.txt").text == "1")
-                (notes / "a.txt").write_text("22")
-                wait_until(lambda: client.get("/files/notes/a.txt").text == "22")
+            wait_until(lambda: node.read("/notes/a.txt") == b"1")
+            (notes / "a.txt").write_text("22")
+            wait_until(lambda: node.read("/notes/a.txt") == b"22")
         finally:
             keeper.terminate()
             assert keeper.wait() == 0

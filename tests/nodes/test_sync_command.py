@@ -2,29 +2,30 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
+from tests.support.relay import Relay
+from tests.support.small_disk import fill, tmpfs
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
 
-
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    with NodeProcess(tmp_path_factory.mktemp("node") / "a") as node:
-        yield node
+Two = tuple[FolderProcess, FolderProcess]
 
 
 @pytest.fixture
-def pair(node: NodeProcess, tmp_path: Path) -> Iterator[tuple[FolderProcess, FolderProcess]]:
+def two(node: NodeProcess, tmp_path: Path) -> Iterator[Two]:
     url = f"{node.url}/{tmp_path.name}"
     with (
         FolderProcess(tmp_path, "one", url, node.key or "") as one,
@@ -33,19 +34,16 @@ def pair(node: NodeProcess, tmp_path: Path) -> Iterator[tuple[FolderProcess, Fol
         yield one, other
 
 
-Pair = tuple[FolderProcess, FolderProcess]
-
-
-def fill(root: Path, count: int = 40) -> None:
+def write_files(root: Path, count: int = 40) -> None:
     for number in range(count):
         path = root / f"d{number % 4}" / f"f{number}.txt"
         path.parent.mkdir(exist_ok=True)
         path.write_text(f"file {number}")
 
 
-def test_two_commands_make_two_folders_equal(pair: Pair) -> None:
-    one, other = pair
-    fill(one.root)
+def test_two_commands_make_two_folders_equal(two: Two) -> None:
+    one, other = two
+    write_files(one.root)
     (one.root / "empty").mkdir()
     (one.root / "link").symlink_to("d0/f0.txt")
     (one.root / "run.sh").write_text("#!/bin/sh\n")
@@ -58,12 +56,15 @@ def test_two_commands_make_two_folders_equal(pair: Pair) -> None:
     assert look(one.root).tree == look(other.root).tree
     assert one.once().stdout.startswith("nothing to do")
 
+    (one.root / "d0/f0.txt").unlink()
+    assert "deleted there d0/f0.txt" in one.once().stdout
+    assert "deleted here d0/f0.txt" in other.once().stdout
+    assert not (other.root / "d0/f0.txt").exists()
 
-def test_a_date_that_no_server_can_hold_is_brought_to_the_nearest_and_told_once(
-    pair: Pair,
-) -> None:
-    one, other = pair
-    fill(one.root, 3)
+
+def test_a_date_that_no_server_can_hold_is_brought_to_the_nearest_and_told_once(two: Two) -> None:
+    one, other = two
+    write_files(one.root, 3)
     late = datetime(2200, 1, 1, tzinfo=UTC).timestamp()
     os.utime(one.root / "d0/f0.txt", (late, late))
     done = one.once()
@@ -82,20 +83,9 @@ def test_a_date_that_no_server_can_hold_is_brought_to_the_nearest_and_told_once(
     assert (one.root / "d0/f0.txt").read_text() == "edited"
 
 
-def test_what_is_deleted_here_is_deleted_there(pair: Pair) -> None:
-    one, other = pair
-    fill(one.root)
-    one.once()
-    other.once()
-    (one.root / "d0/f0.txt").unlink()
-    assert "deleted there d0/f0.txt" in one.once().stdout
-    assert "deleted here d0/f0.txt" in other.once().stdout
-    assert not (other.root / "d0/f0.txt").exists()
-
-
-def test_a_dry_run_tells_and_changes_nothing(pair: Pair) -> None:
-    one, other = pair
-    fill(one.root, 3)
+def test_a_dry_run_tells_and_changes_nothing(two: Two) -> None:
+    one, other = two
+    write_files(one.root, 3)
     done = one.once("--dry-run")
     assert done.returncode == 0, done.stderr
     assert "would upload d0/f0.txt" in done.stdout
@@ -104,8 +94,8 @@ def test_a_dry_run_tells_and_changes_nothing(pair: Pair) -> None:
     assert look(other.root).tree == {}
 
 
-def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(pair: Pair) -> None:
-    one, other = pair
+def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(two: Two) -> None:
+    one, other = two
     (one.root / "a.txt").write_text("base")
     one.once()
     other.once()
@@ -116,7 +106,7 @@ def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(pair: Pair
     assert done.returncode == 30, done.stdout + done.stderr
     assert "conflict a.txt" in done.stdout
     assert one.once().returncode == 30
-    for folder in pair:
+    for folder in two:
         status = folder.status()
         assert (status["state"], status["conflict_count"]) == ("conflicts", 1)
         (copy,) = folder.root.glob("a (conflict *).txt")
@@ -132,8 +122,8 @@ def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(pair: Pair
 
 
 @pytest.mark.parametrize("keeps", ["copy", "shown"])
-def test_a_conflict_is_settled_by_naming_the_file_that_is_to_stay(pair: Pair, keeps: str) -> None:
-    one, other = pair
+def test_a_conflict_is_settled_by_naming_the_file_that_is_to_stay(two: Two, keeps: str) -> None:
+    one, other = two
     (one.root / "a.txt").write_text("ada")
     (other.root / "a.txt").write_text("bob")
     one.once()
@@ -150,9 +140,9 @@ def test_a_conflict_is_settled_by_naming_the_file_that_is_to_stay(pair: Pair, ke
     assert (other.root / "a.txt").read_text() == kept
 
 
-def test_a_mass_deletion_stops_without_a_terminal(pair: Pair) -> None:
-    one, other = pair
-    fill(one.root)
+def test_a_mass_deletion_stops_without_a_terminal(two: Two) -> None:
+    one, other = two
+    write_files(one.root)
     one.once()
     other.once()
     for path in sorted(one.root.rglob("*.txt"))[:30]:
@@ -168,9 +158,9 @@ def test_a_mass_deletion_stops_without_a_terminal(pair: Pair) -> None:
     assert look(one.root).tree == look(other.root).tree
 
 
-def test_a_folder_that_is_gone_stops_and_deletes_nothing(pair: Pair) -> None:
-    one, other = pair
-    fill(one.root)
+def test_a_folder_that_is_gone_stops_and_deletes_nothing(two: Two) -> None:
+    one, other = two
+    write_files(one.root)
     one.once()
     one.root.rename(one.root.with_name("unmounted"))
     assert one.once().returncode == 33
@@ -194,8 +184,8 @@ def test_a_refused_key_and_a_server_that_is_away_have_their_codes(
     assert (status["state"], status["offline_since"] > 0) == ("offline", True)
 
 
-def test_a_special_file_is_a_problem_and_the_rest_goes_on(pair: Pair) -> None:
-    one, other = pair
+def test_a_special_file_is_a_problem_and_the_rest_goes_on(two: Two) -> None:
+    one, other = two
     os.mkfifo(one.root / "pipe")
     (one.root / "a.txt").write_text("a")
     done = one.once()
@@ -207,9 +197,7 @@ def test_a_special_file_is_a_problem_and_the_rest_goes_on(pair: Pair) -> None:
     assert [path.name for path in other.root.iterdir()] == ["a.txt"]
 
 
-def test_watched_folders_follow_each_other_and_a_server_that_comes_back(
-    tmp_path: Path,
-) -> None:
+def test_watched_folders_follow_each_other_and_a_server_that_comes_back(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "node") as node,
         FolderProcess(tmp_path, "one", f"{node.url}/w", node.key or "") as one,
@@ -232,17 +220,19 @@ def test_watched_folders_follow_each_other_and_a_server_that_comes_back(
         assert not one.status()["is_running"]
 
 
-def test_ctrl_c_in_the_middle_and_the_next_run_goes_on(pair: Pair) -> None:
-    one, other = pair
-    for number in range(8):
-        (one.root / f"big{number}").write_bytes(os.urandom(12 << 20))
-    process = subprocess.Popen(
-        one.command("--json"), stdout=subprocess.PIPE, env=one.environment, text=True
-    )
-    assert process.stdout is not None
-    process.stdout.readline()
-    process.send_signal(signal.SIGINT)
-    out, _ = process.communicate(timeout=60)
+def test_ctrl_c_in_the_middle_and_the_next_run_goes_on(node: NodeProcess, two: Two) -> None:
+    one, other = two
+    for number in range(3):
+        (one.root / f"big{number}").write_bytes(os.urandom(4 << 20))
+    with Relay(node.port, 1_000_000) as line:
+        url, one.url = one.url, one.url.replace(node.url, line.url)
+        process = subprocess.Popen(
+            one.command("--json"), stdout=subprocess.PIPE, env=one.environment, text=True
+        )
+        wait_until(lambda: line.passed > 200_000)
+        process.send_signal(signal.SIGINT)
+        out, _ = process.communicate(timeout=60)
+    one.url = url
     assert process.returncode == 130
     ended = json.loads(out.splitlines()[-1])
     assert (ended["event"], ended["exit_code"]) == ("ended", 130)
@@ -261,28 +251,20 @@ def test_all_folders_of_a_file_are_kept(node: NodeProcess, tmp_path: Path) -> No
     config.write_text("".join(tables))
     (tmp_path / "x").mkdir()
     (tmp_path / "x/a.txt").write_text("a")
-    environment = {
-        **os.environ,
+    variables = {
         "AEORSYNC_KEY": node.key or "",
         "AEORSYNC_CONFIG": str(config),
         "XDG_STATE_HOME": str(tmp_path / "state"),
     }
 
-    def aeorsync(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "aeorsync", "sync", *words]
-        return subprocess.run(
-            command, capture_output=True, text=True, env=environment, timeout=60, check=False
-        )
-
-    done = aeorsync("--all")
-    assert done.returncode == 0, done.stderr
+    done = aeorsync("sync", "--all", **variables)
     assert f"{tmp_path}/x: uploaded a.txt" in done.stdout
-    status = json.loads(aeorsync("status", "--json").stdout)
+    status = json.loads(aeorsync("sync", "status", "--json", **variables).stdout)
     assert [folder["state"] for folder in status["folders"]] == ["in-sync", "in-sync"]
 
 
-def test_what_waited_for_a_name_comes_as_soon_as_the_name_is_free(pair: Pair) -> None:
-    one, other = pair
+def test_what_waited_for_a_name_comes_as_soon_as_the_name_is_free(two: Two) -> None:
+    one, other = two
     (one.root / "d").mkdir()
     (one.root / "d/x").write_text("x")
     one.once()
@@ -301,3 +283,93 @@ def test_what_waited_for_a_name_comes_as_soon_as_the_name_is_free(pair: Pair) ->
     one.once()
     assert (one.root / "e").read_text() == "a file now"
     assert not (one.root / "d/x").exists()
+
+
+# What befalls a folder that is kept for months
+
+
+@pytest.fixture
+def kept(node: NodeProcess, tmp_path: Path) -> Iterator[FolderProcess]:
+    with FolderProcess(tmp_path, "kept", f"{node.url}/{tmp_path.name}", node.key or "") as one:
+        yield one
+
+
+def arrives(node: NodeProcess, kept: FolderProcess, name: str) -> None:
+    """Save a file, and wait until the server has it."""
+    (kept.root / name).write_text(name)
+    path = f"/files/{kept.root.parent.name}/{name}"
+    wait_until(lambda: node.ask("GET", path).text == name)
+
+
+def test_records_that_are_deleted_are_begun_anew(node: NodeProcess, kept: FolderProcess) -> None:
+    kept.start()
+    arrives(node, kept, "one")
+    shutil.rmtree(kept.state)
+    wait_until(lambda: kept.status()["state"] == "in-sync")
+    arrives(node, kept, "two")
+    assert "were deleted" in kept.log_file.read_text()
+    assert sorted(path.name for path in kept.root.iterdir()) == ["one", "two"]
+
+
+def test_a_full_disk_below_the_records_is_named_and_waited_for(
+    node: NodeProcess, kept: FolderProcess
+) -> None:
+    with tmpfs(kept.state, "2m") as small:
+        kept.start()
+        arrives(node, kept, "one")
+        fill(small / "others")
+        for number in range(300):
+            (kept.root / f"{number:0200}").write_text(str(number))
+        wait_until(lambda: "aeorsync's own records" in kept.log_file.read_text())
+        assert '"offline"' not in kept.log_file.read_text()
+        (small / "others").unlink()
+        arrives(node, kept, "two")
+        wait_until(lambda: kept.status()["state"] == "in-sync")
+        kept.stop()
+
+
+def test_a_new_login_is_all_that_a_revoked_key_needs(
+    node: NodeProcess, kept: FolderProcess
+) -> None:
+    del kept.environment["AEORSYNC_KEY"]
+
+    def login() -> str:
+        made = node.ask("POST", "/auth/keys", json={"label": "laptop"}).json()
+        words = [*kept.command()[:3], "login", node.url]
+        subprocess.run(
+            words,
+            input=made["key"].encode(),
+            env=kept.environment,
+            check=True,
+            capture_output=True,
+        )
+        return str(made["key_id"])
+
+    first = login()
+    kept.start()
+    arrives(node, kept, "one")
+    assert node.ask("DELETE", f"/auth/keys/{first}").status_code < 300
+    (kept.root / "two").write_text("two")
+    wait_until(lambda: kept.status()["state"] == "offline")
+    assert "aeorsync login" in kept.status()["reason"]
+    login()
+    arrives(node, kept, "three")
+    wait_until(lambda: kept.status()["state"] == "in-sync")
+
+
+def test_a_link_to_a_disk_that_is_not_mounted_is_called_so(kept: FolderProcess) -> None:
+    kept.root.rmdir()
+    kept.root.symlink_to("/media/nobody/films")
+    done = kept.once()
+    assert done.returncode == Exit.FOLDER_GONE
+    assert "is its disk mounted" in done.stdout
+
+
+def test_what_the_client_prints_into_its_folder_stays_there(
+    node: NodeProcess, kept: FolderProcess
+) -> None:
+    kept.log_file, kept.errors_file = kept.root / "nohup.out", kept.root / "errors [1] "
+    kept.start()
+    arrives(node, kept, "one")
+    for name in (kept.log_file.name, kept.errors_file.name):
+        assert node.ask("GET", f"/files/{kept.root.parent.name}/{quote(name)}").status_code == 404

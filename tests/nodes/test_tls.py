@@ -1,41 +1,31 @@
 """Nodes by HTTPS: they sync when certificates are right, and say plainly why not otherwise."""
 
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
+import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
+from aeorsync.core.auth.tokens import ROOT, mint
 from aeorsync.remote.trust import load_trust
+from aeorsync.storage.data_folder import DataFolder
+from tests.nodes.conftest import refused_start
 from tests.support.certificates import Authority
-from tests.support.nodes import NodeFailedError, NodeProcess, is_active, root_of, wait_until
+from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
 
 HERE = "127.0.0.1"
-Make = Callable[..., NodeProcess]
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return tmp_path_factory.mktemp("certificates")
+def ours(tmp_path_factory: pytest.TempPathFactory) -> Authority:
+    return Authority(tmp_path_factory.mktemp("certificates"), "ours")
 
 
-@pytest.fixture(scope="module")
-def authorities(folder: Path) -> dict[str, Authority]:
-    return {name: Authority(folder, name) for name in ("ours", "others")}
-
-
-@pytest.fixture(scope="module")
-def ours(authorities: dict[str, Authority]) -> Authority:
-    return authorities["ours"]
-
-
-@pytest.fixture(scope="module")
-def others(authorities: dict[str, Authority]) -> Authority:
-    return authorities["others"]
-
-
-def node(data: Path, believed: Authority, *flags: str) -> NodeProcess:
+def believing(data: Path, believed: Authority, *flags: str) -> NodeProcess:
     made = NodeProcess(data, *flags, "--cluster-ca", str(believed.file))
     made.trust = load_trust(believed.file)
     return made
@@ -43,97 +33,47 @@ def node(data: Path, believed: Authority, *flags: str) -> NodeProcess:
 
 @pytest.fixture(scope="module")
 def first(ours: Authority, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    with node(tmp_path_factory.mktemp("tls") / "a", ours, *ours.issue(HERE)) as made:
+    with believing(tmp_path_factory.mktemp("tls") / "a", ours, *ours.issue(HERE)) as made:
         yield made
 
 
 def reason_of(asker: NodeProcess, address: str) -> str:
     """Why a link to an address does not work."""
-    with asker.client() as client:
-        client.post("/sync/peers", json={"address": address}).raise_for_status()
+    asker.post("/sync/peers", address=address)
 
-        def reason() -> str:
-            peers = client.get("/sync/peers").json()["items"]
-            (told,) = [peer["reason"] for peer in peers if peer["address"] == address]
-            return told if told != "not tried yet" else ""
+    def link() -> dict[str, Any]:
+        return next(peer for peer in asker.peers() if peer["address"] == address)
 
-        wait_until(reason)
-        return reason()
+    wait_until(lambda: link()["reason"] not in {None, "not tried yet"})
+    assert (link()["state"], link()["last_sync_at"]) == ("disconnected", None)
+    return str(link()["reason"])
 
 
 def test_two_nodes_by_https_become_one_cluster_and_stay_equal(
     first: NodeProcess, ours: Authority, tmp_path: Path
 ) -> None:
-    joining = ("--join", first.url, "--join-token", first.key or "")
+    joining = first.joining
     # Its own address has to be in its certificate, since the first node will call it back.
-    with node(tmp_path / "b", ours, *ours.issue("localhost"), *joining) as second:
+    with believing(tmp_path / "b", ours, *ours.issue("localhost"), *joining) as second:
         second.key = first.key
         second.trust = load_trust(ours.file)
         second.trust.check_hostname = False
-        wait_until(lambda: is_active(first) and is_active(second))
+        await_links(first, second)
         with first.client() as a, second.client() as b:
             a.put("/files/from-a", content=b"a" * 300_000).raise_for_status()
             b.put("/files/from-b", content=b"b").raise_for_status()
-            wait_until(lambda: root_of(first) == root_of(second))
+            settle(first, second)
             assert b.get("/files/from-a").content == b"a" * 300_000
             assert a.get("/files/from-b").content == b"b"
             assert [p["address"][:5] for p in a.get("/sync/peers").json()["items"]] == ["https"]
             a.delete(f"/sync/peers/{second.node_id}").raise_for_status()
 
 
-@pytest.mark.parametrize(
-    ("authority", "host", "days", "words"),
-    [
-        ("ours", HERE, -1, "has expired"),
-        ("ours", "elsewhere.example", 1, "for another host"),
-        ("others", HERE, 1, "authority that is not trusted here"),
-    ],
-)
-def test_a_wrong_certificate_is_the_links_reason_and_nothing_is_taken(
-    authorities: dict[str, Authority],
-    tmp_path: Path,
-    authority: str,
-    host: str,
-    days: int,
-    words: str,
-) -> None:
-    signer, believed = authorities[authority], str(authorities["ours"].file)
-    with (
-        node(tmp_path / "wrong", signer, *signer.issue(host, timedelta(days))) as wrong,
-        NodeProcess(tmp_path / "asker", "--cluster-ca", believed) as asker,
-    ):
-        reason = reason_of(asker, wrong.url)
-        assert reason.startswith(f"{wrong.url} shows a certificate")
-        assert words in reason
-        with asker.client() as client:
-            (peer,) = client.get("/sync/peers").json()["items"]
-        assert (peer["state"], peer["last_sync_at"]) == ("disconnected", None)
-
-
-def test_without_a_file_of_authorities_only_the_systems_are_believed(
+def test_who_joins_believes_no_wrong_certificate_and_leaves_nothing_behind(
     first: NodeProcess, tmp_path: Path
 ) -> None:
-    with NodeProcess(tmp_path / "asker") as asker:
-        assert "not trusted here; give that authority by --cluster-ca" in reason_of(
-            asker, first.url
-        )
-
-
-def test_http_and_https_taken_for_each_other_are_named(first: NodeProcess, tmp_path: Path) -> None:
-    with NodeProcess(tmp_path / "plain") as plain:
-        swapped = first.url.replace("https", "http")
-        assert "its address begins with https://" in reason_of(plain, swapped)
-        swapped = plain.url.replace("http", "https")
-        assert "its address begins with http://" in reason_of(plain, swapped)
-
-
-def test_who_joins_believes_no_wrong_certificate_and_leaves_nothing_behind(
-    first: NodeProcess, others: Authority, tmp_path: Path
-) -> None:
-    joining = ("--join", first.url, "--join-token", first.key or "")
-    with pytest.raises(NodeFailedError, match="not trusted here") as caught:
-        NodeProcess(tmp_path / "b", "--cluster-ca", str(others.file), *joining)
-    assert caught.value.code == Exit.TLS
+    flags = ("--cluster-ca", str(Authority(tmp_path, "others").file), *first.joining)
+    assert "not trusted here" in refused_start(Exit.TLS, tmp_path / "b", *flags)
     assert not (tmp_path / "b").exists()
 
 
@@ -144,7 +84,109 @@ def test_a_file_without_authorities_is_refused_at_start(
     file = tmp_path / "ca.pem"
     if content is not None:
         file.write_bytes(content)
-    with pytest.raises(NodeFailedError, match="--cluster-ca") as caught:
-        NodeProcess(tmp_path / "a", "--cluster-ca", str(file))
-    assert caught.value.code == Exit.TLS
+    assert "--cluster-ca" in refused_start(Exit.TLS, tmp_path / "a", "--cluster-ca", str(file))
     assert not (tmp_path / "a").exists()
+
+
+def test_a_wrong_certificate_is_the_links_reason(ours: Authority, tmp_path: Path) -> None:
+    faults = {
+        "has expired": ours.issue(HERE, timedelta(-1)),
+        "for another host": ours.issue("elsewhere.example"),
+        "authority that is not trusted here": Authority(tmp_path, "others").issue(HERE),
+    }
+    with believing(tmp_path / "asker", ours) as asker:
+        for words, flags in faults.items():
+            with NodeProcess(tmp_path / words, *flags) as wrong:
+                reason = reason_of(asker, wrong.url)
+            assert reason.startswith(f"{wrong.url} shows a certificate")
+            assert words in reason
+
+
+def test_an_unknown_authority_and_a_mistaken_scheme_are_named(
+    first: NodeProcess, node: NodeProcess
+) -> None:
+    assert "not trusted here; give that authority by --cluster-ca" in reason_of(node, first.url)
+    assert "begins with https://" in reason_of(node, first.url.replace("https", "http"))
+    assert "begins with http://" in reason_of(node, node.url.replace("http", "https"))
+
+
+# --tls auto
+
+
+AUTO = ("--tls", "auto")
+
+
+def test_a_cluster_with_certificates_of_its_own_shuts_out_and_takes_back_a_node(
+    tmp_path: Path,
+) -> None:
+    with NodeProcess(tmp_path / "a", *AUTO) as a:
+        joining = (*AUTO, *a.joining)
+        for wrong, words in ((), "give it: --fingerprint"), (("--fingerprint", "0" * 64), "not 0"):
+            assert words in refused_start(Exit.TLS, tmp_path / "b", *joining, *wrong)
+            assert not (tmp_path / "b").exists()
+        with NodeProcess(tmp_path / "b", *joining, "--fingerprint", a.fingerprint or "") as b:
+            b.key = a.key
+            assert b.fingerprint == a.fingerprint
+            await_links(a, b)
+            with a.client() as client:
+                client.put("/files/x", content=b"x").raise_for_status()
+                settle(a, b)
+                listed = client.get("/sync/certificates").json()
+                assert [item["revoked_at"] for item in listed["items"]] == [None, None]
+                assert all(item["serial"] for item in listed["items"])
+                assert [item["node_id"] for item in listed["items"] if item["is_self"]] == [
+                    a.node_id
+                ]
+                with client.stream("GET", "/sync/events", headers=calling(b)) as stream:
+                    events = stream.iter_lines()
+                    assert next(events)
+                    began = time.monotonic()
+                    client.delete(f"/sync/certificates/{b.node_id}").raise_for_status()
+                    for _ in events:
+                        pass
+                    assert time.monotonic() - began < 5
+                client.put("/files/y", content=b"y").raise_for_status()
+            wait_until(
+                lambda: (
+                    "was revoked" in str(b.peers()[0]["reason"])
+                    and "was revoked" in str(a.peers()[0]["reason"])
+                )
+            )
+            refused = b.ask("PUT", "/files/z", content=b"z")
+            assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
+            assert b.ask("GET", "/files/y").status_code == 404
+            b.stop()
+            (b.data / "node.pem").unlink()
+            time.sleep(1)  # a key is told from an older one by the second it was made in
+            b.start()
+            await_links(a, b)
+            settle(a, b)
+
+
+def calling(node: NodeProcess) -> dict[str, str]:
+    """Headers by which a node calls others."""
+    items = node.get("/sync/certificates")["items"]
+    (own,) = [item for item in items if item["node_id"] == node.node_id]
+    now = int(time.time())
+    token = mint(
+        DataFolder(node.data).kept_key(), ROOT, issued=now, expires=now + 60, scope="sync"
+    )
+    return {
+        "Authorization": f"Bearer {token}",
+        "X-AeorSync-From": str(node.node_id),
+        "X-AeorSync-Certificate": own["serial"],
+    }
+
+
+def test_links_follow_when_all_nodes_change_to_https_at_once(tmp_path: Path) -> None:
+    with pair(tmp_path) as (a, b):
+        for node in (a, b):
+            node.stop()
+            node.flags = AUTO
+        for node in (a, b):
+            node.start()
+        await_links(a, b)
+        (peer,) = a.peers()
+        assert peer["address"] in {b.url, f"https://localhost:{b.port}"}
+        with pytest.raises(httpx.RemoteProtocolError):
+            a.ask("GET", a.url.replace("https", "http"))

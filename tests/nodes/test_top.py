@@ -10,26 +10,26 @@ from textual.widgets import DataTable, RichLog, Static
 
 from aeorsync.cli.cluster.top_view import ClusterView, ConflictList, Question
 from aeorsync.config.settings import Target
-from tests.nodes.conftest import COMMAND, Run
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.nodes.conftest import COMMAND, SOON, Run
+from tests.support.nodes import NodeProcess, Pair, await_links
 from tests.support.terminal import Terminal
 
 Play = Callable[[Pilot[None], ClusterView], Awaitable[None]]
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[NodeProcess, NodeProcess]]:
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     folder = tmp_path_factory.mktemp("top")
-    with NodeProcess(folder / "a", "--sync-interval", "1", "--name", "[red]nas") as a:
-        joining = ("--join", a.url, "--join-token", a.key or "")
-        with NodeProcess(folder / "b", "--sync-interval", "1", *joining) as b:
-            b.key = a.key
-            wait_until(lambda: is_active(a) and is_active(b))
-            yield a, b
+    with (
+        NodeProcess(folder / "a", *SOON, "--name", "[red]nas") as a,
+        a.admit(folder / "b", *SOON) as b,
+    ):
+        await_links(a, b)
+        yield a, b
 
 
 @pytest.fixture(scope="module")
-def node(nodes: tuple[NodeProcess, NodeProcess]) -> NodeProcess:
+def node(nodes: Pair) -> NodeProcess:
     """The node that the commands ask."""
     return nodes[0]
 
@@ -75,17 +75,14 @@ def test_a_link_is_paused_and_resumed_by_a_key(node: NodeProcess) -> None:
 
 def conflict(node: NodeProcess, path: str) -> None:
     """Have two people edit a file at once."""
-    with node.client() as client:
-        url = f"/files{path}"
-        base = client.put(url, content=b"one").headers["etag"]
-        client.put(url, content=b"two").raise_for_status()
-        client.put(url, content=b"three", headers={"X-AeorSync-Base": base}).raise_for_status()
+    url = f"/files{path}"
+    base = node.ask("PUT", url, content=b"one").headers["etag"]
+    node.told("PUT", url, content=b"two")
+    node.told("PUT", url, content=b"three", headers={"X-AeorSync-Base": base})
 
 
 def conflicts(node: NodeProcess) -> list[Any]:
-    with node.client() as client:
-        found: list[Any] = client.get("/sync/conflicts").json()["items"]
-    return found
+    return list(node.get("/sync/conflicts")["items"])
 
 
 def test_a_conflict_is_told_as_it_happens_settled_and_brought_back(node: NodeProcess) -> None:
@@ -124,7 +121,7 @@ def test_a_node_that_does_not_answer_is_told_and_asked_again(node: NodeProcess) 
     play(node, wait)
 
 
-def test_a_node_is_removed_only_after_a_yes(nodes: tuple[NodeProcess, NodeProcess]) -> None:
+def test_a_node_is_removed_only_after_a_yes(nodes: Pair) -> None:
     async def hesitate(pilot: Pilot[None], view: ClusterView) -> None:
         for answer in ("enter", "escape", "n"):
             await pilot.press("down", "x")
@@ -134,8 +131,7 @@ def test_a_node_is_removed_only_after_a_yes(nodes: tuple[NodeProcess, NodeProces
         assert len(view.screen_stack) == 1
 
     play(nodes[0], hesitate)
-    with nodes[0].client() as client:
-        assert not any(one["removed_at"] for one in client.get("/sync/members").json()["items"])
+    assert not any(one["removed_at"] for one in nodes[0].get("/sync/members")["items"])
 
 
 def test_it_runs_at_a_terminal_and_says_so_where_there_is_none(

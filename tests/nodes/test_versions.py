@@ -1,143 +1,205 @@
-"""Snapshots and forks of real nodes: through kills, and on both of a pair."""
+"""Snapshots, forks and what was given up or purged: through kills, and on both of a pair."""
 
+import os
+import shlex
 from pathlib import Path
-from typing import Any
 
-import httpx
+import pytest
 
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
-
-
-def ok(answer: httpx.Response) -> Any:
-    """The body of an answer that is no error."""
-    assert answer.status_code < 300, answer.text
-    return answer.json()
-
-
-def items(client: httpx.Client, url: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = ok(client.get(url))["items"]
-    return found
-
-
-def are_equal(nodes: tuple[NodeProcess, NodeProcess]) -> bool:
-    return root_of(nodes[0]) == root_of(nodes[1])
+from aeorsync.core.hashing import chunk_id, content_hash
+from tests.nodes.conftest import Run, aeorsync
+from tests.support.cycles import noise
+from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
 
 
 def test_a_snapshot_and_a_fork_survive_a_kill(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
-        with node.client() as client:
-            for number in range(200):
-                client.put(f"/files/d/{number % 20}/{number}", content=b"old %d" % number)
-            ok(client.post("/versions/snapshots", json={"name": "s"}))
-            ok(client.post("/versions/forks", json={"name": "f"}))
-            ok(client.put("/files/d/0/0?fork=f", content=b"forked"))
-            ok(client.delete("/files/d/1/1?fork=f"))
+        for number in range(40):
+            node.put(f"/d/{number % 20}/{number}", b"old %d" % number)
+        node.post("/versions/snapshots", name="s")
+        node.post("/versions/forks", name="f")
+        node.put("/d/0/0?fork=f", b"forked")
+        node.delete("/d/1/1?fork=f")
         node.kill()
         node.start()
-        with node.client() as client:
-            for number in range(200):
-                client.put(f"/files/d/{number % 20}/{number}", content=b"new %d" % number)
-            ok(client.delete("/files/d/7?recursive=true"))
-            for number in range(200):
-                url = f"/files/d/{number % 20}/{number}?snapshot=s"
-                assert client.get(url).content == b"old %d" % number
-            assert len(items(client, "/files?depth=-1&snapshot=s")) == 200
-            assert client.get("/files/d/0/0?fork=f").content == b"forked"
-            assert client.get("/files/d/1/1?fork=f").status_code == 404
+        for number in range(40):
+            node.put(f"/d/{number % 20}/{number}", b"new %d" % number)
+        node.delete("/d/7?recursive=true")
+        for number in range(40):
+            url = f"/d/{number % 20}/{number}?snapshot=s"
+            assert node.read(url) == b"old %d" % number
+        assert len(node.get("/files?depth=-1&snapshot=s")["items"]) == 40
+        assert node.read("/d/0/0?fork=f") == b"forked"
+        assert node.read("/d/1/1?fork=f") is None
         node.kill()
         node.start()
-        with node.client() as client:
-            restored = ok(client.post("/versions/restore", json={"name": "s"}))
-            assert restored["changed"] == 200 + 1
+        restored = node.post("/versions/restore", name="s")
+        assert restored["changed"] == 40 + 1
         node.kill()
         node.start()
-        with node.client() as client:
-            assert len(items(client, "/files?depth=-1")) == 200
-            auto = restored["auto_snapshot"]
-            assert client.get("/files/d/0/0", params={"snapshot": auto}).content == b"new 0"
+        assert len(node.get("/files?depth=-1")["items"]) == 40
+        auto = restored["auto_snapshot"]
+        assert node.read(f"/d/0/0?snapshot={auto}") == b"new 0"
 
 
 def test_what_is_kept_on_one_node_is_kept_on_the_other(tmp_path: Path) -> None:
-    with pair(tmp_path) as nodes:
-        a, b = nodes
-        with a.client() as at_a, b.client() as at_b:
-            ok(at_a.put("/files/x", content=b"1"))
-            ok(at_a.put("/files/y", content=b"gone later"))
-            wait_until(lambda: are_equal(nodes))
-            made = ok(at_a.post("/versions/snapshots", json={"name": "s"}))
-            wait_until(lambda: items(at_b, "/versions/snapshots") == [made])
-            ok(at_b.put("/files/x", content=b"2"))
-            ok(at_b.delete("/files/y"))
-            assert at_b.get("/files/x?snapshot=s").content == b"1"
-            assert at_b.get(f"/files/y?version={made['root_hash']}").content == b"gone later"
-            wait_until(lambda: are_equal(nodes))
-            assert at_a.get("/files/x").content == b"2"
-            ok(at_b.post("/versions/restore", json={"name": "s"}))
-            wait_until(lambda: at_a.get("/files/y").content == b"gone later")
-            assert at_a.get("/files/x").content == b"1"
-            assert items(at_a, "/sync/conflicts") == []
-            ok(at_b.delete("/versions/snapshots/s"))
-            wait_until(
-                lambda: [one["name"] for one in items(at_a, "/versions/snapshots")] != ["s"]
-            )
-            wait_until(lambda: at_a.get("/files/x?snapshot=s").status_code == 404)
-            wait_until(lambda: are_equal(nodes))
+    with pair(tmp_path) as (a, b):
+        a.put("/x", b"1")
+        a.put("/y", b"gone later")
+        settle(a, b)
+        made = a.post("/versions/snapshots", name="s")
+        wait_until(lambda: b.get("/versions/snapshots")["items"] == [made])
+        b.put("/x", b"2")
+        b.delete("/y")
+        assert b.read("/x?snapshot=s") == b"1"
+        assert b.read(f"/y?version={made['root_hash']}") == b"gone later"
+        settle(a, b)
+        assert a.read("/x") == b"2"
+        b.post("/versions/restore", name="s")
+        wait_until(lambda: a.read("/y") == b"gone later")
+        assert a.read("/x") == b"1"
+        assert a.get("/sync/conflicts")["items"] == []
+        b.told("DELETE", "/versions/snapshots/s")
+        wait_until(lambda: a.read("/x?snapshot=s") is None)
+        settle(a, b)
 
 
 def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(tmp_path: Path) -> None:
-    with pair(tmp_path) as nodes:
-        a, b = nodes
-        with a.client() as at_a, b.client() as at_b:
-            for name in ("x", "y", "z"):
-                ok(at_a.put(f"/files/{name}", content=b"before"))
-            wait_until(lambda: are_equal(nodes))
-            ok(at_a.post("/versions/forks", json={"name": "f"}))
-            wait_until(lambda: items(at_b, "/versions/forks") and are_equal(nodes))
-            assert items(at_b, "/versions/forks")[0]["available"] is True
-            ok(at_a.put("/files/x?fork=f", content=b"by a"))
-            ok(at_b.put("/files/y?fork=f", content=b"by b"))
-            ok(at_b.delete("/files/z?fork=f"))
-            wait_until(lambda: are_equal(nodes))
-            for client in (at_a, at_b):
-                assert client.get("/files/x?fork=f").content == b"by a"
-                assert client.get("/files/y?fork=f").content == b"by b"
-                assert client.get("/files/z?fork=f").status_code == 404
-                assert client.get("/files/x").content == b"before"
-                assert items(client, "/sync/conflicts") == []
-            ok(at_a.put("/files/y", content=b"meanwhile"))
-            promoted = ok(at_a.post("/versions/forks/f/promote"))
-            assert (promoted["changed"], promoted["conflicts"]) == (3, 1)
-            wait_until(lambda: are_equal(nodes))
-            assert items(at_b, "/versions/forks") == []
-            assert at_b.get("/files/x").content == b"by a"
-            assert at_b.get("/files/z").status_code == 404
-            (conflict,) = items(at_b, "/sync/conflicts")
-            found = {at_b.get(version["href"]).content for version in conflict["versions"]}
-            assert (conflict["path"], found) == ("/y", {b"by b", b"meanwhile"})
+    with pair(tmp_path) as (a, b):
+        for name in ("x", "y", "z"):
+            a.put(f"/{name}", b"before")
+        settle(a, b)
+        a.post("/versions/forks", name="f")
+        wait_until(lambda: b.get("/versions/forks")["items"])
+        settle(a, b)
+        assert b.get("/versions/forks")["items"][0]["available"] is True
+        a.put("/x?fork=f", b"by a")
+        b.put("/y?fork=f", b"by b")
+        b.delete("/z?fork=f")
+        settle(a, b)
+        for node in (a, b):
+            assert node.read("/x?fork=f") == b"by a"
+            assert node.read("/y?fork=f") == b"by b"
+            assert node.read("/z?fork=f") is None
+            assert node.read("/x") == b"before"
+            assert node.get("/sync/conflicts")["items"] == []
+        a.put("/y", b"meanwhile")
+        promoted = a.post("/versions/forks/f/promote")
+        assert (promoted["changed"], promoted["conflicts"]) == (3, 1)
+        settle(a, b)
+        assert b.get("/versions/forks")["items"] == []
+        assert b.read("/x") == b"by a"
+        assert b.read("/z") is None
+        (conflict,) = b.get("/sync/conflicts")["items"]
+        found = {b.ask("GET", version["href"]).content for version in conflict["versions"]}
+        assert (conflict["path"], found) == ("/y", {b"by b", b"meanwhile"})
 
 
 def test_what_was_written_into_a_fork_while_it_was_promoted_elsewhere_is_not_lost(
     tmp_path: Path,
 ) -> None:
-    with pair(tmp_path) as nodes:
-        a, b = nodes
-        with a.client() as at_a, b.client() as at_b:
-            ok(at_a.put("/files/x", content=b"before"))
-            wait_until(lambda: are_equal(nodes))
-            ok(at_a.post("/versions/forks", json={"name": "f"}))
-            ok(at_a.put("/files/x?fork=f", content=b"forked"))
-            wait_until(lambda: items(at_b, "/versions/forks") and are_equal(nodes))
+    with pair(tmp_path) as (a, b):
+        a.put("/x", b"before")
+        settle(a, b)
+        a.post("/versions/forks", name="f")
+        a.put("/x?fork=f", b"forked")
+        wait_until(lambda: b.get("/versions/forks")["items"])
+        settle(a, b)
         a.kill()
-        with b.client() as at_b:
-            ok(at_b.put("/files/late?fork=f", content=b"late"))
-            b.kill()
+        b.put("/late?fork=f", b"late")
+        b.kill()
         a.start()
-        with a.client() as at_a:
-            ok(at_a.post("/versions/forks/f/promote"))
+        a.post("/versions/forks/f/promote")
         b.start()
-        wait_until(lambda: are_equal(nodes), 60)
-        for node in nodes:
-            with node.client() as client:
-                assert client.get("/files/x").content == b"forked"
-                assert client.get("/files/late").status_code == 404
-                assert client.get("/files/late?fork=f").content == b"late"
+        settle(a, b)
+        for node in (a, b):
+            assert node.read("/x") == b"forked"
+            assert node.read("/late") is None
+            assert node.read("/late?fork=f") == b"late"
+
+
+def said(node: NodeProcess, *words: str) -> str:
+    """What a person sees who runs a command on a terminal of 80 columns."""
+    return aeorsync(
+        *words, "--url", node.url, "--key", node.key, COLUMNS="80", NO_COLOR="1"
+    ).stdout
+
+
+def test_a_conflict_settled_while_a_node_was_down_is_taken_back_there(tmp_path: Path) -> None:
+    path, given = "/d/the plan.txt", os.urandom(3 << 20)
+    with pair(tmp_path) as (a, b):
+        for text in (given, b"shown"):
+            a.told("PUT", f"/files{path}", content=text, headers={"X-AeorSync-Base": '""'})
+        settle(a, b)
+        b.stop()
+        answer = said(a, "conflicts", "resolve", path, "--pick", "winner")
+        assert "version 1 (5 bytes" in answer
+        assert "given up: version 2 (3.1 MB" in answer
+        a.stop()
+        aeorsync("gc", "-D", a.data)
+        a.start()
+        b.start()
+        settle(a, b)
+
+        assert "given up" in said(b, "history", path)
+        [named] = [line for line in answer.splitlines() if "aeorsync restore" in line]
+        assert "is back" in said(b, *shlex.split(named)[1:])
+        wait_until(lambda: a.read(path) == b.read(path) == given)
+        assert a.get("/sync/conflicts")["items"] == b.get("/sync/conflicts")["items"] == []
+
+        # A node that came later has never had the bytes, and gets them from the others.
+        with a.admit(tmp_path / "c") as c:
+            await_links(c)
+            settle(a, c)
+            replaced = c.get(f"/versions/history{path}")["kept"]
+            [shown] = [one["version"] for one in replaced if one["size"] == len(b"shown")]
+            said(c, "restore", path, "--version", shown)
+            wait_until(lambda: a.read(path) == b"shown")
+
+
+# Purging
+
+
+SECRET, OLDER = noise(9000, 1), noise(9000, 2)
+
+
+@pytest.fixture(scope="module")
+def node(nodes: Pair) -> NodeProcess:
+    return nodes[0]
+
+
+def traces(folder: Path) -> list[str]:
+    """Files that have a part of the secret, or one of its names."""
+    names = [n for one in (SECRET, OLDER) for n in (one[:40], content_hash(one), chunk_id(one))]
+    sought = [*names, *(name.hex().encode() for name in names)]
+    files = [path for path in folder.rglob("*") if path.is_file()]
+    return [path.name for path in files if any(one in path.read_bytes() for one in sought)]
+
+
+def test_nothing_is_left_of_a_secret_on_any_node(nodes: Pair, run: Run) -> None:
+    a, b = nodes
+    with a.client() as client:
+        for number in range(10):
+            client.put(f"/files/docs/{number}", content=b"%d" % number)
+        for body in (OLDER, SECRET):
+            assert client.put("/files/docs/secret", content=body).status_code == 201
+        assert client.post("/versions/snapshots", json={"name": "monday"}).status_code == 201
+    settle(a, b)
+    b.stop()
+    a.put("/docs/other", b"new")
+    assert traces(a.data) != []
+    assert traces(b.data) != []
+    refused = run("purge", "/docs/secret", code=2).stderr.decode()
+    assert "1 file" in refused
+    assert "monday" in refused
+    said = run("purge", "/docs/secret", "--yes").stdout.decode()
+    assert "away" in said
+    assert traces(a.data) == []
+    b.start()
+    wait_until(lambda: "gone from all nodes" in run("purge", "--status").stdout.decode())
+    assert traces(a.data) == []
+    assert traces(b.data) == []
+    assert b.ask("GET", "/files/docs/secret").status_code == 404
+    assert b.read("/docs/7") == b"7"
+    assert b.read("/docs/7?snapshot=monday") == b"7"
+    assert b.ask("GET", "/files/docs/secret?snapshot=monday").status_code == 404

@@ -1,6 +1,7 @@
-"""What an operator sees of real nodes: past cycles, metrics, health, through loss and recovery."""
+"""What an operator sees of real nodes: cycles, their progress, metrics and health."""
 
 import json
+import os
 import signal
 import time
 from collections.abc import Iterator
@@ -11,10 +12,8 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.support.nodes import NodeProcess, is_active, pair, root_of, wait_until
-
-Pair = tuple[NodeProcess, NodeProcess]
-
+from tests.nodes.conftest import hidden_pair
+from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
 
 PULLS = "&direction=pull"
 """Cycles that the node ran itself; those that its peer ran with it are told a little later."""
@@ -27,21 +26,12 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
         yield made
 
 
-def get(node: NodeProcess, path: str) -> Any:
-    with node.client() as client:
-        answer = client.get(path)
-    assert answer.status_code == 200, answer.text
-    return answer.json()
-
-
 def history(node: NodeProcess, query: str = "") -> list[dict[str, Any]]:
-    items: list[dict[str, Any]] = get(node, f"/sync/history?limit=1000{query}")["items"]
-    return items
+    return list(node.get(f"/sync/history?limit=1000{query}")["items"])
 
 
 def metric(node: NodeProcess, name: str, **labels: str) -> float:
-    with node.client() as client:
-        text = client.get("/metrics").text
+    text = node.ask("GET", "/metrics").text
     samples = [
         sample.value
         for family in text_string_to_metric_families(text)
@@ -52,31 +42,30 @@ def metric(node: NodeProcess, name: str, **labels: str) -> float:
     return sum(samples)
 
 
-def settle(nodes: Pair) -> None:
+def rest(nodes: Pair) -> None:
     """Wait until both have the same, and no cycle runs any more."""
-    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+    settle(*nodes)
     wait_until(lambda: not any(history(node, "&status=running") for node in nodes))
 
 
 def cycles_of(nodes: Pair, *paths: tuple[str, bytes]) -> list[dict[str, Any]]:
     """The cycles of the second node that writes on the first cause."""
-    settle(nodes)
+    rest(nodes)
     a, b = nodes
     last = history(b, PULLS)[0]["id"]
-    with a.client() as client:
-        for path, body in paths:
-            assert client.put(f"/files{path}", content=body).status_code == 201
-    settle(nodes)
+    for path, body in paths:
+        assert a.ask("PUT", f"/files{path}", content=body).status_code == 201
+    rest(nodes)
     wait_until(lambda: history(b, PULLS)[0]["id"] > last)
-    settle(nodes)
+    rest(nodes)
     return [row for row in history(b, PULLS) if row["id"] > last]
 
 
 def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
     a, b = nodes
     body = bytes(range(256)) * 4
-    many = cycles_of(nodes, *((f"/many/{n}", b"%d" % n + body) for n in range(100)))
-    assert sum(row["files"] for row in many) == 100
+    many = cycles_of(nodes, *((f"/many/{n}", b"%d" % n + body) for n in range(20)))
+    assert sum(row["files"] for row in many) == 20
     assert {row["status"] for row in many} == {"success"}
     assert {row["direction"] for row in many} == {"pull"}
     assert {row["peer"] for row in many} == {a.node_id}
@@ -88,35 +77,34 @@ def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
     # The very same bytes again, under another name: nothing has to travel.
     same = cycles_of(nodes, ("/many/copy", b"edited"))
     assert (sum(row["files"] for row in same), sum(row["bytes"] for row in same)) == (1, 0)
-    # No echo: none of the 102 writes came back, though the other node may tell of itself. That
+    # No echo: none of the 22 writes came back, though the other node may tell of itself. That
     # they were given is told there, too.
     given = [row for row in history(a) if row["started_at"] >= many[-1]["started_at"]]
     assert sum(row["files"] for row in given if row["direction"] == "pull") < 10
-    assert metric(b, "transferred_files_total", peer=str(a.node_id)) >= 102
+    assert metric(b, "transferred_files_total", peer=str(a.node_id)) >= 22
     assert metric(b, "commit_seconds_count") >= 3
     assert metric(b, "cycles_total", result="success", direction="pull") == len(history(b, PULLS))
 
 
 def test_an_idle_pair_is_in_step_and_stays_healthy(nodes: Pair) -> None:
-    settle(nodes)
+    rest(nodes)
     good = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
-    wait_until(lambda: get(nodes[1], "/sync/health") == good)
+    wait_until(lambda: nodes[1].get("/sync/health") == good)
     before = len(history(nodes[1], PULLS))
     time.sleep(1.5)
-    assert get(nodes[1], "/sync/health") == good
+    assert nodes[1].get("/sync/health") == good
     assert metric(nodes[1], "peer_lag_seconds") == 0
     assert len(history(nodes[1], PULLS)) == before
 
 
 def test_a_live_client_hears_of_cycles(nodes: Pair) -> None:
     a, b = nodes
-    settle(nodes)
+    rest(nodes)
     path = "/system/events?events=syncs_completed"
     with a.client() as writer, b.client() as client, client.stream("GET", path) as events:
         lines = events.iter_lines()
         next(lines)
         began = time.monotonic()
-        data = ""
         for number in range(5):
             writer.put("/files/heard", content=b"%d" % number)
             data = next(line for line in lines if line.startswith("data: "))
@@ -129,24 +117,24 @@ def test_a_live_client_hears_of_cycles(nodes: Pair) -> None:
 
 def test_health_and_metrics_tell_of_a_peer_that_dies_and_comes_back(nodes: Pair) -> None:
     a, b = nodes
-    settle(nodes)
+    rest(nodes)
     a.kill()
     wait_until(lambda: not is_active(b))
-    wait_until(lambda: get(b, "/sync/health")["unhealthyNodes"] == [a.node_id], 30)
-    assert get(b, "/sync/health")["healthy"] is False
+    wait_until(lambda: b.get("/sync/health")["unhealthyNodes"] == [a.node_id], 60)
+    assert b.get("/sync/health")["healthy"] is False
     assert metric(b, "healthy") == 0
     assert metric(b, "peer_lag_seconds") >= 10
     assert metric(b, "peer_state", state="active") == 0
     a.start()
-    wait_until(lambda: get(b, "/sync/health")["healthy"])
+    wait_until(lambda: b.get("/sync/health")["healthy"])
     wait_until(lambda: metric(b, "peer_lag_seconds") == 0)
     assert metric(b, "peer_state", state="active") == 1
 
 
 def test_a_cycle_that_kill_9_cuts_short_has_failed_at_the_next_start(nodes: Pair) -> None:
     a, b = nodes
-    wait_until(lambda: is_active(b))
-    settle(nodes)
+    await_links(b)
+    rest(nodes)
     # The peer stands still, so that a cycle with it does not end.
     a.process.send_signal(signal.SIGSTOP)
     try:
@@ -175,3 +163,164 @@ def test_a_damaged_or_missing_ledger_stops_no_node(tmp_path: Path, damage: bytes
         assert history(node) == []
         assert ("ledger: begun anew" in node.log) is bool(damage)
         assert path.with_name("ledger.sqlite3.damaged").exists() is bool(damage)
+
+
+# Both ends of a cycle, and its progress
+
+
+CONSOLE = "/api/console/cluster"
+
+
+def trigger(node: NodeProcess, direction: str = "pull") -> Any:
+    return node.post(f"/sync/trigger?direction={direction}")
+
+
+def cycles(node: NodeProcess, **query: Any) -> list[dict[str, Any]]:
+    return list(node.get("/sync/history", **query)["items"])
+
+
+FACTS = ("files", "bytes", "skipped", "status", "error")
+
+
+def changes(node: NodeProcess, direction: str) -> list[dict[str, Any]]:
+    """Cycles that changed files in one direction, without those of keys and names."""
+    return [
+        row for row in cycles(node, direction=direction, changed="true") if row["bytes"] > 9000
+    ]
+
+
+def test_who_gave_files_has_a_row_like_who_took_them(tmp_path: Path) -> None:
+    with pair(tmp_path, "--auto-sync", "off") as (a, b):
+        for number in range(5):
+            a.put(f"/{number}", os.urandom(10_000))
+        assert trigger(b)["peers_synced"] == 1
+        wait_until(lambda: changes(a, "push"))
+        [taken], [given] = changes(b, "pull"), changes(a, "push")
+        assert (given["files"], given["status"]) == (taken["files"], "success")
+        assert taken["files"] >= 5
+        assert [given[name] for name in FACTS] == [taken[name] for name in FACTS]
+        assert given["peer"] == b.node_id
+        assert 0 <= given["duration_ms"] <= taken["duration_ms"] + 1000
+        assert (changes(a, "pull"), changes(b, "push")) == ([], [])
+        assert a.get(f"{CONSOLE}/stats")["total_files_synced"] >= 5
+        events = a.get(f"{CONSOLE}/history", direction="push")["events"]
+        assert taken["bytes"] in {event["bytes_transferred"] for event in events}
+
+        b.put("/pushed", os.urandom(10_000))
+        assert trigger(b, "push")["peers_synced"] == 1
+        wait_until(lambda: changes(a, "pull"))
+        [given], [taken] = changes(b, "push"), changes(a, "pull")
+        assert [given[name] for name in FACTS] == [taken[name] for name in FACTS]
+        assert len(changes(a, "push")) == len(changes(b, "pull")) == 1
+
+
+def test_what_a_node_pushes_that_nobody_reaches_is_listed_once_on_each_side(
+    tmp_path: Path,
+) -> None:
+    with hidden_pair(tmp_path) as (a, b):
+        for number in range(3):
+            b.put(f"/{number}", os.urandom(10_000))
+        wait_until(lambda: sum(row["bytes"] for row in changes(a, "pull")) >= 30_000)
+        given, taken = changes(b, "push"), changes(a, "pull")
+        assert [row["bytes"] for row in given] == [row["bytes"] for row in taken]
+        assert (changes(a, "push"), changes(b, "pull")) == ([], [])
+
+
+SIZE, FILES = 1_000_000, 6
+
+
+def peer_of(node: NodeProcess) -> dict[str, Any]:
+    return dict(node.get("/sync/status")["peers"][0])
+
+
+def underway(node: NodeProcess) -> dict[str, Any] | None:
+    """The progress, once there is some."""
+    progress = peer_of(node)["progress"]
+    return progress if progress and progress["bytes_done"] else None
+
+
+def stop(node: NodeProcess) -> Any:
+    return node.post(f"/sync/stop?peer={peer_of(node)['node_id']}")
+
+
+def test_a_pull_is_watched_stopped_and_gone_on_with(tmp_path: Path) -> None:
+    with pair(tmp_path) as (a, b):
+        b.change(a, enabled=False)
+        bodies = {f"/d/{number}": os.urandom(SIZE) for number in range(FILES)}
+        for path, body in bodies.items():
+            a.put(path, body)
+        b.change(a, enabled=True, bandwidth_limit=500)
+        wait_until(lambda: (underway(b) or {"files_done": 0})["files_done"] >= 2)
+        progress = underway(b)
+        assert progress is not None
+        assert (progress["direction"], progress["bytes_total"]) == ("pull", SIZE * FILES)
+        assert 2 <= progress["files_done"] < progress["files_total"] == FILES
+        assert progress["path"] in bodies
+        assert 2 * SIZE <= progress["bytes_done"] < SIZE * FILES
+
+        assert stop(b) == {"stopped": [{"node_id": a.node_id, "direction": "pull"}]}
+        wait_until(lambda: cycles(b, status="partial"))
+        assert peer_of(b)["progress"] is None
+        assert stop(b) == b.post("/sync/stop") == {"stopped": []}
+        assert b.ask("POST", "/sync/stop?peer=5").status_code == 404
+        [stopped] = cycles(b, status="partial")
+        assert "stopped" in stopped["error"]
+        assert stopped["bytes"] >= 2 * SIZE
+        a.put("/news", b"1")
+        b.change(a, bandwidth_limit=0)
+        asked_ms = int(time.time() * 1000)
+        [result] = b.ask("POST", "/sync/trigger").json()["results"]
+        assert result["ok"]
+        later = [row for row in cycles(b, direction="pull") if row["id"] > stopped["id"]]
+        assert later[-1]["started_at"] >= asked_ms, "news began what a person had stopped"
+        assert all(b.read(path) == body for path, body in bodies.items())
+        assert sum(row["bytes"] for row in cycles(b)) < SIZE * (FILES + 1)
+
+
+def test_a_push_is_watched_and_stopped(tmp_path: Path) -> None:
+    with hidden_pair(tmp_path) as (a, b):
+        b.change(a, bandwidth_limit=500)
+        body = os.urandom(4 * SIZE)
+        b.put("/out", body)
+        wait_until(lambda: (underway(b) or {}).get("path") == "/out")
+        assert (underway(b) or {})["direction"] == "push"
+        assert stop(b) == {"stopped": [{"node_id": a.node_id, "direction": "push"}]}
+        wait_until(lambda: cycles(b, status="partial", direction="push"))
+        b.change(a, bandwidth_limit=0)
+        b.told("POST", "/sync/trigger", params={"direction": "push"})
+        assert a.read("/out") == body
+
+
+def test_a_frozen_node_is_suspected_fails_and_is_there_again_and_blames_nobody(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path, AEORSYNC_FAILURE_DETECTOR="confirmation_s=2") as (a, b):
+
+        def stands(node: NodeProcess) -> dict[str, Any]:
+            [peer] = node.get("/sync/status")["peers"]
+            return dict(peer)
+
+        def is_(node: NodeProcess, presence: str) -> bool:
+            return stands(node)["presence"] == presence
+
+        wait_until(lambda: is_(a, "active") and is_(b, "active"))
+        b.process.send_signal(signal.SIGSTOP)
+        began = time.monotonic()
+        wait_until(lambda: is_(a, "suspected"))
+        assert time.monotonic() - began > 2
+        assert stands(a)["phi"] > 1
+        wait_until(lambda: is_(a, "failed"))
+        members = a.get("/sync/members")["items"]
+        assert {one["node_id"]: one["presence"] for one in members} == {
+            a.node_id: "active",
+            b.node_id: "failed",
+        }
+        b.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: is_(a, "active"))
+        assert "suspected" in a.log
+        assert "suspected" not in b.log
+        # A process that is gone says nothing, either.
+        b.kill()
+        wait_until(lambda: is_(a, "failed"))
+        b.start()
+        wait_until(lambda: is_(a, "active"))

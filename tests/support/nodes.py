@@ -120,9 +120,10 @@ class NodeProcess:
         self.process.send_signal(signal.SIGTERM)
         return self._finish()
 
-    def restart(self) -> None:
-        """Stop it and start it again."""
+    def restart(self, *flags: str) -> None:
+        """Stop it and start it again, with other flags if there are any."""
         self.stop()
+        self.flags = flags or self.flags
         self.start()
 
     @property
@@ -170,8 +171,9 @@ class NodeProcess:
         self.told("PUT", f"/files{path}", content=path.encode() if body is None else body)
 
     def read(self, path: str) -> bytes | None:
-        """The bytes of a file; None unless it is served."""
+        """The bytes of a file; None if it is not there, or not yet."""
         answer = self.ask("GET", f"/files{path}")
+        assert answer.status_code in {200, 404, 503}, answer.text
         return answer.content if answer.status_code == 200 else None
 
     def delete(self, path: str) -> None:

@@ -1,0 +1,264 @@
+"""Processes that share PostgreSQL and a bucket lose no file, whatever befalls either."""
+
+import os
+import shutil
+import ssl
+import subprocess
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import aeorsync, refused_start
+from tests.support.buckets import S3Server
+from tests.support.certificates import Authority
+from tests.support.nodes import NodeFailedError, NodeProcess, settle
+from tests.support.ports import free_port
+from tests.support.postgres import Server, serving
+
+FILM = os.urandom(5 << 20)
+KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
+
+
+@pytest.fixture(scope="module")
+def database() -> Iterator[Server]:
+    with serving() as server:
+        yield server
+
+
+class Site(ExitStack):
+    """A database, a bucket, and the processes of the node that uses them."""
+
+    def __init__(self, folder: Path, database: Server) -> None:
+        super().__init__()
+        self.folder = folder
+        self.database = database
+        self.bucket = self.enter_context(S3Server(folder / "bucket"))
+        self.key: str | None = None
+        self.create("own")
+
+    def create(self, name: str, how: str = "") -> None:
+        """Make a database, in place of any that has this name."""
+        with psycopg.connect(self.database.conninfo, autocommit=True) as db:
+            db.execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
+            db.execute(f"CREATE DATABASE {name} {how}")
+
+    def conninfo(self, database: str) -> str:
+        """How to connect to a database."""
+        return self.database.conninfo.replace("dbname=postgres", f"dbname={database}")
+
+    def flags(self, database: str = "own", identity: str = "identity") -> tuple[str, ...]:
+        """Those of each process."""
+        store = ("--store", "shared", "--postgres", self.conninfo(database))
+        return (*store, "--s3", self.bucket.url, "--auth", f"file://{self.folder / identity}")
+
+    def node(self, name: str, database: str = "own", identity: str = "identity") -> NodeProcess:
+        """Start one more process of the node."""
+        node = NodeProcess(self.folder / name, *self.flags(database, identity), **KEYS)
+        node.key = self.key = self.key or node.key
+        return self.enter_context(node)
+
+
+@pytest.fixture
+def site(tmp_path: Path, database: Server) -> Iterator[Site]:
+    with Site(tmp_path, database) as site:
+        yield site
+
+
+def test_a_drill_with_the_real_bucket_takes_nothing_from_the_real_node(site: Site) -> None:
+    real = site.node("real")
+    real.put("/film", FILM)
+    real.stop()
+    site.create("drill", "TEMPLATE own")
+    real.start()
+    copy = site.node("copy", "drill")
+    said = copy.get("/sync/status")["held_back"]
+    assert "another copy of this node's database" in said
+    assert copy.read("/film") == FILM
+    copy.delete("/film")
+    for age in ("made = now() - interval '2 hours'", "dead = now() - interval '8 days'"):
+        said = copy.post("/system/gc?deleted=true")
+        assert "another copy of this node's database" in said["held_back"]
+        with psycopg.connect(site.conninfo("drill")) as db:
+            db.execute(f"UPDATE packs SET {age}")  # noqa: S608
+    assert real.read("/film") == FILM
+
+
+def test_a_database_without_a_locale_tells_all_processes_what_one_wrote(site: Site) -> None:
+    site.create("plain", "TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'")
+    first = site.node("first", "plain")
+    other = site.node("other", "plain")
+    for node in (first, other):
+        for path in ("/sync/status", "/system/tasks", "/sync/peers"):
+            assert node.ask("GET", path).status_code == 200, path
+
+
+def test_a_bucket_that_hangs_holds_up_only_who_needs_it(site: Site) -> None:
+    first = site.node("first")
+    first.put("/film", FILM)
+    first.put("/small", b"x")
+    first.ask("POST", "/system/gc").raise_for_status()  # which moves it into the bucket
+    node = site.node("second")
+    site.bucket.trouble = "hangs"
+    with ThreadPoolExecutor(40) as pool, node.client() as client:
+        readers = [pool.submit(node.ask, "GET", "/files/film") for _ in range(40)]
+        time.sleep(2)
+        took = []
+        for number in range(4):
+            began = time.monotonic()
+            client.get("/system/health").raise_for_status()
+            client.get("/files/").raise_for_status()
+            client.put(f"/files/fresh/{number}", content=b"%d" % number).raise_for_status()
+            took.append(time.monotonic() - began)
+        # Its contents are in the bucket already, so this asks for a moment whether that is so.
+        client.put("/files/same", content=b"x").raise_for_status()
+        assert not any(reader.done() for reader in readers)
+        site.bucket.trouble = "none"
+        assert {reader.result().status_code for reader in readers} <= {200, 503}
+        assert max(took) < 2
+        assert client.get("/files/film").content == FILM
+
+
+def test_what_a_proxy_hides_is_not_lost_and_what_is_lost_may_come_again(site: Site) -> None:
+    first = site.node("first")
+    first.put("/film", FILM)
+    node = site.node("second")  # which has nothing of it in memory
+    site.bucket.trouble = "hides"
+    assert node.ask("GET", "/files/film").status_code == 503
+    site.bucket.trouble = "none"
+    assert node.read("/film") == FILM
+    for key in site.bucket.keys("packs"):
+        site.bucket.file_of(key).unlink()
+    node = site.node("third")
+    with node.client() as client:
+        assert client.get("/files/film").status_code == 500
+        for _ in range(2):
+            assert client.post("/system/repair").json()["unreadable_files"] == ["/film"]
+        client.put("/files/film", content=FILM).raise_for_status()
+        assert client.post("/system/repair").json()["unreadable_files"] == []
+        assert client.get("/files/film").content == FILM
+
+
+def test_the_second_machine_needs_the_identity_file_and_a_new_key_a_node_that_rests(
+    site: Site, tmp_path: Path
+) -> None:
+    def refused() -> str:
+        return refused_start(
+            Exit.DATA_UNUSABLE, tmp_path / "b", *site.flags(identity="two"), **KEYS
+        )
+
+    first = site.node("a")
+    assert "from another machine that has it" in refused()
+    assert not (tmp_path / "two").exists()
+    shutil.copy(tmp_path / "identity", tmp_path / "two")
+    second = site.node("b", identity="two")
+    token = first.post("/auth/token", api_key=first.key)["token"]
+    assert second.ask("GET", "/files/", token).status_code == 200
+    second.stop()
+
+    (tmp_path / "new.key").write_text("A" * 42 + "8=\n")
+    words = ("key", "import", tmp_path / "new.key", "-D", first.data, "--yes", *site.flags())
+    assert "the node still runs" in aeorsync(*words, code=Exit.DATA_LOCKED, **KEYS).stderr
+    first.stop()
+    aeorsync(*words, **KEYS)
+    assert "cuts off logins and peers" in refused()
+    first.start()
+    assert first.paths() == set()
+
+
+def test_both_servers_are_reached_by_tls_and_only_if_they_prove_who_they_are(
+    tmp_path: Path,
+) -> None:
+    authority = Authority(tmp_path, "ca")
+    ca, stranger = authority.file, Authority(tmp_path, "stranger").file
+    _, cert, _, key = authority.issue("localhost")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(cert, key)
+    with serving() as database, S3Server(tmp_path / "bucket", context) as bucket:
+        database.stop()
+        owner = database.folder.stat()
+        for name, file in (("server.crt", cert), ("server.key", key)):
+            target = shutil.copyfile(file, database.folder / "data" / name)
+            shutil.chown(target, owner.st_uid, owner.st_gid)
+            target.chmod(0o600)
+        port = free_port()
+        database.start(listen_addresses="127.0.0.1", port=port, ssl="on")
+
+        def start(for_database: Path, for_bucket: Path) -> NodeProcess:
+            postgres = f"host=localhost port={port} user=aeorsync dbname=postgres"
+            postgres += f" sslmode=verify-full sslrootcert={for_database}"
+            flags = ("--store", "shared", "--postgres", postgres, "--s3", bucket.url)
+            flags += ("--auth", f"file://{tmp_path}/identity")
+            return NodeProcess(tmp_path / "node", *flags, **KEYS, SSL_CERT_FILE=str(for_bucket))
+
+        for trusted in ((stranger, ca), (ca, stranger)):
+            with pytest.raises(NodeFailedError, match="certificate"):
+                start(*trusted)
+            (tmp_path / "node.log").unlink()
+            assert not bucket.keys()
+
+        with start(ca, ca) as node:
+            node.put("/film", FILM)
+            assert node.read("/film") == FILM
+        assert bucket.keys()
+
+
+# The S3 gateway of Ceph, with which people run their buckets
+
+
+GATEWAY = Path(__file__).parents[1] / "support/s3-gateway"
+HOME = Path(__file__).parents[2] / ".venv/s3-gateway"
+GATEWAY_KEYS = {"AWS_ACCESS_KEY_ID": "testkey", "AWS_SECRET_ACCESS_KEY": "testsecret12345"}
+
+
+@pytest.fixture
+def gateway(tmp_path: Path) -> Iterator[str]:
+    if not HOME.exists() and os.environ.get("TEST_SERVERS") != "required":
+        pytest.skip(f"the S3 gateway is not there: {GATEWAY} install {HOME}")
+    folder = tmp_path / "gateway"
+    folder.mkdir()
+    (folder / "programs").symlink_to(HOME / "programs")
+    words = [GATEWAY, "start", folder, str(free_port()), str(free_port())]
+    try:
+        started = subprocess.run(words, capture_output=True, text=True, timeout=180, check=True)
+        yield started.stdout.split()[-1]
+    finally:
+        subprocess.run([GATEWAY, "stop", folder], capture_output=True, timeout=60, check=True)
+
+
+def test_two_processes_keep_their_files_in_a_real_bucket(
+    gateway: str, database: Server, tmp_path: Path
+) -> None:
+    flags = ["--store", "shared", "--postgres", database.conninfo]
+    flags += ["--auth", f"file://{tmp_path / 'identity'}", "--s3"]
+    # The other one asks bucket.localhost, which the gateway itself finds, as its own proxy.
+    in_host = {
+        "AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "true",
+        "http_proxy": gateway[: -len("/bucket")],
+    }
+    bodies = {f"/files/some/{number}": os.urandom(40_000) for number in range(20)}
+    bodies["/files/large"] = os.urandom(24_000_000)
+    with NodeProcess(tmp_path / "a", *flags, gateway, **GATEWAY_KEYS) as one:
+        named = gateway.replace("127.0.0.1", "localhost")
+        with NodeProcess(tmp_path / "b", *flags, named, **GATEWAY_KEYS, **in_host) as other:
+            other.key = one.key
+            with one.client() as writer, other.client() as reader:
+                for path, body in bodies.items():
+                    writer.put(path, content=body, timeout=120).raise_for_status()
+                for path, body in bodies.items():
+                    assert reader.get(path).content == body
+                part = reader.get("/files/large", headers={"Range": "bytes=20000000-20000999"})
+                assert part.content == bodies["/files/large"][20_000_000:20_001_000]
+                for path in list(bodies)[:10]:
+                    reader.delete(path).raise_for_status()
+                    del bodies[path]
+                settle(one, other)
+                writer.post("/system/gc?deleted=true", timeout=120).raise_for_status()
+        one.restart()
+        for path, body in bodies.items():
+            assert one.ask("GET", path).content == body
