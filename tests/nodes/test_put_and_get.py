@@ -126,12 +126,11 @@ def test_a_large_file_goes_on_in_the_middle_after_ctrl_c(here, environment, wire
 
 
 def test_a_broken_line_is_waited_for(here, environment, wire, base):
-    fill(here / "many", 300)
-    wire.rate = 100_000
+    fill(here / "many", 1500)
     for command in (("put", "many", base), ("get", base, "-o", "back")):
         before = wire.passed + wire.returned
         process = begin(environment, here, *command)
-        wait_until(lambda before=before: wire.passed + wire.returned > before + 15_000)
+        wait_until(lambda before=before: wire.passed + wire.returned > before + 100_000)
         wire.cut()
         time.sleep(1)
         wire.mend()
