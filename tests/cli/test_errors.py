@@ -1,6 +1,5 @@
-"""Whoever says --json gets what went wrong as an object, too."""
+"""What went wrong is told in a line; whoever says --json gets it as an object, too."""
 
-import io
 import json
 import os
 import subprocess
@@ -13,8 +12,9 @@ from typing import Any
 import pytest
 import typer
 
-from aeorsync.cli import entry, main
+from aeorsync.cli import main
 from aeorsync.config.settings import Exit
+from tests.cli.conftest import Call
 
 NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
 """They print something else than facts."""
@@ -46,43 +46,25 @@ def test_all_commands_that_tell_facts_take_json() -> None:
     assert {name for name, command in COMMANDS.items() if not takes_json(command)} == NO_JSON
 
 
-def called(words: list[str], monkeypatch: pytest.MonkeyPatch) -> int:
-    """The exit code that a command ends with."""
-    monkeypatch.setattr(sys, "argv", ["aeorsync", *words])
-    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO()))
-    try:
-        return entry.main()
-    except SystemExit as end:
-        return int(end.code or 0)
-
-
 @pytest.mark.parametrize("name", [n for n, command in COMMANDS.items() if takes_json(command)])
 def test_an_error_is_an_object_for_programs_and_a_line_for_people(
-    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """No server answers, and no data is where it is looked for."""
-    monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AEORSYNC_URL", "http://127.0.0.1:1")
-    for variable in ("XDG_CONFIG_HOME", "XDG_STATE_HOME"):
-        monkeypatch.setenv(variable, str(tmp_path / "home"))
     words = name.split()
     for parameter in COMMANDS[name].params:
         if parameter.required:
             option = parameter.opts[:1] if parameter.param_type_name == "option" else []
             words += [*option, str(tmp_path / "none")]
-    code = called([*words, "--json"], monkeypatch)
-    told, said = capsys.readouterr()
-    error = json.loads(told)["error"]
-    assert code != Exit.OK
-    assert (error["exit_code"], error["code"]) == (code, Exit(code).name)
-    assert error["message"].split()[0] in said
+    done = aeorsync(*words, "--json", code=None)
+    error = json.loads(done.out)["error"]
+    assert (error["exit_code"], error["code"]) == (done.code, Exit(done.code).name)
+    assert error["message"].split()[0] in done.err
 
 
-def test_what_cannot_be_read_as_a_command_is_told_so_too(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert called(["ls", "--frob", "--json"], monkeypatch) == Exit.USAGE
-    error = json.loads(capsys.readouterr().out)["error"]
+def test_what_cannot_be_read_as_a_command_is_told_so_too(aeorsync: Call) -> None:
+    error = json.loads(aeorsync("ls", "--frob", "--json", code=Exit.USAGE).out)["error"]
     assert error["code"] == "USAGE"
     assert "--frob" in error["message"]
 
@@ -108,3 +90,32 @@ def test_output_to_a_full_disk_is_told_as_that() -> None:
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
     assert done.returncode == Exit.FAILED
     assert done.stderr.startswith("error: the output cannot be written: No space left on device")
+
+
+@pytest.mark.parametrize(
+    ("words", "told"),
+    [
+        (["history", "/a", "--limit", "x"], "valid integer"),
+        (["history", "/a", "--limit", "0"], "greater than or equal to 1"),
+        (["lss"], "Did you mean 'ls'"),
+    ],
+)
+def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told: str) -> None:
+    assert told in aeorsync(*words, code=Exit.USAGE).err
+
+
+@pytest.mark.parametrize(
+    ("words", "named"),
+    [
+        ("sync status --watch", "--watch"),
+        ("sync status -nq", "--dry-run and no --quiet"),
+        ("sync forget /x --dry-run", "--dry-run"),
+        ("sync release /x --config f.toml", "--config"),
+        ("login --list http://localhost:1", "URL"),
+        ("login --list --profile work", "--profile"),
+        ("ls --deleted --glob *.txt --sort size", "--glob and no --sort"),
+    ],
+)
+def test_what_would_be_said_in_vain_is_refused(aeorsync: Call, words: str, named: str) -> None:
+    said = aeorsync(*words.split(), code=Exit.USAGE).err
+    assert f"takes no {named}; nothing was done" in " ".join(said.split())

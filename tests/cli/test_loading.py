@@ -7,7 +7,6 @@ import sys
 from importlib import import_module
 from pathlib import Path
 
-import pytest
 import typer
 
 from aeorsync import cli
@@ -70,14 +69,7 @@ def test_listing_a_folder_loads_what_it_needs() -> None:
     assert not names & SLOW
 
 
-def test_keeping_a_folder_loads_what_it_needs(tmp_path: Path) -> None:
-    state = {"XDG_STATE_HOME": str(tmp_path / "state"), "XDG_CONFIG_HOME": str(tmp_path)}
-    names = loaded("sync", str(tmp_path / "here"), "http://127.0.0.1:1/a", **state)
-    assert "aeorsync.folder.sync_pass" in names
-    assert not names & (SLOW - KEEPS | {"rich.console"})
-
-
-def test_the_first_sync_of_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
+def test_keeping_a_plain_folder_loads_what_it_needs_and_no_cipher(tmp_path: Path) -> None:
     state = {"XDG_STATE_HOME": str(tmp_path / "state"), "XDG_CONFIG_HOME": str(tmp_path)}
     (tmp_path / "here").mkdir()
     (tmp_path / "here/a.txt").write_text("a")
@@ -85,7 +77,8 @@ def test_the_first_sync_of_a_plain_folder_loads_no_cipher(tmp_path: Path) -> Non
         key = {"AEORSYNC_KEY": node.key or ""}
         names = loaded("sync", str(tmp_path / "here"), f"{node.url}/a", **state, **key)
     assert list((tmp_path / "state").rglob("ledger.sqlite3"))
-    assert not names & (SLOW - KEEPS)
+    assert "aeorsync.folder.sync_pass" in names
+    assert not names & (SLOW - KEEPS | {"rich.console"})
 
 
 def test_completing_a_path_loads_what_it_needs() -> None:
@@ -105,23 +98,3 @@ def test_the_list_says_of_each_command_what_its_own_help_says() -> None:
         if not listed.hidden:
             assert listed.summary() == (declared[name].help or "").partition("\n\n")[0]
             assert listed.summary()
-
-
-@pytest.mark.parametrize(
-    ("words", "told"),
-    [
-        (["history", "/a", "--limit", "x"], "valid integer"),
-        (["history", "/a", "--limit", "0"], "greater than or equal to 1"),
-        (["lss"], "Did you mean 'ls'"),
-    ],
-)
-def test_what_cannot_be_meant_is_refused(words: list[str], told: str) -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "aeorsync", *words],
-        capture_output=True,
-        text=True,
-        env={**os.environ, "COLUMNS": "200"},
-        check=False,
-    )
-    assert done.returncode == 2
-    assert told in done.stderr

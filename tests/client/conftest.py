@@ -1,6 +1,7 @@
 """A real node, and a client of it."""
 
 from collections.abc import Iterator
+from itertools import count
 from pathlib import Path
 from urllib.parse import quote
 
@@ -10,8 +11,10 @@ import pytest
 from aeorsync.client import AsyncClient, Client
 from tests.support.nodes import NodeProcess
 
+_NUMBERS = count()
 
-@pytest.fixture(scope="module")
+
+@pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with NodeProcess(tmp_path_factory.mktemp("client") / "data") as process:
         yield process
@@ -26,7 +29,7 @@ def client(node: NodeProcess) -> Iterator[Client]:
 @pytest.fixture
 def folder(request: pytest.FixtureRequest) -> str:
     """A folder on the node that no other test uses."""
-    return f"/{request.node.name[:60]}"
+    return f"/{request.node.name[:40]}-{next(_NUMBERS):03}"
 
 
 @pytest.fixture
@@ -36,8 +39,8 @@ def http(node: NodeProcess) -> Iterator[httpx.Client]:
         yield client
 
 
-def client_of(node: NodeProcess, patience_s: float = 20) -> AsyncClient:
-    return AsyncClient(node.url, node.key, patience_s=patience_s)
+def client_of(node: NodeProcess) -> AsyncClient:
+    return AsyncClient(node.url, node.key)
 
 
 def store(http: httpx.Client, path: str, data: bytes = b"x", **fields: str) -> str:

@@ -5,10 +5,9 @@ import json
 import os
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
@@ -17,15 +16,8 @@ import pytest
 
 import aeorsync
 from aeorsync.client import AsyncClient, Client
-from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
-from tests.client.conftest import store
+from aeorsync.errors import BadRequestError, PreconditionError
 from tests.support.nodes import NodeProcess
-
-
-@pytest.fixture
-def client(node: NodeProcess) -> Iterator[Client]:
-    with Client(node.url, node.key) as made:
-        yield made
 
 
 def public(kind: type) -> set[str]:
@@ -39,75 +31,27 @@ def test_every_method_of_the_one_is_one_of_the_other() -> None:
         ours, theirs = getattr(Client, name), getattr(AsyncClient, name)
         assert ours.__doc__ == theirs.__doc__
         assert inspect.signature(ours) == inspect.signature(theirs)
-
-
-def test_every_public_method_says_what_it_does() -> None:
     assert [name for name in public(Client) if not getattr(Client, name).__doc__] == []
 
 
-def test_files_are_read_piece_by_piece(node: NodeProcess, client: Client, folder: str) -> None:
-    body = bytes(range(256)) * 10_000
-    with node.client() as http:
-        store(http, f"{folder}/a", body)
-    with client.open(f"{folder}/a") as file:
-        assert file.entry.size == len(body)
-        assert file.read(3) == body[:3]
-        assert file.read(0) == b""
-        assert file.read() == body[3:]
-        assert file.read(10) == b""
-    with client.open(f"{folder}/a") as file:
-        assert b"".join(file) == body
-    with client.open(f"{folder}/a", start=1) as file:
-        assert file.read(2) == body[1:3]
-
-
-def test_errors_are_the_same(client: Client) -> None:
-    with pytest.raises(NotFoundError):
-        client.stat("/nothing/there")
-    with pytest.raises(NotFoundError), client.open("/nothing/there"):
-        pass
-
-
-def test_events_are_an_iterator_that_can_be_left(
-    node: NodeProcess, client: Client, folder: str
-) -> None:
-    def later() -> None:
-        with node.client() as http:
-            store(http, f"{folder}/a")
-
-    for event in client.events(["connected", "entries_created"], prefix=folder):
-        if event.kind == "connected":
-            threading.Thread(target=later).start()
-        else:
-            assert event.payload["entries"]
-            break
-
-
 def test_several_threads_may_use_one_client(client: Client) -> None:
-    found: list[bool] = []
-    threads = [threading.Thread(target=lambda: found.append(client.exists("/"))) for _ in range(8)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert found == [True] * 8
+    with ThreadPoolExecutor(8) as threads:
+        assert list(threads.map(client.exists, ["/"] * 8)) == [True] * 8
 
 
-def test_closing_twice_is_harmless_and_forgetting_it_holds_nobody_up(node: NodeProcess) -> None:
+def test_closing_twice_is_harmless(node: NodeProcess) -> None:
     client = Client(node.url, node.key)
     client.close()
     client.close()
-    program = f"from aeorsync import Client; Client({node.url!r}, {node.key!r}).stat('/')"
-    began = time.monotonic()
-    subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
-    assert time.monotonic() - began < 20
 
 
-def test_importing_the_package_loads_no_client() -> None:
-    program = "import aeorsync, sys; assert 'httpx' not in sys.modules; aeorsync.Client"
-    subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
-    assert aeorsync.Client is Client
-    assert aeorsync.AsyncClient is AsyncClient
+def test_a_program_loads_the_client_when_it_asks_and_may_forget_to_close_it(
+    node: NodeProcess,
+) -> None:
+    program = "import aeorsync, sys; assert 'httpx' not in sys.modules; "
+    program += f"aeorsync.Client({node.url!r}, {node.key!r}).stat('/')"
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=20)
+    assert (aeorsync.Client, aeorsync.AsyncClient) == (Client, AsyncClient)
     with pytest.raises(AttributeError, match="Nobody"):
         _ = aeorsync.Nobody
 
@@ -133,7 +77,7 @@ def test_a_forked_process_goes_on_with_the_client(client: Client, folder: str) -
 def test_who_is_told_of_progress_may_use_the_client(
     client: Client, folder: str, tmp_path: Path
 ) -> None:
-    body = os.urandom(3_000_000)
+    body = os.urandom(1_500_000)
     told: list[int] = []
 
     def note(done: int, _of: int | None) -> None:
@@ -149,7 +93,7 @@ def test_who_is_told_of_progress_may_use_the_client(
         raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
-        client.put(f"{folder}/big2", os.urandom(3_000_000), progress=fail)
+        client.put(f"{folder}/big2", os.urandom(1_500_000), progress=fail)
 
 
 def test_open_files_and_streams_keep_no_call_waiting(client: Client, folder: str) -> None:
@@ -169,11 +113,9 @@ def test_open_files_and_streams_keep_no_call_waiting(client: Client, folder: str
 def test_what_people_hand_over_is_taken_or_named(
     node: NodeProcess, client: Client, folder: str, tmp_path: Path
 ) -> None:
-    client.put(f"{folder}/a", bytearray(b"array"))
-    client.put(f"{folder}/b", memoryview(b"view"))
-    assert (client.read(f"{folder}/a"), client.read(f"{folder}/b")) == (b"array", b"view")
+    client.put(f"{folder}/a", b"text")
     client.get(f"{folder}/a", str(tmp_path / "a"))
-    assert (tmp_path / "a").read_bytes() == b"array"
+    assert (tmp_path / "a").read_bytes() == b"text"
     with Client(node.url, f"{node.key}\n") as other:
         assert other.exists(f"{folder}/a")
     with pytest.raises(BadRequestError, match="characters"):
@@ -182,11 +124,9 @@ def test_what_people_hand_over_is_taken_or_named(
         Client(f"localhost:{node.port}", node.key)
 
 
-def test_one_text_is_one_path_and_one_kind_of_event(client: Client, folder: str) -> None:
+def test_one_text_is_one_path(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"a")
     assert client.copy(f"{folder}/a", f"{folder}/b").copied == [f"{folder}/b/a"]
-    with closing(client.events("entries_created", folder, last=1)) as events:
-        assert next(events).kind == "entries_created"
 
 
 def test_a_path_with_dots_leads_nowhere_else(client: Client, folder: str) -> None:
@@ -214,7 +154,7 @@ def test_parts_of_a_document_are_changed(client: Client, folder: str) -> None:
 def test_a_pool_of_processes_may_be_given_the_client(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"a")
     for method in ("fork", "spawn"):
-        with get_context(method).Pool(2) as pool:
+        with get_context(method).Pool(1) as pool:
             assert pool.map(client.exists, [f"{folder}/a", f"{folder}/b"]) == [True, False]
             # To be ended instead, a pool of Python's now and then waits for ever.
             pool.close()

@@ -27,14 +27,6 @@ class Server:
         self.answers = list(answers)
         self.requests: list[httpx.Request] = []
 
-    @property
-    def asked(self) -> int:
-        return len(self.requests)
-
-    @property
-    def paths(self) -> list[str]:
-        return [request.url.path for request in self.requests]
-
     def __call__(self, request: httpx.Request) -> httpx.Response:
         self.requests.append(request)
         told = self.answers.pop(0)
@@ -56,53 +48,47 @@ def soon(monkeypatch: pytest.MonkeyPatch) -> None:
 GOOD = b"{}"
 
 
+def second_call(server: Server, method: str = "GET", body: object = None) -> object:
+    """What a client gets whose first call the server has answered."""
+    server.answers.insert(0, answer(200, GOOD))
+
+    async def main() -> object:
+        async with client_to(server) as client:
+            assert await client.call("GET", "/x") == {}
+            return await client.call(method, "/x", body)
+
+    return run(main())
+
+
 def stale() -> httpx.Response:
     return answer(409, b'{"error":"moved","code":"STALE"}')
 
 
 def test_a_server_that_answered_before_is_waited_for() -> None:
     fault = httpx.ConnectError("refused")
-    server = Server(answer(200, GOOD), fault, answer(503, b"{}"), answer(200, b'{"n":1}'))
-
-    async def main() -> None:
-        async with client_to(server) as client:
-            assert await client.call("GET", "/x") == {}
-            assert await client.call("GET", "/x") == {"n": 1}
-
-    run(main())
-    assert server.asked == 4
+    server = Server(fault, answer(503, b"{}"), answer(200, b'{"n":1}'))
+    assert second_call(server) == {"n": 1}
+    assert len(server.requests) == 4
 
 
 def test_one_that_never_answered_is_not() -> None:
     server = Server(httpx.ConnectError("refused"), answer(200, GOOD))
     with pytest.raises(UnavailableError):
         run(client_to(server).call("GET", "/x"))
-    assert server.asked == 1
+    assert len(server.requests) == 1
 
 
 def test_what_may_have_been_done_is_not_done_again_by_who_remembers_nothing() -> None:
-    server = Server(answer(200, GOOD), httpx.ReadError("reset"), answer(200, GOOD))
-
-    async def main() -> None:
-        async with client_to(server) as client:
-            await client.call("GET", "/x")
-            with pytest.raises(UnavailableError):
-                await client.call("PATCH", "/x", {})
-
-    run(main())
-    assert server.paths == ["/x", "/x", "/blobs/config"]
+    server = Server(httpx.ReadError("reset"), answer(200, GOOD))
+    with pytest.raises(UnavailableError):
+        second_call(server, "PATCH", {})
+    assert [one.url.path for one in server.requests] == ["/x", "/x", "/blobs/config"]
 
 
 def test_who_remembers_is_asked_again_under_the_same_id() -> None:
     config = answer(200, b'{"remembers":true}')
-    server = Server(answer(200, GOOD), httpx.ReadError("reset"), config, answer(200, b'{"n":1}'))
-
-    async def main() -> None:
-        async with client_to(server) as client:
-            await client.call("GET", "/x")
-            assert await client.call("PATCH", "/x", {}) == {"n": 1}
-
-    run(main())
+    server = Server(httpx.ReadError("reset"), config, answer(200, b'{"n":1}'))
+    assert second_call(server, "PATCH", {}) == {"n": 1}
     first, again = server.requests[1], server.requests[3]
     assert first.headers["idempotency-key"] == again.headers["idempotency-key"]
     assert "x-aeorsync-repeat" not in first.headers
@@ -116,43 +102,25 @@ def test_what_was_refused_because_the_tree_moved_is_asked_again() -> None:
 
 @pytest.mark.parametrize("status", [301, 400, 404, 405, 410, 418, 500, 501, 507])
 def test_a_status_that_does_not_pass_is_told_at_once(status: int) -> None:
-    server = Server(answer(200, GOOD), answer(status, b"{}"), answer(200, GOOD))
-
-    async def main() -> None:
-        async with client_to(server) as client:
-            await client.call("GET", "/x")
-            with pytest.raises(AeorError) as caught:
-                await client.call("GET", "/x")
-            assert isinstance(caught.value, UnavailableError) == (status not in range(400, 500))
-
-    run(main())
-    assert server.asked == 2
+    server = Server(answer(status, b"{}"), answer(200, GOOD))
+    with pytest.raises(AeorError) as caught:
+        second_call(server)
+    assert isinstance(caught.value, UnavailableError) == (status not in range(400, 500))
+    assert len(server.requests) == 2
 
 
 @pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
 def test_one_that_passes_is_waited_for(status: int) -> None:
     busy = answer(status, b"{}", **{"Retry-After": "0"})
-    server = Server(answer(200, GOOD), busy, busy, answer(200, b'{"n":1}'))
-
-    async def main() -> None:
-        async with client_to(server) as client:
-            await client.call("GET", "/x")
-            assert await client.call("GET", "/x") == {"n": 1}
-
-    run(main())
+    server = Server(busy, busy, answer(200, b'{"n":1}'))
+    assert second_call(server) == {"n": 1}
 
 
 def test_a_server_that_names_a_time_is_left_alone_until_then() -> None:
-    server = Server(answer(200, GOOD), answer(503, b"{}", **{"Retry-After": "60"}))
-
-    async def main() -> None:
-        async with client_to(server) as client:
-            await client.call("GET", "/x")
-            with pytest.raises(UnavailableError):
-                await client.call("GET", "/x")
-
-    run(main())
-    assert server.asked == 2
+    server = Server(answer(503, b"{}", **{"Retry-After": "60"}))
+    with pytest.raises(UnavailableError):
+        second_call(server)
+    assert len(server.requests) == 2
 
 
 def test_a_login_page_is_no_file_and_no_folder() -> None:

@@ -5,11 +5,12 @@ import io
 import os
 import threading
 from pathlib import Path
+from unittest.mock import patch
 
-import httpx
 import pytest
 
 from aeorsync.client import AsyncClient, Client
+from aeorsync.client.calls import writing
 from aeorsync.client.calls.downloading import TEMP_PREFIX
 from aeorsync.errors import (
     BadRequestError,
@@ -22,9 +23,12 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.wire.framing import Chunk
-from tests.client.conftest import store, write
+from tests.client.conftest import write
 
+MIDDLE = 1_100_000
+"""More than goes in one request."""
 LONG = 9_000_000
+"""Several batches of chunks."""
 
 
 @pytest.mark.parametrize("size", [0, 1, 1 << 20, (1 << 20) + 1, LONG])
@@ -47,7 +51,7 @@ def test_the_beginning_of_a_short_file_is_all_of_it(
         assert file.read() == b"a" * min(size, 50)
 
 
-@pytest.mark.parametrize("size", [10, 3_000_000])
+@pytest.mark.parametrize("size", [10, MIDDLE])
 def test_a_file_keeps_its_time_and_its_bit(
     client: Client, folder: str, tmp_path: Path, size: int
 ) -> None:
@@ -64,13 +68,8 @@ def test_a_file_keeps_its_time_and_its_bit(
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "b"]
 
 
-def test_what_comes_out_of_a_pipe_or_a_file_object_is_stored(
-    client: Client, folder: str, tmp_path: Path
-) -> None:
-    body = os.urandom(LONG)
-    client.put(f"{folder}/object", io.BytesIO(body))
-    assert client.read(f"{folder}/object") == body
-    pipe = tmp_path / "pipe"
+def test_what_comes_out_of_a_pipe_is_stored(client: Client, folder: str, tmp_path: Path) -> None:
+    body, pipe = os.urandom(LONG), tmp_path / "pipe"
     os.mkfifo(pipe)
     writer = threading.Thread(target=pipe.write_bytes, args=(body,))
     writer.start()
@@ -79,19 +78,16 @@ def test_what_comes_out_of_a_pipe_or_a_file_object_is_stored(
     assert client.read(f"{folder}/pipe") == body
 
 
-@pytest.mark.parametrize("size", [10, 3_000_000])
+@pytest.mark.parametrize("size", [10, MIDDLE])
 def test_an_edit_of_an_old_version_is_a_conflict_or_refused(
     client: Client, folder: str, size: int
 ) -> None:
     path = f"{folder}/a"
     old = client.put(path, b"x" * size).etag
     client.put(path, b"y" * size)
-    with pytest.raises(PreconditionError):
-        client.put(path, b"z" * size, base=old, on_conflict="refuse")
-    with pytest.raises(PreconditionError):
-        client.put(path, b"z" * size, base="", on_conflict="refuse")
-    with pytest.raises(PreconditionError):
-        client.put(path, b"z" * size, on_conflict="refuse")
+    for base in (old, "", None):
+        with pytest.raises(PreconditionError):
+            client.put(path, b"z" * size, base=base, on_conflict="refuse")
     assert client.read(path) == b"y" * size
     assert client.put(path, b"z" * size, base=old).conflict
     conflict = client.conflict(path)
@@ -162,12 +158,10 @@ def test_an_upload_goes_on_where_it_broke(
     assert sum(chunk.size for chunk in sent) <= len(body)
 
 
-@pytest.mark.parametrize("size", [100, 3_000_000])
+@pytest.mark.parametrize("size", [100, MIDDLE])
 def test_a_file_that_changes_while_it_is_read_is_not_stored(
     client: Client, folder: str, tmp_path: Path, size: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from aeorsync.client.calls import writing  # noqa: PLC0415
-
     file = write(tmp_path / "a", b"x" * size)
     check = writing.LocalFile.check
 
@@ -203,10 +197,8 @@ def test_a_download_that_was_interrupted_goes_on_and_a_wrong_part_is_thrown_away
 ) -> None:
     body = os.urandom(LONG)
     client.put(f"{folder}/a", body)
-    seen: list[int] = []
 
     def stop(done: int, _: int | None) -> None:
-        seen.append(done)
         if done > 3_000_000:
             raise InterruptedError
 
@@ -241,9 +233,9 @@ def test_a_download_that_was_interrupted_goes_on_and_a_wrong_part_is_thrown_away
 
 
 def test_what_is_there_is_not_replaced_unless_asked(
-    client: Client, http: httpx.Client, folder: str, tmp_path: Path
+    client: Client, folder: str, tmp_path: Path
 ) -> None:
-    store(http, f"{folder}/a", b"new")
+    client.put(f"{folder}/a", b"new")
     mine = write(tmp_path / "a", b"mine")
     with pytest.raises(ConflictError, match="left alone"):
         client.get(f"{folder}/a", mine)
@@ -261,20 +253,10 @@ def test_what_is_there_is_not_replaced_unless_asked(
     assert not (tmp_path / "elsewhere").exists()
 
 
-def test_two_do_not_fetch_into_one_place(
-    client: Client,
-    http: httpx.Client,
-    folder: str,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    store(http, f"{folder}/a", b"new")
-
-    def taken(*_: object) -> None:
-        raise BlockingIOError
-
-    monkeypatch.setattr(fcntl, "flock", taken)
-    with pytest.raises(BusyError, match="another process"):
+def test_two_do_not_fetch_into_one_place(client: Client, folder: str, tmp_path: Path) -> None:
+    client.put(f"{folder}/a", b"new")
+    taken = patch.object(fcntl, "flock", side_effect=BlockingIOError)
+    with taken, pytest.raises(BusyError, match="another process"):
         client.get(f"{folder}/a", tmp_path / "a")
 
 

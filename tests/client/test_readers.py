@@ -12,7 +12,19 @@ from pathlib import Path
 import pytest
 
 from aeorsync.client import Client
-from aeorsync.errors import PreconditionError
+from aeorsync.errors import NotFoundError, PreconditionError
+
+
+def test_files_are_read_piece_by_piece(client: Client, folder: str) -> None:
+    body = bytes(range(256)) * 5_000
+    client.put(f"{folder}/a", body)
+    with client.open(f"{folder}/a") as file:
+        assert file.entry.size == len(body)
+        assert [file.read(size) for size in (3, 0, -1, 10)] == [body[:3], b"", body[3:], b""]
+    with client.open(f"{folder}/a") as file:
+        assert b"".join(file) == body
+    with pytest.raises(NotFoundError):
+        client.open(f"{folder}/nothing")
 
 
 def test_texts_are_read_as_from_a_disk(client: Client, folder: str) -> None:

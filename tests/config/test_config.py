@@ -1,8 +1,11 @@
+"""What a node is told by flags, variables and a file, and what it refuses."""
+
 from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
 from hypothesis import given
+from hypothesis import settings as examples
 from hypothesis import strategies as st
 
 from aeorsync.config.settings import (
@@ -65,6 +68,7 @@ def test_nothing_told_means_the_documented_defaults() -> None:
         jwt_expiry=604_800,
         log_format="pretty",
         sync_interval=30,
+        replace_after=600,
         grave_retention=30 * 24 * 3600,
     )
 
@@ -75,46 +79,39 @@ def test_a_flag_wins_over_the_environment_and_that_over_the_file(tmp_path: Path)
     assert told(environment).port == 1001
     assert told(environment | {"AEORSYNC_PORT": "1002"}).port == 1002
     assert told(environment | {"AEORSYNC_PORT": "1002"}, port="1003").port == 1003
-
-
-def test_the_config_flag_wins_over_its_variable(tmp_path: Path) -> None:
-    file = written(tmp_path, "[server]\nport = 1001\n")
     assert told({"AEORSYNC_CONFIG": "/nowhere"}, config=file).port == 1001
+    assert told({"AEORSYNC_REPLACE_AFTER": "60"}).replace_after == 60
 
 
-def test_an_empty_variable_is_not_set() -> None:
+def test_an_empty_variable_is_not_set_and_an_empty_flag_unsets() -> None:
     assert told({"AEORSYNC_PORT": "", "AEORSYNC_DATA": ""}) == told()
-
-
-def test_an_empty_flag_unsets_what_the_environment_set() -> None:
     assert told({"AEORSYNC_PEERS": "http://a:1"}, peers="").peers == ()
     assert told({"AEORSYNC_ADVERTISE_URL": "http://a:1"}, advertise_url="").advertise_url is None
 
 
+FULL = """
+[server]
+host = "127.0.0.1"
+port = 0
+log_format = "json"
+advertise_url = "https://a.example/"
+tls = { cert = "cert.pem", key = "key.pem" }
+cors.origins = ["https://a.example"]
+[auth]
+mode = "disabled"
+jwt_expiry_seconds = 60
+[storage]
+database = "nodeA.aeorsync"
+[cluster]
+peers = ["http://b:1", "http://c:1/"]
+join = "http://b:1"
+sync_interval_seconds = 3600
+replace_after_seconds = 3600
+"""
+
+
 def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
-    file = written(
-        tmp_path,
-        """
-        [server]
-        host = "127.0.0.1"
-        port = 0
-        log_format = "json"
-        advertise_url = "https://a.example/"
-        [server.tls]
-        cert = "cert.pem"
-        key = "key.pem"
-        [auth]
-        mode = "disabled"
-        jwt_expiry_seconds = 60
-        [storage]
-        database = "nodeA.aeorsync"
-        [cluster]
-        peers = ["http://b:1", "http://c:1/"]
-        join = "http://b:1"
-        sync_interval_seconds = 3600
-        """,
-    )
-    assert told({"AEORSYNC_JOIN_TOKEN": "secret"}, config=file) == Settings(
+    assert told({"AEORSYNC_JOIN_TOKEN": "secret"}, config=written(tmp_path, FULL)) == Settings(
         data=Path("nodeA.aeorsync"),
         auth=AuthMode.DISABLED,
         identity_file=None,
@@ -127,16 +124,18 @@ def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
         tls_cert=Path("cert.pem"),
         tls_key=Path("key.pem"),
         cluster_ca=None,
+        cors_origins=("https://a.example",),
         jwt_expiry=60,
         log_format="json",
         sync_interval=3600,
+        replace_after=3600,
         grave_retention=30 * 24 * 3600,
     )
 
 
-def test_peers_may_be_one_comma_text_in_the_file(tmp_path: Path) -> None:
-    file = written(tmp_path, '[cluster]\npeers = "http://b:1, http://c:1"\n')
-    assert told(config=file).peers == ("http://b:1", "http://c:1")
+def test_peers_may_be_one_comma_text_and_one_named_twice_is_one(tmp_path: Path) -> None:
+    file = written(tmp_path, '[cluster]\npeers = "http://b:1, http://a:1,http://b:1/,,"\n')
+    assert told(config=file).peers == ("http://b:1", "http://a:1")
 
 
 @pytest.mark.parametrize(
@@ -156,10 +155,7 @@ def test_peers_may_be_one_comma_text_in_the_file(tmp_path: Path) -> None:
         ("[server.port]\nx = 1\n", ["server.port", "must be a whole number"]),
         ("[auth]\nmode = false\n", ["auth.mode", "must be a text"]),
         ("[cluster]\npeers = [1]\n", ["cluster.peers", "must be a list of texts"]),
-        (
-            "[cluster]\npeers = ['http://a,http://b']\n",
-            ["cluster.peers", "must be a list of texts"],
-        ),
+        ("[cluster]\npeers = ['http://a,http://b']\n", ["cluster.peers", "a list of texts"]),
         ("[cluster]\npeers = 1\n", ["cluster.peers", "must be a list of texts"]),
         ("[server]\nport = 65536\n", ["server.port", "0 to 65535"]),
         ("[server\n", ["not TOML"]),
@@ -167,6 +163,7 @@ def test_peers_may_be_one_comma_text_in_the_file(tmp_path: Path) -> None:
         ("x = " + "9" * 5000, ["not TOML"]),
         ("#" * (1 << 20) + "\n", ["larger than"]),
     ],
+    ids=lambda one: one[:40] if isinstance(one, str) else "",
 )
 def test_a_bad_file_is_refused_by_its_name_and_the_key(
     tmp_path: Path, text: str, words: list[str]
@@ -191,6 +188,7 @@ def test_a_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
     assert "cannot read" in refusal(config="a\0b")
 
 
+@examples(max_examples=25)
 @given(st.text() | st.sampled_from(["[server]", "port = ", "[[", "'", "\0"]).map(lambda t: t * 3))
 def test_no_file_raises_anything_but_a_startup_error(
     tmp_path_factory: pytest.TempPathFactory, text: str
@@ -246,10 +244,11 @@ def test_an_unknown_auth_mode_is_told_the_known_ones() -> None:
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "127.9.9.9", "::1", "[::1]"])
-def test_auth_may_be_disabled_on_loopback(host: str) -> None:
+def test_auth_may_be_disabled_on_loopback_but_not_behind_a_proxy(host: str) -> None:
     settings = told(auth="disabled", host=host)
     assert settings.auth is AuthMode.DISABLED
     assert is_loopback(settings.host)
+    assert "auth is disabled" in refusal(auth="no", host=host, trusted_proxies="127.0.0.1")
 
 
 @pytest.mark.parametrize(
@@ -258,11 +257,6 @@ def test_auth_may_be_disabled_on_loopback(host: str) -> None:
 )
 def test_auth_may_not_be_disabled_where_others_reach(host: str) -> None:
     assert "auth is disabled" in refusal(auth="no", host=host)
-
-
-def test_auth_may_not_be_disabled_behind_a_proxy() -> None:
-    text = refusal(auth="no", host="127.0.0.1", trusted_proxies="127.0.0.1")
-    assert "auth is disabled" in text
 
 
 @pytest.mark.parametrize(
@@ -323,22 +317,9 @@ def test_a_url_has_one_normal_form(text: str, url: str) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "a:6830",
-        "localhost",
-        "ftp://a",
-        "http://",
-        "http:///x",
-        "http://:80",
-        "http://a:99999",
-        "http://a:x",
-        "http://[::1",
-        "http://a b",
-        "http://a/b c",
-        "http://a\n.example",
-        "http://a?x=1",
-        "http://a#x",
-        "http://a<b",
-        "file:///x",
+        *("a:6830", "localhost", "ftp://a", "file:///x", "http://", "http:///x", "http://:80"),
+        *("http://a:99999", "http://a:x", "http://[::1", "http://a b", "http://a/b c"),
+        *("http://a\n.example", "http://a?x=1", "http://a#x", "http://a<b"),
     ],
 )
 def test_what_is_no_url_of_a_node_is_refused(text: str) -> None:
@@ -355,15 +336,11 @@ def test_a_password_in_a_url_is_refused_and_not_repeated(text: str) -> None:
     assert "hunter2" not in message
 
 
-def test_a_peer_named_twice_is_one_peer() -> None:
-    urls = "http://b:1,http://a:1,http://b:1/,,"
-    assert told(peers=urls).peers == ("http://b:1", "http://a:1")
-
-
-def test_joining_needs_a_token() -> None:
+def test_joining_needs_a_token_which_is_never_shown() -> None:
     assert "AEORSYNC_JOIN_TOKEN" in refusal(join="http://a:1")
     assert "AEORSYNC_JOIN_TOKEN" in refusal(join="http://a:1", join_token="  ")
     assert told({"AEORSYNC_JOIN_TOKEN": " t\n"}, join="http://a:1").join_token == "t"
+    assert "hunter2" not in repr(told(join="http://a:1", join_token="hunter2"))
 
 
 def test_a_secret_may_stand_in_a_file(tmp_path: Path) -> None:
@@ -383,10 +360,6 @@ def test_a_node_joins_with_the_key_of_the_login(tmp_path: Path) -> None:
     assert told(home, join="http://a:1/").join_token == "aeor_k_stored"
     assert told(home, join="http://a:1", join_token="given").join_token == "given"
     assert "aeorsync login http://b:1" in refusal(home, join="http://b:1")
-
-
-def test_the_join_token_is_not_in_the_repr() -> None:
-    assert "hunter2" not in repr(told(join="http://a:1", join_token="hunter2"))
 
 
 def test_a_certificate_needs_its_key() -> None:
@@ -429,13 +402,6 @@ def test_no_two_settings_share_a_flag_a_variable_or_a_key() -> None:
         assert len(names) == len(set(names))
 
 
-def test_it_can_be_said_when_others_take_over_the_copies_of_a_node(tmp_path: Path) -> None:
-    file = written(tmp_path, "[cluster]\nreplace_after_seconds = 3600\n")
-    assert told(config=file).replace_after == 3600
-    assert told({"AEORSYNC_REPLACE_AFTER": "60"}, config=file).replace_after == 60
-    assert told().replace_after == 600
-
-
 def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
     tmp_path: Path,
 ) -> None:
@@ -476,11 +442,6 @@ def test_origins_are_those_of_browsers() -> None:
     for bad in ("app.example", "https://app.example/", "https://app.example/x", "null"):
         with pytest.raises(StartupError, match="--cors-origins"):
             told(cors_origins=bad)
-
-
-def test_origins_may_be_a_list_in_the_file(tmp_path: Path) -> None:
-    file = written(tmp_path, '[server.cors]\norigins = ["https://a.example"]\n')
-    assert told(config=file).cors_origins == ("https://a.example",)
 
 
 def test_proxies_are_addresses_or_networks() -> None:

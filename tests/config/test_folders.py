@@ -47,13 +47,6 @@ def written(folder: Path, text: str) -> Path:
     return file
 
 
-def refusal(folder: Path, text: str) -> str:
-    with pytest.raises(StartupError) as caught:
-        load(written(folder, text))
-    assert caught.value.exit_code == Exit.CONFIG
-    return caught.value.message
-
-
 def table(**other: str) -> str:
     told = {"local": '"/a"', "remote": '"http://h"'} | other
     return "[[sync]]\n" + "".join(f"{key} = {value}\n" for key, value in told.items())
@@ -78,11 +71,8 @@ def test_every_table_is_a_folder(tmp_path: Path) -> None:
     )
 
 
-def test_a_node_leaves_the_folders_in_its_file_alone(tmp_path: Path) -> None:
+def test_a_node_and_folders_each_leave_the_others_part_of_a_file_alone(tmp_path: Path) -> None:
     assert load_settings({"config": str(written(tmp_path, TWO))}, {}).port == 6831
-
-
-def test_a_file_without_folders_lists_none(tmp_path: Path) -> None:
     assert load(written(tmp_path, "[server]\nport = 1\n")) == ()
 
 
@@ -115,7 +105,10 @@ def test_a_file_without_folders_lists_none(tmp_path: Path) -> None:
     ],
 )
 def test_what_cannot_be_used_is_named(tmp_path: Path, text: str, words: str) -> None:
-    assert words in refusal(tmp_path, text)
+    with pytest.raises(StartupError) as caught:
+        load(written(tmp_path, text))
+    assert caught.value.exit_code == Exit.CONFIG
+    assert words in caught.value.message
 
 
 def test_a_remote_path_may_be_written_with_or_without_escapes() -> None:

@@ -1,10 +1,7 @@
 """`aeorsync gc | verify | export | import` as a user calls them."""
 
 import json
-import os
 import sqlite3
-import subprocess
-import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -16,19 +13,17 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
 from aeorsync.storage.store.lock import FolderLock
+from tests.cli.conftest import Call
 from tests.support.cycles import remove
 from tests.support.repositories import files, open_repository, put, take_snapshot
 
 
-def aeorsync(*arguments: object, columns: int = 200) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "aeorsync", *map(str, arguments)],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-        env={**os.environ, "COLUMNS": str(columns)},
-    )
+def damage(data: Path) -> None:
+    """Turn a bit of ``/b.txt``."""
+    pack = next((data / "packs").glob("*.pack"))
+    body = bytearray(pack.read_bytes())
+    body[-3] ^= 1
+    pack.write_bytes(body)
 
 
 @pytest.fixture
@@ -44,34 +39,28 @@ def data(tmp_path: Path) -> Path:
     return folder
 
 
-def test_gc_tells_first_and_does_then(data: Path) -> None:
+def test_gc_tells_first_and_does_then(aeorsync: Call, data: Path) -> None:
     told = aeorsync("gc", "-D", data, "--dry-run", "--json")
-    assert told.returncode == 0, told.stderr
-    assert json.loads(told.stdout)["chunks"] == 1
+    assert json.loads(told.out)["chunks"] == 1
     done = aeorsync("gc", "-D", data)
-    assert done.returncode == 0
-    assert "1 chunks" in done.stdout
-    assert "collected" in done.stdout
-    assert json.loads(aeorsync("gc", "-D", data, "--json").stdout)["chunks"] == 0
+    assert "1 chunks" in done.out
+    assert "collected" in done.out
+    assert json.loads(aeorsync("gc", "-D", data, "--json").out)["chunks"] == 0
 
 
-def test_verify_has_an_exit_code_of_its_own_for_damage(data: Path) -> None:
-    sound = aeorsync("verify", "-D", data)
-    assert (sound.returncode, "no damage" in sound.stdout) == (0, True)
-    pack = next((data / "packs").glob("*.pack"))
-    body = bytearray(pack.read_bytes())
-    body[-3] ^= 1
-    pack.write_bytes(body)
-    found = aeorsync("verify", "-D", data, "--json")
-    assert found.returncode == 20
-    assert [f["path"] for f in json.loads(found.stdout)["findings"]] == ["/b.txt"]
-    people = aeorsync("verify", "-D", data, "--repair")
-    assert people.returncode == 20
-    assert "/b.txt" in people.stdout
-    assert "1 quarantined" in people.stdout
+def test_verify_has_an_exit_code_of_its_own_for_damage(aeorsync: Call, data: Path) -> None:
+    assert "no damage" in aeorsync("verify", "-D", data).out
+    damage(data)
+    found = aeorsync("verify", "-D", data, "--json", code=20)
+    assert [f["path"] for f in json.loads(found.out)["findings"]] == ["/b.txt"]
+    people = aeorsync("verify", "-D", data, "--repair", code=20)
+    assert "/b.txt" in people.out
+    assert "1 quarantined" in people.out
 
 
-def test_a_damaged_path_is_told_whole_and_with_its_snapshot(tmp_path: Path) -> None:
+def test_a_damaged_path_is_told_whole_and_with_its_snapshot(
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = f"/{'long/' * 20}name"
     repository = open_repository(tmp_path / "data")
     put(repository, path, bytes(range(256)))
@@ -80,11 +69,12 @@ def test_a_damaged_path_is_told_whole_and_with_its_snapshot(tmp_path: Path) -> N
     repository.close()
     pack = next((tmp_path / "data/packs").glob("*.pack"))
     pack.write_bytes(pack.read_bytes().replace(b"abc", b"aBc"))
-    said = aeorsync("verify", "-D", tmp_path / "data", columns=80).stdout.splitlines()
+    monkeypatch.setenv("COLUMNS", "80")
+    said = aeorsync("verify", "-D", tmp_path / "data", code=20).out.splitlines()
     assert any(line.endswith(f"{path} (snapshot monday)") for line in said), said
 
 
-def test_a_snapshot_on_its_way_here_is_told_and_no_damage(data: Path) -> None:
+def test_a_snapshot_on_its_way_here_is_told_and_no_damage(aeorsync: Call, data: Path) -> None:
     repository = open_repository(data, wall=SystemClock())
     record = {"id": "ab", "name": "then", "root": "ab" * 32, "created_at": 1, "node": 8}
     file = FileState(repository.store_small(json.dumps(record).encode()), "application/json")
@@ -92,96 +82,80 @@ def test_a_snapshot_on_its_way_here_is_told_and_no_damage(data: Path) -> None:
     repository.commit(lambda draft: put_file(draft, path, file)).result(30)
     repository.close()
     people = aeorsync("verify", "-D", data)
-    assert people.returncode == 0, people.stdout
-    assert "snapshot then is still on its way here" in people.stdout
-    found = json.loads(aeorsync("verify", "-D", data, "--json").stdout)
+    assert "snapshot then is still on its way here" in people.out
+    found = json.loads(aeorsync("verify", "-D", data, "--json").out)
     assert (found["findings"], found["awaited"]) == ([], ["snapshot then"])
 
 
-def test_export_and_import_carry_everything_over(data: Path, tmp_path: Path) -> None:
+def test_export_and_import_carry_everything_over(
+    aeorsync: Call, data: Path, tmp_path: Path
+) -> None:
     file = tmp_path / "all.export"
-    assert aeorsync("export", "-D", data, file).returncode == 0
-    again = aeorsync("export", "-D", data, file)
-    assert (again.returncode, "exists already" in again.stderr) == (1, True)
+    aeorsync("export", "-D", data, file)
+    assert "exists already" in aeorsync("export", "-D", data, file, code=1).err
     target = tmp_path / "target"
     done = aeorsync("import", "-D", target, file, "--json")
-    assert done.returncode == 0, done.stderr
-    assert json.loads(done.stdout)["changed"] == 2
+    assert json.loads(done.out)["changed"] == 2
     repository = open_repository(target)
     assert files(repository) == {"/a.txt": b"new " * 100, "/b.txt": b"b " * 100}
     repository.close()
 
 
-def test_a_torn_file_is_named_and_has_an_exit_code_of_its_own(data: Path, tmp_path: Path) -> None:
+def test_a_torn_file_is_named_and_has_an_exit_code_of_its_own(
+    aeorsync: Call, data: Path, tmp_path: Path
+) -> None:
     file = tmp_path / "all.export"
     aeorsync("export", "-D", data, file)
     file.write_bytes(file.read_bytes()[:-30])
-    done = aeorsync("import", "-D", tmp_path / "target", file)
-    assert done.returncode == 21
-    assert "all.export is torn" in done.stderr
-    assert "nothing was changed" in done.stderr
+    done = aeorsync("import", "-D", tmp_path / "target", file, code=21)
+    assert "all.export is torn" in done.err
+    assert "nothing was changed" in done.err
     assert not (tmp_path / "target").exists()
 
 
-def test_a_damaged_file_stops_an_export(data: Path, tmp_path: Path) -> None:
-    pack = next((data / "packs").glob("*.pack"))
-    body = bytearray(pack.read_bytes())
-    body[-3] ^= 1
-    pack.write_bytes(body)
-    done = aeorsync("export", "-D", data, tmp_path / "all.export")
-    assert done.returncode == 20
-    assert "/b.txt cannot be exported" in done.stderr
+def test_a_damaged_file_stops_an_export(aeorsync: Call, data: Path, tmp_path: Path) -> None:
+    damage(data)
+    done = aeorsync("export", "-D", data, tmp_path / "all.export", code=20)
+    assert "/b.txt cannot be exported" in done.err
     assert not (tmp_path / "all.export").exists()
 
 
 @pytest.mark.parametrize("command", [["gc"], ["verify"], ["export", "x"], ["import", __file__]])
-def test_a_folder_in_use_is_left_alone(data: Path, command: list[str]) -> None:
+def test_a_folder_in_use_is_left_alone(aeorsync: Call, data: Path, command: list[str]) -> None:
     lock = FolderLock(data)
-    done = aeorsync(*command, "-D", data)
-    assert done.returncode == 4
-    assert "stop it first" in done.stderr
+    done = aeorsync(*command, "-D", data, code=4)
+    assert "stop it first" in done.err
     lock.release()
 
 
-def test_a_snapshot_that_is_not_there_has_the_exit_code_for_that(data: Path) -> None:
-    done = aeorsync("export", "-D", data, data / "x.export", "--snapshot", "monday")
-    assert done.returncode == Exit.NOT_FOUND
-    assert "there is no snapshot monday; nothing was written" in done.stderr
-
-
-def test_a_folder_without_a_node_is_told_from_an_empty_one(tmp_path: Path) -> None:
-    done = aeorsync("verify", "-D", tmp_path / "nothing")
-    assert done.returncode == 5
-    assert not (tmp_path / "nothing").exists()
+def test_a_snapshot_that_is_not_there_has_the_exit_code_for_that(
+    aeorsync: Call, data: Path
+) -> None:
+    done = aeorsync(
+        "export", "-D", data, data / "x.export", "--snapshot", "monday", code=Exit.NOT_FOUND
+    )
+    assert "there is no snapshot monday; nothing was written" in done.err
 
 
 @pytest.mark.parametrize(
     "words",
-    [
-        ("verify",),
-        ("gc",),
-        ("export", "all.export"),
-        ("key", "export", "-o", "new.key"),
-        ("emergency-reset", "--yes"),
-    ],
+    ["verify", "gc", "export all.export", "key export -o new.key", "emergency-reset --yes"],
 )
 def test_a_folder_without_a_node_is_named_and_left_as_it_is(
-    tmp_path: Path, words: tuple[str, ...]
+    aeorsync: Call, tmp_path: Path, words: str
 ) -> None:
     (tmp_path / "other").mkdir()
     (tmp_path / "other/file").touch()
     for folder in ("missing", "other"):
-        done = aeorsync(*words, "-D", tmp_path / folder)
-        assert done.returncode == Exit.DATA_UNUSABLE
-        assert f"no node has its data in {tmp_path / folder}; nothing was changed" in done.stderr
+        done = aeorsync(*words.split(), "-D", tmp_path / folder, code=Exit.DATA_UNUSABLE)
+        assert f"no node has its data in {tmp_path / folder}; nothing was changed" in done.err
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["file", "other"]
 
 
-def test_without_a_data_folder_they_say_whom_to_ask(tmp_path: Path) -> None:
+def test_without_a_data_folder_they_say_whom_to_ask(aeorsync: Call, tmp_path: Path) -> None:
     # So looks the folder of a process whose data is in a shared store.
     (tmp_path / "lock").touch()
     (tmp_path / "ledger.sqlite3").touch()
     for command in (("gc",), ("verify",), ("export", tmp_path / "file")):
-        refused = aeorsync(*command, "-D", tmp_path)
-        assert refused.returncode == Exit.DATA_UNUSABLE
-        assert "POST /system/gc" in refused.stderr
+        refused = aeorsync(*command, "-D", tmp_path, code=Exit.DATA_UNUSABLE)
+        assert "POST /system/gc" in refused.err

@@ -1,22 +1,19 @@
 """`aeorsync move` as a user calls it; a folder of this machine stands for the bucket."""
 
 import json
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from obstore.store import LocalStore
 
-from aeorsync.cli import entry
 from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import read_identity
 from aeorsync.storage.shared import opening
+from tests.cli.conftest import Call
 from tests.support.nodes import NodeFailedError, NodeProcess
 from tests.support.postgres import serving
-
-Move = Callable[..., Any]
 
 
 @pytest.fixture(scope="module")
@@ -26,9 +23,7 @@ def conninfo() -> Iterator[str]:
 
 
 @pytest.fixture
-def move(
-    conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture
-) -> Move:
+def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsync: Call) -> Call:
     """Runs the command in this process, and returns what it tells a program."""
     (tmp_path / "bucket").mkdir()
     monkeypatch.setattr(opening, "connect", lambda _: LocalStore(tmp_path / "bucket"))
@@ -38,14 +33,7 @@ def move(
     def run(data: Path, to: str, code: int = Exit.OK, identity: str = "identity") -> Any:
         words = ["move", "-D", str(data), "--to", to, "--json", "--postgres", conninfo]
         words += ["--s3", "http://127.0.0.1:1/bucket", "--auth", f"file://{tmp_path / identity}"]
-        monkeypatch.setattr(sys, "argv", ["aeorsync", *words])
-        try:
-            ended = entry.main()
-        except SystemExit as end:
-            ended = int(end.code or 0)
-        told = capsys.readouterr()
-        assert ended == code, told.err
-        return json.loads(told.out)
+        return json.loads(aeorsync(*words, code=code).out)
 
     return run
 
@@ -59,7 +47,7 @@ def facts(node: NodeProcess) -> list[Any]:
 
 
 def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
-    tmp_path: Path, move: Move
+    tmp_path: Path, move: Call
 ) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     with NodeProcess(old) as node:
@@ -91,6 +79,6 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     assert not (tmp_path / "third").exists()
 
 
-def test_a_place_has_one_of_two_names(tmp_path: Path, move: Move) -> None:
+def test_a_place_has_one_of_two_names(tmp_path: Path, move: Call) -> None:
     told = move(tmp_path / "none", "cloud", Exit.USAGE)
     assert "say shared or folder" in told["error"]["message"]

@@ -32,13 +32,8 @@ NAMES = st.text(
 ).filter(lambda name: name not in {".", ".."})
 
 
-def access(
-    rule: list[str] | None = None,
-    read: list[str] | None = None,
-    write: list[str] | None = None,
-    deny: list[str] | None = None,
-) -> Access:
-    stated = read_rules(Rules(rule, read, write, deny).stated() or [])
+def access(**words: list[str]) -> Access:
+    stated = read_rules(Rules(**words).stated() or [])
     return Access.of([[(one.glob, one.permitted) for one in stated]])
 
 
@@ -53,9 +48,6 @@ def test_a_folder_is_itself_and_all_that_is_in_it() -> None:
     assert [may.flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
     assert may.may_enter("/")
     assert access(write=["/docs/"]).flags("/docs/a") == "crudl---"
-
-
-def test_the_root_is_everything() -> None:
     assert access(read=["/"]).flags("/a/b") == "-r--l---"
 
 

@@ -1,3 +1,5 @@
+"""A file of a kept folder stands for its path on the server, and for one of its versions."""
+
 from pathlib import Path
 
 import blake3
@@ -10,6 +12,7 @@ from aeorsync.folder.ledger.registry import FolderRegistry, Note
 from aeorsync.folder.model.events import Conflicted
 
 COPY = "a (conflict ab12 2026-11-21 10-00-00).txt"
+NOT_NOTED = COPY.replace("a (", "b (")
 DELETED = ConflictVersion(id="d-1", deleted=True)
 
 
@@ -38,33 +41,26 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return docs
 
 
-def test_a_file_is_where_its_folder_is_kept(docs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("text", "path", "is_copy"),
+    [
+        ("a.txt", "/team/sub/a.txt", False),
+        ("./a.txt", "/team/sub/a.txt", False),
+        ("../sub/a.txt", "/team/sub/a.txt", False),
+        ("..", "/team", False),
+        (COPY, "/team/sub/a.txt", True),
+        (NOT_NOTED, "/team/sub/b.txt", True),
+    ],
+)
+def test_a_file_is_where_its_folder_is_kept_and_a_copy_stands_for_its_file(
+    docs: Path, monkeypatch: pytest.MonkeyPatch, text: str, path: str, *, is_copy: bool
+) -> None:
     monkeypatch.chdir(docs / "sub")
-    for text in ("a.txt", "./a.txt", "../sub/a.txt", str(docs / "sub/a.txt")):
-        found = spot(text)
-        assert found is not None
-        assert (found.path, found.is_copy) == ("/team/sub/a.txt", False)
-        assert (found.note.url, found.note.profile) == ("http://h:1", None)
-
-
-def test_the_folder_itself_is_the_path_it_is_kept_equal_to(docs: Path) -> None:
-    found = spot(str(docs))
-    assert found is not None
-    assert found.path == "/team"
-
-
-def test_a_copy_stands_for_the_file_it_belongs_to(docs: Path) -> None:
-    found = spot(str(docs / "sub" / COPY))
-    assert found is not None
-    assert (found.path, found.is_copy) == ("/team/sub/a.txt", True)
-
-
-def test_a_copy_that_was_not_noted_yet_is_known_by_its_name(docs: Path) -> None:
-    (docs / "b.txt").touch()
-    (docs / "b (conflict ab12 2026-11-21 10-00-00).txt").touch()
-    found = spot(str(docs / "b (conflict ab12 2026-11-21 10-00-00).txt"))
-    assert found is not None
-    assert (found.path, found.is_copy) == ("/team/b.txt", True)
+    for name in ("b.txt", NOT_NOTED):
+        Path(name).touch()
+    found = spot(text)
+    assert (found.path, found.is_copy) == (path, is_copy)
+    assert (found.note.url, found.note.profile) == ("http://h:1", None)
 
 
 def test_a_file_shows_the_version_whose_content_it_has(docs: Path) -> None:
@@ -85,11 +81,8 @@ def test_what_is_in_no_kept_folder_is_not_found(docs: Path) -> None:
 
 def test_a_path_is_one_of_a_kept_folder_or_else_of_the_server(docs: Path) -> None:
     here = place(str(docs / "sub/a.txt"), Server(key="aeor_k_1"))
-    assert (here.node.url, here.path, here.local) == (
-        "http://h:1",
-        "/team/sub/a.txt",
-        docs / "sub/a.txt",
-    )
+    assert (here.node.url, here.path) == ("http://h:1", "/team/sub/a.txt")
+    assert here.local == docs / "sub/a.txt"
     there = place("/team/sub/a.txt", Server())
     assert (there.path, there.local) == ("/team/sub/a.txt", None)
     asked = place(str(docs / "sub/a.txt"), Server("http://other:2"))

@@ -1,6 +1,7 @@
 """What a new user reads when a node is ready."""
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -10,26 +11,10 @@ from aeorsync.server.node import Ready
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 
 
-def shown(
-    capsys: pytest.CaptureFixture[str],
-    host: str,
-    url: str,
-    joined: str | None = None,
-    *,
-    shares_keys: bool = True,
-) -> str:
-    ready = Ready(
-        version="1",
-        url=url,
-        host=host,
-        data=Path("/data"),
-        node_id=1,
-        root_key=KEY,
-        joined=joined,
-        shares_keys=shares_keys,
-        is_open=False,
-    )
-    banner.show(ready, as_json=False)
+def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any) -> str:
+    usual = {"version": "1", "data": Path("/data"), "node_id": 1, "root_key": KEY, "joined": None}
+    usual |= {"shares_keys": True, "is_open": False}
+    banner.show(Ready(url=url, host=host, **usual | facts), as_json=False)
     return capsys.readouterr().out
 
 
@@ -51,7 +36,8 @@ def test_all_but_the_key_fits_and_the_key_is_alone_on_its_line(
 
 
 def test_whose_keys_are_valid_after_joining_is_said(capsys: pytest.CaptureFixture[str]) -> None:
-    where = "127.0.0.1", "http://localhost:6831", "http://localhost:6830"
-    assert "its keys are valid here too" in shown(capsys, *where)
-    text = shown(capsys, *where, shares_keys=False)
+    where = "127.0.0.1", "http://localhost:6831"
+    joined = "http://localhost:6830"
+    assert "its keys are valid here too" in shown(capsys, *where, joined=joined)
+    text = shown(capsys, *where, joined=joined, shares_keys=False)
     assert "its keys are not valid here, nor ours there" in text

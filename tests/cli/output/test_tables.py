@@ -17,21 +17,24 @@ PEER = {
 }
 
 
-def test_a_filter_from_before_that_no_path_can_match_is_marked() -> None:
+def printed(*tables: object) -> str:
     console = Console(width=200)
     with console.capture() as shown:
-        console.print(peers_table([{**PEER, "sync_paths": ["/docs/**", "photos/**"]}]))
-    assert "only /docs/**, photos/** (which matches nothing)" in shown.get()
+        console.print(*tables)
+    return shown.get()
+
+
+def test_a_filter_from_before_that_no_path_can_match_is_marked() -> None:
+    shown = printed(peers_table([{**PEER, "sync_paths": ["/docs/**", "photos/**"]}]))
+    assert "only /docs/**, photos/** (which matches nothing)" in shown
 
 
 def test_a_peer_that_was_tried_in_vain_is_shown_with_how_often() -> None:
     status = {"last_error": "refused", "consecutive_failures": 3, "last_attempt_at": 1}
     status["total_syncs"] = 500  # most of them went well, before it was away
     away = {**PEER, "state": "disconnected", "sync_paths": None, "sync_status": status}
-    console = Console(width=200)
-    with console.capture() as shown:
-        console.print(peers_table([away]))
-    assert "tried 3 times, last" in shown.get()
+    shown = printed(peers_table([away]))
+    assert "tried 3 times, last" in shown
 
 
 def test_texts_of_a_server_do_not_act_on_the_terminal() -> None:
@@ -41,11 +44,9 @@ def test_texts_of_a_server_do_not_act_on_the_terminal() -> None:
         "results": [{"node_id": 7, "ok": False, "error": evil}],
         "skipped": [{"node_id": 8, "state": "paused", "reason": evil}],
     }
-    console = Console(width=200)
-    with console.capture() as shown:
-        console.print(peers_table([peer]), cycles_table(report, "pull"))
-    assert "\x1b" not in shown.get()
-    assert shown.get().count("\\x1b[2Jx") == 4
+    shown = printed(peers_table([peer]), cycles_table(report, "pull"))
+    assert "\x1b" not in shown
+    assert shown.count("\\x1b[2Jx") == 4
 
 
 def test_cycles_that_were_skipped_count_as_missed() -> None:

@@ -22,16 +22,16 @@ def wire(node, run, monkeypatch):
         yield relay
 
 
-def fill(folder):
+def fill(folder, size=300_000):
     (folder / "SECRET dir/SECRET empty").mkdir(parents=True)
     (folder / "SECRET dir/SECRET.txt").write_text("SECRET text")
-    (folder / "SECRET dir/SECRET long").write_bytes(b"SECRET" + Random(1).randbytes(9_000_000))
+    (folder / "SECRET dir/SECRET long").write_bytes(b"SECRET" + Random(1).randbytes(size))
     (folder / ("SECRET" + "n" * 249)).write_bytes(b"")
     (folder / "SECRET link").symlink_to("SECRET dir/SECRET.txt")
 
 
 def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wire):
-    fill(here / "from")
+    fill(here / "from", 4_500_000)  # more than is read at once
     text, copy = f"{root}/SECRET dir/SECRET.txt", f"{root}/SECRET copy"
     run("put", "from", root)
     run("get", root, "-o", "back")
@@ -70,7 +70,7 @@ def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wir
     run("mv", text, "/plain", code=Exit.USAGE)
     shutil.copytree(here / "from", here / "above/diary", symlinks=True)
     assert b"a private folder" in run("put", "above", root.removesuffix("/diary"), code=1).stderr
-    assert len(wire.heard) > 9_000_000
+    assert len(wire.heard) > 4_500_000
     assert b"SECRET" not in wire.heard
     assert b"sesame" not in wire.heard
     files = [node.log_file, *(one for one in node.data.rglob("*") if one.is_file())]

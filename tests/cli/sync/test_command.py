@@ -5,16 +5,16 @@ import json
 import os
 import signal
 import sqlite3
-import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Self
+from unittest.mock import Mock
 
 import pytest
 import typer
 
-from aeorsync.cli.entry import main
 from aeorsync.cli.sync import command, keeper
 from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.config.folders import SyncFolder
@@ -28,12 +28,13 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, State
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Act, Outcome, Phase, Report, Side, Why
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
+from tests.cli.conftest import Call
 
 URL = "http://files.example:6830/docs"
 TROUBLE = events.Problem("pipe", Why.SPECIAL, "is neither a file nor a link; it was left alone")
@@ -49,18 +50,10 @@ class Session:
     made: list["Session"]
 
     def __init__(
-        self,
-        root: Path,
-        client: object,
-        remote_path: str,
-        options: Options,
-        ledger: Path,
-        *,
-        private: None,
+        self, root: Path, _: object, path: str, options: Options, ledger: Path, *, private: None
     ) -> None:
         assert private is None
-        self.root, self.client, self.remote_path = root, client, remote_path
-        self.options, self.ledger = options, ledger
+        self.root, self.remote_path, self.options, self.ledger = root, path, options, ledger
         assert root.is_dir()
         assert ledger.parent.is_dir()
         Session.made.append(self)
@@ -112,61 +105,40 @@ def fails(error: Exception) -> Play:
 
 
 @pytest.fixture(autouse=True)
-def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    for name in [name for name in os.environ if name.startswith("AEORSYNC_")]:
-        monkeypatch.delenv(name)
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
-    monkeypatch.setenv("COLUMNS", "200")
-    monkeypatch.setenv("NO_COLOR", "1")
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(keeper, "FolderSync", Session)
     monkeypatch.setattr(keeper, "look_up_cluster", meet)
     monkeypatch.setattr(keeper, "find_root", no_root)
-    Session.play = staticmethod(plays(Outcome()))
+    Session.play = plays(Outcome())
     Session.standing = Status(last_pass=1)
     Session.made = []
-    yield tmp_path
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+    return tmp_path
 
 
-def sync(*arguments: object) -> int:
-    """Return the exit code of `aeorsync sync` with these arguments."""
-    sys.argv = ["aeorsync", "sync", *map(str, arguments)]
-    try:
-        return main()
-    except SystemExit as stop:
-        return int(stop.code or 0)
+@pytest.fixture
+def sync(aeorsync: Call) -> Call:
+    return partial(aeorsync, "sync")
 
 
-def set_play(play: Play) -> None:
-    Session.play = staticmethod(play)
+def note_in(home: Path) -> Note:
+    ((_, note),) = FolderRegistry(home / "state" / "aeorsync").all()
+    return note
 
 
-def test_a_folder_in_sync_ends_with_0_and_is_noted(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    set_play(plays(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True)))
-    assert sync(home / "docs", URL) == Exit.OK
-    out = capsys.readouterr().out
+def test_a_folder_in_sync_ends_with_0_and_is_noted(sync: Call, home: Path) -> None:
+    Session.play = plays(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
+    out = sync("docs", URL).out
     assert "uploaded a.txt (1.2 kB)" in out
     assert "1 uploaded" in out
-    ((_, note),) = FolderRegistry(home / "state" / "aeorsync").all()
+    note = note_in(home)
     assert note.local == str(home / "docs")
     assert (note.url, note.path) == ("http://files.example:6830", "/docs")
     assert note.state is State.SYNCED
 
 
-def test_every_option_reaches_the_session(home: Path) -> None:
-    flags = ["--direction", "push", "--include", "*.txt", "--include", "*.md"]
-    flags += [
-        "--exclude",
-        "build/",
-        "--max-delete",
-        "7",
-        "--no-delete-local",
-        "--no-delete-remote",
-    ]
-    assert sync(home / "docs", URL, *flags) == Exit.OK
+def test_every_option_reaches_the_session(sync: Call) -> None:
+    flags = "--direction push --include *.txt --include *.md --exclude build/ --max-delete 7"
+    sync("docs", URL, *flags.split(), "--no-delete-local", "--no-delete-remote")
     (made,) = Session.made
     options = made.options
     assert options.direction.value == "push"
@@ -176,9 +148,11 @@ def test_every_option_reaches_the_session(home: Path) -> None:
     assert made.remote_path == "/docs"
 
 
-def test_the_same_folder_has_the_same_ledger_and_another_path_another(home: Path) -> None:
+def test_the_same_folder_has_the_same_ledger_and_another_path_another(
+    sync: Call, home: Path
+) -> None:
     for url in (URL, f"{URL}/", f"{URL}/more"):
-        sync(home / "docs", url)
+        sync("docs", url)
     first, second, third = (session.ledger for session in Session.made)
     assert first == second
     assert first != third
@@ -193,19 +167,13 @@ def test_the_same_folder_has_the_same_ledger_and_another_path_another(home: Path
     ],
     ids=["conflicts", "problems"],
 )
-def test_what_needs_a_person_has_an_exit_code(  # two fixtures
-    home: Path,
-    capsys: pytest.CaptureFixture[str],
-    outcome: Outcome,
-    standing: Status,
-    code: Exit,
-    words: str,
+def test_what_needs_a_person_has_an_exit_code(
+    sync: Call, home: Path, outcome: Outcome, standing: Status, code: Exit, words: str
 ) -> None:
-    set_play(plays(outcome))
+    Session.play = plays(outcome)
     Session.standing = standing
-    assert sync(home / "docs", URL) == code
-    assert words in capsys.readouterr().out
-    assert sync("status", home / "docs") == code
+    assert words in sync("docs", URL, code=code).out
+    sync("status", home / "docs", code=code)
 
 
 @pytest.mark.parametrize(
@@ -222,22 +190,17 @@ def test_what_needs_a_person_has_an_exit_code(  # two fixtures
     ],
 )
 def test_what_stops_a_pass_has_an_exit_code_and_is_noted(
-    home: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-    error: AeorError,
-    code: Exit,
+    sync: Call, home: Path, monkeypatch: pytest.MonkeyPatch, error: AeorError, code: Exit
 ) -> None:
     monkeypatch.setenv("AEORSYNC_KEY", "aeor_k_some")
-    set_play(fails(error))
-    assert sync(home / "docs", URL) == code
-    assert error.message in capsys.readouterr().out
-    ((_, note),) = FolderRegistry(home / "state" / "aeorsync").all()
+    Session.play = fails(error)
+    assert error.message in sync("docs", URL, code=code).out
+    note = note_in(home)
     assert note.reason.startswith(error.message)
-    assert sync("status") == code
+    sync("status", code=code)
 
 
-def test_json_is_one_event_a_line(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
     told = (
         events.PassStarted("start", is_full=True),
         events.Progress(Phase.PUSH, 0, 2),
@@ -245,57 +208,39 @@ def test_json_is_one_event_a_line(home: Path, capsys: pytest.CaptureFixture[str]
         events.Conflicted("a.txt", COPIES.copies),
         TROUBLE,
     )
-    set_play(plays(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told))
+    Session.play = plays(Outcome(deleted_remote=1, conflicts=1, problems=(TROUBLE,)), *told)
     Session.standing = Status(problems=(TROUBLE,))
-    sync(home / "docs", URL, "--json")
-    lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    names = [line["event"] for line in lines]
-    wanted = [
-        "pass-started",
-        "progress",
-        "deleted",
-        "conflicted",
-        "problem",
-        "pass-ended",
-        "ended",
+    lines = [
+        json.loads(line)
+        for line in sync("docs", URL, "--json", code=Exit.PROBLEMS).out.splitlines()
     ]
-    assert names == wanted
-    assert lines[2] == {
-        "event": "deleted",
-        "path": "old.txt",
-        "side": "remote",
-        "folder": str(home / "docs"),
-    }
+    names = " ".join(line["event"] for line in lines)
+    assert names == "pass-started progress deleted conflicted problem pass-ended ended"
+    docs = str(home / "docs")
+    assert lines[2] == {"event": "deleted", "path": "old.txt", "side": "remote", "folder": docs}
     assert lines[4]["why"] == "special"
     assert lines[5]["outcome"]["deleted_remote"] == 1
     assert (lines[6]["state"], lines[6]["exit_code"]) == ("problems", 31)
 
 
-def test_quiet_tells_only_what_needs_a_person(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_quiet_tells_only_what_needs_a_person(sync: Call) -> None:
     told = (events.Uploaded("a", 1, is_new=True), TROUBLE, TROUBLE)
-    set_play(plays(Outcome(uploaded=1), *told))
-    sync(home / "docs", URL, "--quiet")
-    out = capsys.readouterr().out
+    Session.play = plays(Outcome(uploaded=1), *told)
+    out = sync("docs", URL, "--quiet").out
     assert out.splitlines() == [f"problem pipe: {TROUBLE.message}"]
 
 
-def test_names_cannot_write_to_the_terminal(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    set_play(plays(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True)))
-    sync(home / "docs", URL)
-    out = capsys.readouterr().out
+def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
+    Session.play = plays(Outcome(), events.Uploaded("[red]\x1b[2Jx\n", 1, is_new=True))
+    out = sync("docs", URL).out
     assert "\x1b" not in out
     assert "[red]\\x1b[2Jx\\n" in out
 
 
-def test_a_dry_run_changes_nothing_at_all(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     planned = [events.Planned(f"{act.value}.txt", act, 5) for act in Act]
-    set_play(plays(Outcome(uploaded=1, is_dry=True), *planned))
-    assert sync(home / "docs", URL, "--dry-run", "--watch") == Exit.OK
-    out = capsys.readouterr().out
+    Session.play = plays(Outcome(uploaded=1, is_dry=True), *planned)
+    out = sync("docs", URL, "--dry-run", "--watch").out
     assert "would upload upload.txt" in out
     assert "would delete here delete-local.txt" in out
     assert "1 would be uploaded" in out
@@ -304,8 +249,8 @@ def test_a_dry_run_changes_nothing_at_all(home: Path, capsys: pytest.CaptureFixt
     assert Session.made[0].options.dry_run
 
 
-def test_a_plan_is_made_with_a_copy_of_the_ledger(home: Path) -> None:
-    sync(home / "docs", URL)
+def test_a_plan_is_made_with_a_copy_of_the_ledger(sync: Call) -> None:
+    sync("docs", URL)
     ledger = Session.made[0].ledger
     with closing(sqlite3.connect(ledger)) as db, db:
         db.execute("CREATE TABLE agreed (path TEXT)")
@@ -315,15 +260,15 @@ def test_a_plan_is_made_with_a_copy_of_the_ledger(home: Path) -> None:
             db.execute("DROP TABLE agreed")
         return Outcome(is_dry=True)
 
-    set_play(play)
-    assert sync(home / "docs", URL, "--dry-run") == Exit.OK
+    Session.play = play
+    sync("docs", URL, "--dry-run")
     assert Session.made[1].ledger != ledger
     with closing(sqlite3.connect(ledger)) as db:
         assert db.execute("SELECT count(*) FROM agreed").fetchone() == (0,)
 
 
-def test_a_known_folder_that_is_gone_is_not_made_anew(home: Path) -> None:
-    sync(home / "docs", URL)
+def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) -> None:
+    sync("docs", URL)
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
@@ -331,36 +276,24 @@ def test_a_known_folder_that_is_gone_is_not_made_anew(home: Path) -> None:
     assert not (home / "docs").exists()
 
 
-def test_a_mass_deletion_asks_at_a_terminal_and_goes_on_if_told_to(
-    home: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_mass_deletion_asks_at_a_terminal_and_goes_on_only_if_told_to(
+    sync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: list[str] = []
-
-    def confirm(question: str, **_: object) -> bool:
-        asked.append(question)
-        return True
+    confirm = Mock(return_value=False)
 
     async def play(session: Session, _report: Report) -> Outcome:
         if str(session.options.max_delete) != "100%":
             raise MassDeletionError("60 of 100 files would be deleted here")
         return Outcome(deleted_local=60)
 
-    set_play(play)
+    Session.play = play
     monkeypatch.setattr(keeper, "is_somebody_there", lambda: True)
     monkeypatch.setattr(typer, "confirm", confirm)
-    assert sync(home / "docs", URL) == Exit.OK
-    assert [str(session.options.max_delete) for session in Session.made] == ["50%", "100%"]
-    (question,) = asked
-    assert "60 of 100" in question
-
-
-def test_a_mass_deletion_that_nobody_wants_stops(
-    home: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    set_play(fails(MassDeletionError("60 of 100 files would be deleted here")))
-    monkeypatch.setattr(keeper, "is_somebody_there", lambda: True)
-    monkeypatch.setattr(typer, "confirm", lambda *_, **__: False)
-    assert sync(home / "docs", URL) == Exit.MASS_DELETION
+    sync("docs", URL, code=Exit.MASS_DELETION)
+    confirm.return_value = True
+    sync("docs", URL)
+    assert [str(session.options.max_delete) for session in Session.made] == ["50%", "50%", "100%"]
+    assert ["60 of 100" in one.args[0] for one in confirm.call_args_list] == [True, True]
 
 
 @pytest.mark.parametrize(
@@ -373,11 +306,7 @@ def test_a_mass_deletion_that_nobody_wants_stops(
     ],
 )
 def test_a_signal_stops_it_where_it_is(
-    home: Path,
-    capsys: pytest.CaptureFixture[str],
-    number: signal.Signals,
-    flags: list[str],
-    code: int,
+    sync: Call, number: signal.Signals, flags: list[str], code: int
 ) -> None:
     ended: list[bool] = []
 
@@ -390,16 +319,13 @@ def test_a_signal_stops_it_where_it_is(
             ended.append(True)
         return Outcome()
 
-    set_play(play)
-    assert sync(home / "docs", URL, *flags) == code
+    Session.play = play
+    out = sync("docs", URL, *flags, code=code).out
     assert ended
-    if not flags:
-        assert "after 1 changes; the next run goes on" in capsys.readouterr().out
+    assert flags or "after 1 changes; the next run goes on" in out
 
 
-def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(sync: Call) -> None:
     async def play(_session: Session, report: Report) -> Outcome:
         for _ in range(2):
             for _ in range(3):
@@ -410,15 +336,12 @@ def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(
         os.kill(os.getpid(), signal.SIGTERM)
         return Outcome()
 
-    set_play(play)
-    assert sync(home / "docs", URL, "--watch") == Exit.OK
-    lines = capsys.readouterr().out.splitlines()
+    Session.play = play
+    lines = sync("docs", URL, "--watch").out.splitlines()
     assert [line.split()[0] for line in lines] == ["problem", "nothing"] * 2
 
 
-def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_all_folders_of_the_file_are_kept_and_the_worst_decides(sync: Call, home: Path) -> None:
     (home / "config/aeorsync").mkdir(parents=True)
     (home / "config/aeorsync/aeorsync.toml").write_text(
         f"[[sync]]\nlocal = '{home}/a'\nremote = '{URL}/a'\n"
@@ -430,13 +353,12 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
             raise UnavailableError("no answer")
         return Outcome(downloaded=2)
 
-    set_play(play)
-    assert sync("--all") == Exit.NODE_UNREACHABLE
-    out = capsys.readouterr().out
+    Session.play = play
+    out = sync("--all", code=Exit.NODE_UNREACHABLE).out
     assert f"{home}/a: stopped: no answer" in out
     assert f"{home}/b: 2 downloaded" in out
-    assert sync("status") == Exit.NODE_UNREACHABLE
-    assert sync("status", home / "b") == Exit.OK
+    sync("status", code=Exit.NODE_UNREACHABLE)
+    sync("status", home / "b")
 
 
 @pytest.mark.parametrize(
@@ -449,8 +371,10 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
         ["docs", URL, "--config", "x"],
     ],
 )
-def test_what_does_not_go_together_is_refused(home: Path, arguments: list[str]) -> None:
-    assert sync(*arguments) == Exit.USAGE
+def test_what_does_not_go_together_is_refused(
+    sync: Call, home: Path, arguments: list[str]
+) -> None:
+    sync(*arguments, code=Exit.USAGE)
     assert list(home.iterdir()) == []
 
 
@@ -463,53 +387,39 @@ def test_what_does_not_go_together_is_refused(home: Path, arguments: list[str]) 
         (["--all"], "aeorsync.toml is not there; it lists the folders to sync"),
     ],
 )
-def test_what_cannot_be_used_is_named(
-    capsys: pytest.CaptureFixture[str], arguments: list[str], words: str
-) -> None:
-    assert sync(*arguments) == Exit.CONFIG
-    assert words in capsys.readouterr().err
+def test_what_cannot_be_used_is_named(sync: Call, arguments: list[str], words: str) -> None:
+    assert words in sync(*arguments, code=Exit.CONFIG).err
 
 
-def test_status_tells_why_and_since_when(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    set_play(plays(Outcome(problems=(TROUBLE,))))
+def test_status_tells_why_and_since_when(sync: Call, home: Path) -> None:
+    Session.play = plays(Outcome(problems=(TROUBLE,)))
     Session.standing = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
-    sync(home / "docs", URL)
-    capsys.readouterr()
-    assert sync("status", home / "docs" / "sub" / "x.txt") == Exit.PROBLEMS
-    out = capsys.readouterr().out
+    sync("docs", URL, code=None)
+    out = sync("status", home / "docs" / "sub" / "x.txt", code=Exit.PROBLEMS).out
     assert "1 not in sync" in out
     assert "3 paths not equal on both sides yet" in out
     assert f"conflict a.txt: {COPIES.copies[0]}" in out
     assert "special pipe: is neither a file nor a link" in out
-    sync("status", "--json")
-    (folder,) = json.loads(capsys.readouterr().out)["folders"]
+    (folder,) = json.loads(sync("status", "--json", code=Exit.PROBLEMS).out)["folders"]
     assert (folder["conflict_count"], folder["problem_count"]) == (1, 1)
     assert folder["is_running"] is False
 
 
-def test_status_tells_how_many_problems_it_does_not_show(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_status_tells_how_many_problems_it_does_not_show(sync: Call) -> None:
     many = tuple(events.Problem(f"{at}", Why.DISK, "is too large") for at in range(1200))
-    set_play(plays(Outcome(problems=many)))
-    sync(home / "docs", URL)
-    capsys.readouterr()
-    assert sync("status") == Exit.PROBLEMS
-    out = capsys.readouterr().out
+    Session.play = plays(Outcome(problems=many))
+    sync("docs", URL, code=Exit.PROBLEMS)
+    out = sync("status", code=Exit.PROBLEMS).out
     assert "1200 not in sync" in out
     assert "... and 1180 more" in out
 
 
-def test_status_of_a_folder_that_was_never_synced_says_so(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert sync("status") == Exit.OK
-    assert "No folder yet" in capsys.readouterr().out
-    assert sync("status", home / "docs") == Exit.USAGE
-    assert "is in no folder that was synced" in capsys.readouterr().err
+def test_status_of_a_folder_that_was_never_synced_says_so(sync: Call, home: Path) -> None:
+    assert "No folder yet" in sync("status").out
+    assert "is in no folder that was synced" in sync("status", home / "docs", code=Exit.USAGE).err
 
 
-def test_a_problem_is_over_when_that_is_told(home: Path) -> None:
+def test_a_problem_is_over_when_that_is_told(sync: Call, home: Path) -> None:
     inside = events.Problem("d/x", Why.CLASH, "is a folder on the other side")
 
     async def play(_session: Session, report: Report) -> Outcome:
@@ -518,7 +428,7 @@ def test_a_problem_is_over_when_that_is_told(home: Path) -> None:
         report(events.Mended("d/x"))
         return Outcome()
 
-    set_play(play)
-    assert sync(home / "docs", URL) == Exit.OK
-    ((_, note),) = FolderRegistry(home / "state" / "aeorsync").all()
+    Session.play = play
+    sync("docs", URL)
+    note = note_in(home)
     assert [problem.path for problem in note.problems] == [TROUBLE.path]

@@ -12,10 +12,8 @@ from aeorsync.folder.model.events import Outcome, Phase
 
 
 def shown(row: Row, now: float) -> str:
-    console = Console(file=io.StringIO(), width=120, no_color=True)
-    console.print(*row.cells(now))
-    text = console.file
-    assert isinstance(text, io.StringIO)
+    text = io.StringIO()
+    Console(file=text, width=120, no_color=True).print(*row.cells(now))
     return text.getvalue()
 
 

@@ -1,34 +1,24 @@
 """`aeorsync sync forget`: what is known of a folder goes, its files stay."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.entry import main
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.lock import PairLock, lock_of
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
+from tests.cli.conftest import Call
 
 GOOD, WRONG = "http://files.example:6830", "http://flies.example:6830"
 
 
 @pytest.fixture
-def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+def home(tmp_path: Path) -> Iterator[Path]:
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs/a.txt").write_text("a")
     yield tmp_path
     assert (tmp_path / "docs/a.txt").read_text() == "a"
-
-
-def aeorsync(*words: object) -> int:
-    sys.argv = ["aeorsync", "sync", *map(str, words)]
-    try:
-        return main()
-    except SystemExit as stop:
-        return int(stop.code or 0)
 
 
 def synced(home: Path, url: str, state: State = State.SYNCED) -> FolderRecord:
@@ -39,32 +29,25 @@ def synced(home: Path, url: str, state: State = State.SYNCED) -> FolderRecord:
     return place
 
 
-def test_a_forgotten_folder_counts_no_more(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_forgotten_folder_counts_no_more(aeorsync: Call, home: Path) -> None:
     place = synced(home, WRONG, State.OFFLINE)
-    assert aeorsync("status") == Exit.NODE_UNREACHABLE
-    assert aeorsync("forget", home / "docs") == Exit.OK
-    assert "All files stay as they are" in capsys.readouterr().out
+    aeorsync("sync", "status", code=Exit.NODE_UNREACHABLE)
+    assert "All files stay as they are" in aeorsync("sync", "forget", home / "docs").out
     assert not place.folder.exists()
-    assert aeorsync("status") == Exit.OK
-    assert aeorsync("forget", home / "docs") == Exit.USAGE
+    aeorsync("sync", "status")
+    aeorsync("sync", "forget", home / "docs", code=Exit.USAGE)
 
 
-def test_of_several_the_one_that_is_named_by_its_address_goes(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_of_several_the_one_that_is_named_by_its_address_goes(aeorsync: Call, home: Path) -> None:
     good, wrong = synced(home, GOOD), synced(home, WRONG)
-    assert aeorsync("forget", home / "docs") == Exit.USAGE
-    assert f"{WRONG}/docs" in capsys.readouterr().err
-    assert aeorsync("forget", f"{WRONG}/docs") == Exit.OK
+    assert f"{WRONG}/docs" in aeorsync("sync", "forget", home / "docs", code=Exit.USAGE).err
+    aeorsync("sync", "forget", f"{WRONG}/docs")
     assert (good.ledger.exists(), wrong.folder.exists()) == (True, False)
 
 
-def test_a_folder_that_a_process_keeps_is_not_forgotten(
-    home: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_folder_that_a_process_keeps_is_not_forgotten(aeorsync: Call, home: Path) -> None:
     place = synced(home, GOOD)
     lock = PairLock(lock_of(place.ledger))
-    assert aeorsync("forget", home / "docs") == Exit.DATA_LOCKED
-    assert "stop it first" in capsys.readouterr().err
+    assert "stop it first" in aeorsync("sync", "forget", home / "docs", code=Exit.DATA_LOCKED).err
     lock.release()
     assert place.ledger.exists()

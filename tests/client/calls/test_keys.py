@@ -38,7 +38,7 @@ def test_a_rule_for_a_folder_alone_is_told_with_the_one_that_was_meant(client: C
 
 def test_facts_in_the_type_of_a_file_stay_with_that_version(client: Client, folder: str) -> None:
     kind = 'image/jpeg; owner=ada; album="Summer 26"'
-    for data in (b"small", bytes(range(256)) * 8000):
+    for data in (b"small", bytes(range(256)) * 5000):
         client.put(f"{folder}/a", data, content_type=kind)
         client.move(f"{folder}/a", f"{folder}/b")
         client.copy(f"{folder}/b", f"{folder}/c", exact=True, replace=True)

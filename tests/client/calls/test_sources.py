@@ -15,7 +15,8 @@ from tests.client.conftest import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 
-LONG = [os.urandom(700_000) for _ in range(4)]
+LONG = [os.urandom(400_000) for _ in range(3)]
+"""More than goes in one request."""
 
 
 async def slowly(pieces: list[bytes]) -> AsyncIterator[bytes]:

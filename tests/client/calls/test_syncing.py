@@ -4,10 +4,9 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import httpx
 import pytest
 
-from aeorsync.client import AsyncClient
+from aeorsync.client import Client
 from aeorsync.client.calls.syncing import PACKED_FROM
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -16,75 +15,62 @@ from aeorsync.remote.messages import Answer, Request
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MAX_CHUNK
-from tests.client.conftest import client_of, remove, store
+from tests.client.conftest import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 
 
-def test_a_diff_tells_everything_and_then_what_changed(
-    node: NodeProcess, http: httpx.Client, folder: str
-) -> None:
-    async def main() -> None:
-        async with client_of(node) as client:
-            store(http, f"{folder}/a")
-            page = await client.diff(None, [f"{folder}/**"])
-            assert page.full
-            assert [file.path for file in page.changes.files_added] == [f"{folder}/a"]
-            store(http, f"{folder}/b")
-            remove(http, f"{folder}/a")
-            page = await client.diff(page.root_hash, [f"{folder}/**"])
-            assert not page.full
-            assert [file.path for file in page.changes.files_added] == [f"{folder}/b"]
-            assert [file.path for file in page.changes.files_deleted] == [f"{folder}/a"]
-
-    run(main())
+def test_a_diff_tells_everything_and_then_what_changed(client: Client, folder: str) -> None:
+    client.put(f"{folder}/a", b"x")
+    page = client.diff(None, [f"{folder}/**"])
+    assert page.full
+    assert [file.path for file in page.changes.files_added] == [f"{folder}/a"]
+    client.put(f"{folder}/b", b"x")
+    client.delete(f"{folder}/a")
+    page = client.diff(page.root_hash, [f"{folder}/**"])
+    assert not page.full
+    assert [file.path for file in page.changes.files_added] == [f"{folder}/b"]
+    assert [file.path for file in page.changes.files_deleted] == [f"{folder}/a"]
 
 
 def test_chunks_come_once_each_and_what_is_not_there_is_left_out(
-    node: NodeProcess, http: httpx.Client, folder: str
+    client: Client, folder: str
 ) -> None:
     body = os.urandom(60_000)
-    http.put(f"/files{folder}/a", content=body)
+    client.put(f"{folder}/a", body)
     name, nobody = chunk_id(body), chunk_id(b"nobody has this")
+    assert list(client.chunks([name, nobody, name])) == [Chunk(name, Codec.RAW, len(body), body)]
+    assert list(client.chunks([])) == []
 
-    async def main() -> None:
-        async with client_of(node) as client:
-            found = [chunk async for chunk in client.chunks([name, nobody, name])]
-            [chunk] = found
-            assert isinstance(chunk, Chunk)
-            assert (chunk.id, chunk.size) == (name, len(body))
-            if chunk.codec is Codec.RAW:
-                assert chunk.stored == body
-            assert [chunk async for chunk in client.chunks([])] == []
 
-    run(main())
+@pytest.fixture
+def sent(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
+    """The requests of all clients."""
+    requests: list[Request] = []
+    whole = Connection.exchange
+
+    def note(connection: Connection, request: Request) -> object:
+        requests.append(request)
+        return whole(connection, request)
+
+    monkeypatch.setattr(Connection, "exchange", note)
+    return requests
 
 
 @pytest.mark.parametrize("packs", [True, False])
 def test_a_file_of_many_chunks_goes_and_comes_by_raw_ids_where_the_server_knows_them(
-    node: NodeProcess, folder: str, monkeypatch: pytest.MonkeyPatch, *, packs: bool
+    node: NodeProcess, folder: str, sent: list[Request], *, packs: bool
 ) -> None:
     bodies = [os.urandom(1_100) for _ in range(PACKED_FROM)]
-    ids = [chunk_id(body) for body in bodies]
+    chunks = [Chunk(chunk_id(body), Codec.RAW, len(body), body) for body in bodies]
+    ids = [chunk.id for chunk in chunks]
     path = f"{folder}/many"
-    sent: list[Request] = []
-    whole = Connection.exchange
-
-    def note(connection: Connection, request: Request) -> object:
-        sent.append(request)
-        return whole(connection, request)
 
     async def main() -> None:
         async with client_of(node) as client:
             if not packs:
-                monkeypatch.setattr(client, "_packed", False)
-            monkeypatch.setattr(Connection, "exchange", note)
-            await client.send_chunks(
-                [
-                    Chunk(name, Codec.RAW, len(body), body)
-                    for name, body in zip(ids, bodies, strict=True)
-                ]
-            )
+                client._packed = False
+            await client.send_chunks(chunks)
             assert await client.check([*ids, chunk_id(b"no")]) == {chunk_id(b"no")}
             names = [name.hex() for name in ids]
             done = await client.commit(CommitRequest(files=[CommitFile(path=path, chunks=names)]))
@@ -102,18 +88,12 @@ def test_a_file_of_many_chunks_goes_and_comes_by_raw_ids_where_the_server_knows_
 
 @pytest.mark.parametrize("count", [1, 8, 40])
 def test_chunks_are_not_put_together_where_there_are_many(
-    node: NodeProcess, monkeypatch: pytest.MonkeyPatch, count: int
+    node: NodeProcess, sent: list[Request], count: int
 ) -> None:
     """Each byte of a large body is where it was read; its length is told before."""
     data = memoryview(os.urandom(count * MAX_CHUNK))
     views = [data[at : at + MAX_CHUNK] for at in range(0, len(data), MAX_CHUNK)]
     chunks = [Chunk(chunk_id(view), Codec.RAW, len(view), view) for view in views]
-    sent: list[Request] = []
-    whole = Connection.exchange
-
-    def note(connection: Connection, request: Request) -> object:
-        sent.append(request)
-        return whole(connection, request)
 
     async def pieces_of(request: Request) -> list[bytes | memoryview]:
         assert callable(request.body)
@@ -121,7 +101,6 @@ def test_chunks_are_not_put_together_where_there_are_many(
 
     async def main() -> None:
         async with client_of(node) as client:
-            monkeypatch.setattr(Connection, "exchange", note)
             await client.send_chunks(chunks)
             assert await client.check([chunk.id for chunk in chunks]) == set()
             large = [one for one in sent if callable(one.body)]
@@ -136,14 +115,10 @@ def test_chunks_are_not_put_together_where_there_are_many(
     run(main())
 
 
-def test_a_broken_cursor_is_refused_in_the_servers_words(node: NodeProcess) -> None:
-    async def main(client: AsyncClient) -> None:
-        async with client:
-            with pytest.raises(BadRequestError) as caught:
-                await client.diff("no hex")
-            assert caught.value.told
-
-    run(main(client_of(node)))
+def test_a_broken_cursor_is_refused_in_the_servers_words(client: Client) -> None:
+    with pytest.raises(BadRequestError) as caught:
+        client.diff("no hex")
+    assert caught.value.told
 
 
 def test_a_commit_whose_answer_is_lost_is_asked_about_and_not_made_twice(

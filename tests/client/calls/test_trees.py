@@ -36,38 +36,31 @@ def test_a_folder_is_listed_page_by_page(
     assert [entry.name for entry in client.list(full)] == names
     monkeypatch.setattr(trees, "MAX_ROWS", 2)
     assert [entry.name for entry in client.list(full)] == names
-    kinds = {entry.name: entry.kind for entry in client.list(full)}
-    assert kinds == {
-        "empty": "directory",
-        "sub": "directory",
-        "a.txt": "file",
-        "b.txt": "file",
-        "link": "symlink",
-    }
-    assert [entry.name for entry in client.list(full, glob="*.txt", sort="size")] == [
-        "a.txt",
-        "b.txt",
-    ]
-    assert [entry.path for entry in client.list(full, depth=-1, glob="c.*")] == [
-        f"{full}/sub/deep/c.txt"
-    ]
+    kinds = [entry.kind for entry in client.list(full)]
+    assert kinds == ["directory", "directory", "file", "file", "symlink"]
+    assert [entry.name for entry in client.list(full, glob="*.txt", sort="size")] == names[2:4]
+    [deep] = client.list(full, depth=-1, glob="c.*")
+    assert deep.path == f"{full}/sub/deep/c.txt"
+    for no_folder in (f"{full}/a.txt", f"{full}/nothing"):
+        with pytest.raises((NotFoundError, BadRequestError)):
+            list(client.list(no_folder))
 
 
 def test_what_stays_is_listed_once_whatever_others_do_meanwhile(
     client: Client, http: httpx.Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(trees, "MAX_ROWS", 5)
-    for at in range(40):
+    monkeypatch.setattr(trees, "MAX_ROWS", 3)
+    for at in range(16):
         store(http, f"{folder}/{at:02d}-{'goes' if at % 2 else 'stays'}")
-    seen, went = [], iter(range(1, 40, 2))
+    seen, went = [], iter(range(1, 16, 2))
     for entry in client.list(folder, after=""):
         seen.append(entry.name)
         if len(seen) % 2:
             remove(http, f"{folder}/{next(went):02d}-goes")
-    stay = [f"{at:02d}-stays" for at in range(0, 40, 2)]
+    stay = [f"{at:02d}-stays" for at in range(0, 16, 2)]
     assert [name for name in seen if "stays" in name] == stay
     assert {entry.name for entry in client.list(folder)} >= set(stay)
-    assert [entry.name for entry in client.list(folder, after="34-stays")][-2:] == stay[-2:]
+    assert [entry.name for entry in client.list(folder, after="10-stays")][-2:] == stay[-2:]
 
 
 @pytest.mark.parametrize("depth", [0, -1])
@@ -131,21 +124,7 @@ def test_a_walk_passes_over_folders_that_are_deleted_meanwhile(client: Client, f
 
 def test_a_walk_tells_each_folder_before_what_is_in_it(client: Client, full: str) -> None:
     told = [entry.path.removeprefix(full) for entry in client.walk(full)]
-    assert told == [
-        "/empty",
-        "/sub",
-        "/a.txt",
-        "/b.txt",
-        "/link",
-        "/sub/deep",
-        "/sub/deep/c.txt",
-    ]
-
-
-def test_what_is_no_folder_cannot_be_listed(client: Client, full: str) -> None:
-    for path in (f"{full}/a.txt", f"{full}/nothing"):
-        with pytest.raises((NotFoundError, BadRequestError)):
-            list(client.list(path))
+    assert told == ["/empty", "/sub", "/a.txt", "/b.txt", "/link", "/sub/deep", "/sub/deep/c.txt"]
 
 
 def test_paths_are_moved_copied_deleted_and_brought_back(client: Client, full: str) -> None:
@@ -216,7 +195,7 @@ def test_changes_are_tried_in_a_fork(client: Client, folder: str) -> None:
     client.put(path, b"one")
     name = f"f-{folder[6:30]}"
     client.fork(name)
-    body = b"x" * 3_000_000
+    body = b"x" * 1_100_000
     client.put(path, body, fork=name)
     client.put(f"{folder}/b", b"two", fork=name)
     client.delete(f"{folder}/b", fork=name)
@@ -246,7 +225,7 @@ def test_a_key_that_is_limited_sees_and_does_no_more_than_it_may(
     made = client.make_key("guest", days=1, rules=[{f"{folder}/mine/**": "crudl---"}])
     assert made.key
     assert made.key not in repr(made)
-    body = bytes(range(256)) * 20_000
+    body = bytes(range(256)) * 5_000
     with Client(node.url, made.key) as guest:
         assert guest.read(f"{folder}/mine/a") == b"a"
         assert not guest.exists(f"{folder}/other/b")

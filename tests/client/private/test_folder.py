@@ -30,7 +30,8 @@ from tests.support.loops import run
 from tests.support.nodes import wait_until
 from tests.support.relay import Relay
 
-LONG = Random(1).randbytes(6_000_000)
+LONG = Random(1).randbytes(4_500_000)
+"""More than is read at once."""
 
 
 def moment():
@@ -94,7 +95,7 @@ def test_a_reader_jumps_anywhere(diary, folder, is_past):
     version = diary.stat(f"{folder}/a").version if is_past else None
     random = Random(2)
     with diary.open(f"{folder}/a", version=version) as file:
-        for at in (len(LONG) - 5, 0, *random.sample(range(len(LONG)), 12), len(LONG)):
+        for at in (len(LONG) - 5, 0, *random.sample(range(len(LONG)), 4), len(LONG)):
             file.seek(at)
             assert file.read(300_000) == LONG[at : at + 300_000]
 

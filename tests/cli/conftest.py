@@ -1,0 +1,52 @@
+"""Somebody who calls commands that need no node."""
+
+import io
+import logging
+import os
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from aeorsync.cli.entry import main
+from aeorsync.config.settings import Exit
+
+Call = Callable[..., Any]
+
+
+@pytest.fixture
+def aeorsync(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Iterator[Call]:
+    """Runs a command in this process, at home in ``tmp_path``; returns its ``out`` and ``err``.
+
+    It has to end with ``code``; with any but 0 if that is None.
+    """
+    for name in [name for name in os.environ if name.startswith("AEORSYNC_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    monkeypatch.setenv("COLUMNS", "200")
+    monkeypatch.setenv("NO_COLOR", "1")
+    monkeypatch.setattr(logging, "raiseExceptions", logging.raiseExceptions)
+    monkeypatch.chdir(tmp_path)
+
+    def call(*words: object, code: int | None = Exit.OK, give: bytes = b"") -> Any:
+        monkeypatch.setattr(sys, "argv", ["aeorsync", *map(str, words)])
+        monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(give)))
+        try:
+            ended = main()
+        except SystemExit as stop:
+            ended = int(stop.code or 0)
+        out, err = capsys.readouterr()
+        assert ended != Exit.OK if code is None else ended == code, out + err
+        return SimpleNamespace(code=ended, out=out, err=err)
+
+    level = logging.getLogger().level
+    yield call
+    logging.getLogger().setLevel(level)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
