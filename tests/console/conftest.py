@@ -1,13 +1,20 @@
-"""A node with files, and somebody who looks at its console."""
+"""A node with files, and somebody who looks at its console.
 
-from collections.abc import Callable, Iterator
+Tests share the node and the loaded console: each keeps to its `folder`, and begins with `go`.
+"""
 
+from collections.abc import Iterator
+from contextlib import closing
+from itertools import count
+from urllib.parse import quote
+
+import httpx
 import pytest
-from playwright.sync_api import Browser, BrowserContext, Page, expect
+from playwright.sync_api import Browser, Locator, Page, expect
 
 from tests.support import browser as browsers
-from tests.support.browser import DESK, Troubles, barriers, look, sign_in
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.browser import Troubles, Window
+from tests.support.nodes import NodeProcess
 
 FILES = {
     "/notes/shopping.txt": b"milk\nbread\n",
@@ -16,99 +23,139 @@ FILES = {
     "/Photos/2026/<b>bold & co.txt": b"a name that looks like markup\n",
     "/readme.txt": b"hello\n",
 }
-CONFLICT = "/notes/plan.txt"
+"""No test changes these."""
 
-PATIENCE_MS = 30_000
-"""Other tests run beside these."""
+PLAN = b"Monday: dig\nTuesday: plant\nWednesday: water\nThursday: rest\n"
+ADAS = PLAN.replace(b"dig", b"dig deep")
+BOBS = PLAN.replace(b"water", b"water twice")
 
-expect.set_options(timeout=PATIENCE_MS)
-
-Shot = Callable[[str], None]
+_NUMBERS = count()
 
 
 @pytest.fixture(scope="package")
 def browser() -> Iterator[Browser]:
-    """One for all tests that follow each other here."""
     with browsers.running() as browser:
         yield browser
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    """A node with a few files, one of which has two versions."""
-    data = tmp_path_factory.mktemp("console") / "data"
-    with NodeProcess(data) as node, node.client() as client:
+    with NodeProcess(tmp_path_factory.mktemp("console") / "data") as node, node.client() as client:
         for path, content in FILES.items():
-            client.put(f"/files{path}", content=content).raise_for_status()
-        make_conflict(node, CONFLICT)
+            put(client, path, content)
         yield node
 
 
-@pytest.fixture(scope="module")
-def second(node: NodeProcess) -> Iterator[NodeProcess]:
-    """Another node of the same cluster, linked and active."""
-    joining = ("--join", node.url, "--join-token", node.key or "")
-    with NodeProcess(node.data.with_name("second"), *joining) as other:
-        other.key = node.key
-        wait_until(lambda: is_active(node) and is_active(other))
-        yield other
+@pytest.fixture(scope="package")
+def window(browser: Browser, node: NodeProcess) -> Iterator[Window]:
+    with closing(Window(browser, node)) as window:
+        yield window
+
+
+@pytest.fixture(scope="package")
+def other_window(browser: Browser, node: NodeProcess) -> Iterator[Window]:
+    with closing(Window(browser, node)) as window:
+        yield window
 
 
 @pytest.fixture
-def troubles() -> Iterator[Troubles]:
-    """Whatever a page complains of fails the test, unless it was expected."""
-    troubles = Troubles()
-    yield troubles
-    assert not troubles.unexpected()
+def page(window: Window) -> Iterator[Page]:
+    """The console, signed in with the root key. Whatever it complains of fails the test."""
+    yield from window.signed_in()
 
 
 @pytest.fixture
-def context(browser: Browser) -> Iterator[BrowserContext]:
-    """Somebody who was never here before."""
-    width, height = DESK
-    with browser.new_context(
-        viewport={"width": width, "height": height}, locale="en-GB"
-    ) as context:
-        context.set_default_timeout(PATIENCE_MS)
-        yield context
-
-
-@pytest.fixture
-def stranger(context: BrowserContext, troubles: Troubles) -> Page:
+def stranger(other_window: Window) -> Iterator[Page]:
     """An empty page of somebody who is not signed in."""
-    page = context.new_page()
-    troubles.watch(page)
-    return page
+    yield from other_window.strange()
 
 
 @pytest.fixture
-def page(stranger: Page, node: NodeProcess) -> Page:
-    """The console, signed in with the root key."""
-    sign_in(stranger, node)
-    return stranger
+def troubles(request: pytest.FixtureRequest) -> Troubles:
+    """Takes the complaints that a test expects of its page."""
+    name = "other_window" if "stranger" in request.fixturenames else "window"
+    return request.getfixturevalue(name).troubles
 
 
 @pytest.fixture
-def shot(stranger: Page) -> Shot:
-    """See that the page fits everywhere; keep pictures in the folder ``CONSOLE_SHOTS``."""
-    return lambda name: look(stranger, name)
-
-
-@pytest.fixture
-def accessible(stranger: Page) -> Callable[[], None]:
-    """See that nobody is kept out of what the page shows now."""
-
-    def check() -> None:
-        assert not barriers(stranger)
-
-    return check
-
-
-def make_conflict(node: NodeProcess, path: str, *texts: bytes) -> None:
-    """Edit a file twice from the same base, as two people do who do not know of each other."""
-    first, second = texts or (b"Start on Monday\nBring tools\n", b"Start on Friday\nBring tools\n")
+def client(node: NodeProcess) -> Iterator[httpx.Client]:
     with node.client() as client:
-        made = client.put(f"/files{path}", content=b"Start some day\nBring tools\n")
-        base = {"X-AeorSync-Base": made.raise_for_status().headers["ETag"]}
-        client.put(f"/files{path}", content=first).raise_for_status()
-        client.put(f"/files{path}", content=second, headers=base).raise_for_status()
+        yield client
+
+
+@pytest.fixture(scope="package")
+def ada(node: NodeProcess) -> Iterator[httpx.Client]:
+    """Somebody else: what she wrote is kept, however soon another one replaces it."""
+    with node.client() as root, node.client(make_key(root, "Ada", {"**": "crudl---"})) as client:
+        yield client
+
+
+@pytest.fixture
+def folder(client: httpx.Client) -> str:
+    """An empty folder that no other test uses."""
+    path = f"/work/{next(_NUMBERS)}"
+    client.post("/files/mkdir", json={"path": path}).raise_for_status()
+    return path
+
+
+@pytest.fixture
+def no_conflicts(client: httpx.Client) -> None:
+    client.post("/sync/conflicts", json={"pick": "winner", "prefix": "/"}).raise_for_status()
+
+
+def make_key(client: httpx.Client, label: str, *rules: dict[str, str]) -> str:
+    made = client.post("/auth/keys", json={"label": label, "rules": rules})
+    return made.raise_for_status().json()["key"]
+
+
+def put(client: httpx.Client, path: str, content: bytes, **headers: str) -> str:
+    """Write a file; returns its ETag."""
+    answer = client.put(f"/files{quote(path)}", content=content, headers=headers)
+    return answer.raise_for_status().headers["ETag"]
+
+
+def read(client: httpx.Client, path: str) -> bytes | None:
+    answer = client.get(f"/files{path}")
+    return None if answer.status_code == 404 else answer.raise_for_status().content
+
+
+def delete(client: httpx.Client, path: str) -> None:
+    client.delete(f"/files{path}?recursive=true").raise_for_status()
+
+
+def sizes(client: httpx.Client, folder: str) -> dict[str, int]:
+    """Those of all files below a folder, by their relative paths."""
+    items = client.get(f"/files{folder}?depth=-1").raise_for_status().json()["items"]
+    return {item["path"].removeprefix(f"{folder}/"): item["size"] for item in items}
+
+
+def disagree(client: httpx.Client, path: str, *texts: bytes, base: bytes | None = PLAN) -> None:
+    """Write versions of which no writer knew another; the last one is shown."""
+    seen = '""' if base is None else put(client, path, base)
+    for text in texts or (ADAS, BOBS):
+        put(client, path, text, **{"X-AeorSync-Base": seen})
+
+
+def waits(client: httpx.Client) -> list[str]:
+    """The paths of all conflicts."""
+    return [item["path"] for item in client.get("/sync/conflicts").json()["items"]]
+
+
+def press(within: Page | Locator, button: str) -> None:
+    within.get_by_role("button", name=button).click()
+
+
+def act(page: Page, name: str, what: str) -> None:
+    """Choose from the menu of a row."""
+    press(page, f"More for {name}")
+    page.get_by_role("menuitem", name=what).click()
+
+
+def says(within: Page | Locator, text: str) -> None:
+    expect(within.get_by_text(text)).to_be_visible()
+
+
+def arrive(page: Page, place: str) -> None:
+    """Go to a page, and wait until it has taken the focus: from then on keys may be pressed."""
+    browsers.go(page, place)
+    expect(page.get_by_role("heading", level=1)).to_be_focused()

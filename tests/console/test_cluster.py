@@ -1,4 +1,4 @@
-"""The nodes, the links between them, and what was exchanged."""
+"""The nodes, the links between them, what was exchanged, and what holds in which folder."""
 
 import os
 import re
@@ -6,79 +6,108 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
-from playwright.sync_api import Page, Route, expect
+from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import Shot
-from tests.support.nodes import NodeProcess, wait_until
+from tests.console.conftest import (
+    act,
+    arrive,
+    delete,
+    press,
+    put,
+    read,
+    says,
+)
+from tests.support.browser import (
+    Troubles,
+    Window,
+    audit,
+    go,
+    look,
+)
+from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port
 
-Told = Callable[[dict[str, Any]], None]
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[NodeProcess, NodeProcess]]:
+    with pair(tmp_path_factory.mktemp("cluster")) as both:
+        yield both
+
+
+@pytest.fixture(scope="module")
+def node(nodes: tuple[NodeProcess, NodeProcess]) -> NodeProcess:
+    return nodes[0]
+
+
+@pytest.fixture(scope="module")
+def second(nodes: tuple[NodeProcess, NodeProcess]) -> NodeProcess:
+    return nodes[1]
+
+
+@pytest.fixture(scope="module")
+def window(node: NodeProcess, browser: Browser) -> Iterator[Window]:
+    with closing(Window(browser, node)) as made:
+        yield made
+
+
+@pytest.fixture(autouse=True)
+def peer(node: NodeProcess, second: NodeProcess, client: httpx.Client) -> str:
+    """The address of the link to the second node, which is as new; there are no policies."""
+    link = f"/sync/peers/{second.node_id}"
+    usual = {"enabled": True, "sync_paths": None, "excludes": None, "bandwidth_limit": 0}
+    client.patch(link, json={"label": "Workshop", **usual}).raise_for_status()
+    for policy in policies(client):
+        client.delete("/sync/policies", params={"path": policy["path"]}).raise_for_status()
+    wait_until(lambda: is_active(node))
+    return link
 
 
 @pytest.fixture
-def cluster(page: Page, node: NodeProcess, second: NodeProcess) -> Page:
-    """The page of a node that has another one."""
-    with node.client() as client:
-        client.patch(
-            f"/sync/peers/{second.node_id}", json={"label": "Workshop"}
-        ).raise_for_status()
-    page.get_by_role("link", name="Cluster").click()
+def cluster(page: Page) -> Page:
+    go(page, "cluster")
     expect(page.get_by_role("heading", name="Workshop")).to_be_visible()
     return page
 
 
-@pytest.fixture
-def pretend(stranger: Page) -> Iterator[Callable[[Told], None]]:
-    """Changes what the node tells of the cluster: states that take hours to come about."""
+def pretend(page: Page, change: Callable[[dict[str, Any]], None]) -> None:
+    """Open the page with something else than the node tells: states that take hours to come."""
 
-    def begin(change: Told) -> None:
-        def answer(route: Route) -> None:
-            told = route.fetch().json()
-            change(told)
-            route.fulfill(json=told)
+    def answer(route: Route) -> None:
+        told = route.fetch().json()
+        change(told)
+        route.fulfill(json=told)
 
-        stranger.route("**/sync/status", answer)
-
-    yield begin
-    stranger.unroute_all(behavior="ignoreErrors")
+    page.route("**/sync/status", answer)
+    go(page, "cluster")
 
 
-def terms(node: NodeProcess, peer: NodeProcess) -> dict[str, Any]:
-    with node.client() as client:
-        items = client.get("/sync/peers").raise_for_status().json()["items"]
-    found: dict[str, Any] = next(item for item in items if item["node_id"] == peer.node_id)
-    return found
+def terms(client: httpx.Client, peer: NodeProcess) -> dict[str, Any]:
+    items = client.get("/sync/peers").raise_for_status().json()["items"]
+    return next(item for item in items if item["node_id"] == peer.node_id)
 
 
 def test_a_link_is_paused_and_resumed(
-    cluster: Page,
-    node: NodeProcess,
-    second: NodeProcess,
-    shot: Shot,
-    accessible: Callable[[], None],
+    cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
-    shot("cluster")
-    accessible()
-    cluster.get_by_role("button", name="Pause Workshop").click()
-    expect(cluster.get_by_text("takes and sends nothing until you resume it")).to_be_visible()
-    assert not terms(node, second)["enabled"]
-    cluster.get_by_role("button", name="Resume Workshop").click()
+    audit(cluster, "cluster")
+    press(cluster, "Pause Workshop")
+    says(cluster, "takes and sends nothing until you resume it")
+    assert not terms(client, second)["enabled"]
+    press(cluster, "Resume Workshop")
     expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
-    assert terms(node, second)["enabled"]
+    assert terms(client, second)["enabled"]
 
 
 def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
-    cluster: Page,
-    node: NodeProcess,
-    second: NodeProcess,
-    shot: Shot,
-    accessible: Callable[[], None],
+    cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
-    cluster.get_by_role("button", name="What and how fast, for Workshop").click()
+    press(cluster, "What and how fast, for Workshop")
     dialog = cluster.get_by_role("dialog", name="Workshop")
     expect(dialog.get_by_role("status")).to_have_text("Everything.")
     only, but = dialog.get_by_label("Only these"), dialog.get_by_label("But not these")
@@ -86,152 +115,126 @@ def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
     but.fill("*.tmp\n/Photos/Raw/**")
     meaning = "Only /Photos and /notes, but not files that end in .tmp and what is in /Photos/Raw."
     expect(dialog.get_by_role("status")).to_have_text(meaning)
-    shot("cluster-terms")
-    accessible()
+    audit(cluster, "cluster-terms")
     but.fill("[a")
     expect(dialog.get_by_role("status")).to_contain_text("can match nothing")
-    dialog.get_by_role("button", name="Save").click()
+    press(dialog, "Save")
     expect(dialog.get_by_role("alert")).to_contain_text("can match nothing")
     but.fill("*.tmp")
     dialog.get_by_label("Speed, coming in").select_option("2 MB/s")
     dialog.get_by_label("Compression").select_option("None, for fast networks")
-    dialog.get_by_role("button", name="Save").click()
+    press(dialog, "Save")
     expect(dialog).to_be_hidden()
-    saved = terms(node, second)
+    saved = terms(client, second)
     assert saved["sync_paths"] == ["/Photos", "/Photos/**", "/notes", "/notes/**"]
     assert saved["excludes"] == ["**/*.tmp"]
     assert (saved["bandwidth_limit"], saved["compression"]) == (2000, "none")
-    expect(cluster.get_by_text("Only /Photos and /notes, but not")).to_be_visible()
-    cluster.get_by_role("button", name="What and how fast, for Workshop").click()
+    says(cluster, "Only /Photos and /notes, but not")
+    press(cluster, "What and how fast, for Workshop")
     expect(only).to_have_value("/Photos\n/notes")
-    cluster.keyboard.press("Escape")
-    with node.client() as client:
-        everything = {"sync_paths": None, "excludes": None, "bandwidth_limit": 0}
-        client.patch(f"/sync/peers/{second.node_id}", json=everything).raise_for_status()
 
 
 def test_what_was_exchanged_is_listed_by_node_direction_and_result(
     cluster: Page, second: NodeProcess
 ) -> None:
-    with second.client() as client:
-        client.put("/files/there.txt", content=b"from there").raise_for_status()
+    with second.client() as other:
+        put(other, "/there.txt", b"from there")
     runs = cluster.get_by_role("region", name="Exchanges")
     # The nodes also tell each other of themselves, perhaps later.
     expect(runs.get_by_role("row").filter(has_text="taken from it").first).to_be_visible()
     cluster.get_by_label("Which exchanges").select_option("Failed")
-    expect(cluster.get_by_text("Nothing of this kind in the last 30 days.")).to_be_visible()
+    says(cluster, "Nothing of this kind in the last 30 days.")
     cluster.get_by_label("Which exchanges").select_option("All")
     cluster.get_by_label("Node", exact=True).select_option("Workshop")
     expect(runs.get_by_role("row").nth(1)).to_contain_text("Workshop")
 
 
-def test_the_command_for_a_new_node_works_as_it_is(
-    page: Page, node: NodeProcess, shot: Shot, accessible: Callable[[], None], tmp_path: Path
+def test_the_command_for_a_new_node_works_as_it_is_and_a_lost_one_is_removed_for_good(
+    page: Page, second: NodeProcess, client: httpx.Client, tmp_path: Path
 ) -> None:
+    go(page, "")
     page.get_by_role("link", name="Add a node").click()
     dialog = page.get_by_role("dialog", name="Add a node")
-    expect(dialog.get_by_text("Only this machine can reach that.")).to_be_visible()
-    shot("join-address")
-    dialog.get_by_role("button", name="Show the command").click()
+    says(dialog, "Only this machine can reach that.")
+    look(page, "join-address")
+    press(dialog, "Show the command")
     command = dialog.get_by_label("The command to run").inner_text()
-    shot("join-command")
-    accessible()
+    audit(page, "join-command")
     # The page cannot know which ports other tests have.
     command, named = re.subn(r"--port (\d+)", f"--port {free_port()}", command)
     assert named == 1
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    environment = {**os.environ, "PATH": path}
     with (tmp_path / "log").open("wb") as log:
         joined = subprocess.Popen(
-            ["bash", "-c", command],
-            cwd=tmp_path,
-            env={**os.environ, "PATH": path},
-            stdout=log,
-            stderr=log,
+            ["bash", "-c", command], cwd=tmp_path, env=environment, stdout=log, stderr=log
         )
     try:
-        expect(page.get_by_text("The new node is here.")).to_be_visible()
+        says(page, "The new node is here.")
     finally:
         joined.terminate()
         joined.wait()
-    with node.client() as client:
-        keys = client.get("/auth/keys/admin").raise_for_status().json()["items"]
+    keys = client.get("/auth/keys/admin").raise_for_status().json()["items"]
     assert [key["label"] for key in keys] == ["root"]
+    links = {one["node_id"] for one in client.get("/sync/peers").json()["items"]}
+    (lost,) = links - {second.node_id}
+    client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()
+    go(page, "cluster?again")
+    act(page, "Old laptop", "Remove for good")
+    press(page.get_by_role("dialog", name="Remove Old laptop for good?"), "Remove for good")
+    says(page, "Old laptop is removed.")
+    expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
+    members = client.get("/sync/members").json()["items"]
+    assert next(one for one in members if one["node_id"] == lost)["removed_at"]
 
 
-def test_a_lost_node_is_removed_for_good(page: Page, node: NodeProcess, tmp_path: Path) -> None:
-    joining = ("--join", node.url, "--join-token", node.key or "")
-    with NodeProcess(tmp_path / "lost", *joining) as lost, node.client() as client:
-        client.patch(f"/sync/peers/{lost.node_id}", json={"label": "Old laptop"})
-        lost.kill()
-        page.get_by_role("link", name="Cluster").click()
-        page.get_by_role("button", name="More for Old laptop").click()
-        page.get_by_role("menuitem", name="Remove for good").click()
-        question = page.get_by_role("dialog", name="Remove Old laptop for good?")
-        question.get_by_role("button", name="Remove for good").click()
-        expect(page.get_by_text("Old laptop is removed.")).to_be_visible()
-        expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
-        members = client.get("/sync/members").json()["items"]
-        assert next(one for one in members if one["node_id"] == lost.node_id)["removed_at"]
-
-
-def test_clocks_that_differ_are_named_with_what_to_do(
-    cluster: Page, pretend: Callable[[Told], None], shot: Shot
-) -> None:
+def test_clocks_that_differ_are_named_with_what_to_do(page: Page) -> None:
     def change(told: dict[str, Any]) -> None:
         reason = "its clock is 180.0 s ahead of ours, more than 30 s; check NTP on both"
         told["peers"][0] |= {"state": "honeymoon", "reason": reason, "clock_offset_ms": 180_000}
 
-    pretend(change)
+    pretend(page, change)
     advice = re.compile("Its clock is 3 min ahead. Set the time on both machines")
-    expect(cluster.get_by_text(advice).first).to_be_visible()
-    shot("cluster-clocks")
-    cluster.get_by_role("link", name="Overview").click()
-    expect(cluster.get_by_role("heading", level=1)).to_contain_text("Workshop has another time")
+    expect(page.get_by_text(advice).first).to_be_visible()
+    look(page, "cluster-clocks")
+    page.get_by_role("link", name="Overview").click()
+    expect(page.get_by_role("heading", level=1)).to_contain_text("Workshop has another time")
 
 
-def test_a_node_that_falls_silent_is_said_to_be_so_and_since_when(
-    cluster: Page, pretend: Callable[[Told], None]
-) -> None:
+def test_a_node_that_falls_silent_is_said_to_be_so_and_since_when(page: Page) -> None:
     stands: dict[str, Any] = {"heard_at": int(time.time() * 1000) - 180_000}
-    pretend(lambda told: told["peers"][0].update(stands))
     stands |= {"presence": "suspected"}
-    expect(cluster.get_by_text("Last heard 3 min ago. It may only be slow.").first).to_be_visible()
+    pretend(page, lambda told: told["peers"][0].update(stands))
+    expect(page.get_by_text("Last heard 3 min ago. It may only be slow.").first).to_be_visible()
     stands |= {"presence": "failed", "state": "disconnected", "reason": "timed out"}
     text = "Last heard 3 min ago. It catches up by itself when it is back."
-    expect(cluster.get_by_text(text).first).to_be_visible()
+    expect(page.get_by_text(text).first).to_be_visible()  # it looks again by itself
     stands |= {"presence": "active", "behind_since": None}
+    go(page, "cluster?again")
     text = "This node cannot reach it, but it calls here by itself."
-    expect(cluster.get_by_text(text).first).to_be_visible()
+    expect(page.get_by_text(text).first).to_be_visible()
 
 
-def test_a_node_that_was_away_asks_what_becomes_of_deleted_files(
-    cluster: Page, pretend: Callable[[Told], None], shot: Shot, accessible: Callable[[], None]
-) -> None:
-    pretend(
-        lambda told: told.update(
-            absence={"since": 1_750_000_000_000, "files": 3, "examples": ["/old.txt", "/<i>.txt"]}
-        )
-    )
-    cluster.get_by_role("button", name="Decide").click()
-    dialog = cluster.get_by_role("dialog", name="Deleted while this node was away")
-    expect(dialog.get_by_text("/<i>.txt")).to_be_visible()
-    shot("absence")
-    accessible()
+def test_a_node_that_was_away_asks_what_becomes_of_deleted_files(page: Page) -> None:
+    absence = {"since": 1_750_000_000_000, "files": 3, "examples": ["/old.txt", "/<i>.txt"]}
+    pretend(page, lambda told: told.update(absence=absence))
+    press(page, "Decide")
+    dialog = page.get_by_role("dialog", name="Deleted while this node was away")
+    says(dialog, "/<i>.txt")
+    audit(page, "absence")
     sent: list[Any] = []
 
     def decide(route: Route) -> None:
         sent.append(route.request.post_data_json)
         route.fulfill(json={"deleted": 0})
 
-    cluster.route("**/sync/absence", decide)
-    dialog.get_by_role("button", name="Keep them on all nodes").click()
+    page.route("**/sync/absence", decide)
+    press(dialog, "Keep them on all nodes")
     expect(dialog).to_be_hidden()
-    wait_until(lambda: sent == [{"files": "keep"}])
+    wait_until(lambda: page.title() and sent == [{"files": "keep"}])
 
 
-def test_an_exchange_shows_how_far_it_is(
-    cluster: Page, pretend: Callable[[Told], None], shot: Shot
-) -> None:
+def test_an_exchange_shows_how_far_it_is(page: Page) -> None:
     running = {
         "direction": "pull",
         "files_done": 1200,
@@ -241,26 +244,192 @@ def test_an_exchange_shows_how_far_it_is(
         "path": "/Photos/2026/<b>.jpg",
         "started_at": int(time.time() * 1000) - 10_000,
     }
-    pretend(lambda told: told["peers"][0].update(progress=running))
-    bar = cluster.get_by_role("progressbar", name="Taking over")
+    pretend(page, lambda told: told["peers"][0].update(progress=running))
+    bar = page.get_by_role("progressbar", name="Taking over")
     expect(bar).to_have_attribute("value", "0.25")
-    expect(cluster.get_by_text("1,200 of 5,000 files")).to_be_visible()
-    shot("cluster-progress")
+    says(page, "1,200 of 5,000 files")
+    look(page, "cluster-progress")
 
 
 def test_a_long_exchange_can_be_watched_and_stopped(
-    cluster: Page, node: NodeProcess, second: NodeProcess
+    cluster: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client, peer: str
 ) -> None:
-    with node.client() as client, second.client() as other:
-        slow = {"bandwidth_limit": 200}
-        client.patch(f"/sync/peers/{second.node_id}", json=slow).raise_for_status()
-        other.put("/files/film.mp4", content=os.urandom(20_000_000)).raise_for_status()
+    client.patch(peer, json={"bandwidth_limit": 50}).raise_for_status()
+    with second.client() as other:
+        put(other, "/film.mp4", os.urandom(5_000_000))
         expect(cluster.get_by_role("progressbar", name="Taking over")).to_be_visible()
-        cluster.get_by_role("button", name="Stop the exchange with Workshop").click()
-        expect(cluster.get_by_text("Stopped. It goes on by itself")).to_be_visible()
-        cluster.get_by_role("button", name="Pause it").click()
+        press(cluster, "Stop the exchange with Workshop")
+        says(cluster, "Stopped. It goes on by itself")
+        press(cluster, "Pause it")
         expect(cluster.get_by_role("button", name="Resume Workshop")).to_be_visible()
-        client.patch(
-            f"/sync/peers/{second.node_id}", json={"bandwidth_limit": 0, "enabled": True}
-        ).raise_for_status()
-        other.delete("/files/film.mp4").raise_for_status()
+        delete(other, "/film.mp4")
+    # The link tells of the stop until the next exchange.
+    client.patch(peer, json={"enabled": True, "bandwidth_limit": 0}).raise_for_status()
+    wait_until(lambda: is_active(node) and is_active(second))
+    client.post("/sync/trigger").raise_for_status()
+    expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
+
+
+def test_one_sentence_tells_how_everything_stands_and_a_paused_node_is_resumed(
+    page: Page, client: httpx.Client, peer: str
+) -> None:
+    client.patch(peer, json={"label": "<i>Workshop</i> & Söhne"}).raise_for_status()
+    go(page, "")
+    title = page.get_by_role("heading", level=1)
+    expect(title).to_have_text("Everything is in sync.")
+    client.patch(peer, json={"enabled": False}).raise_for_status()
+    expect(title).to_have_text("<i>Workshop</i> & Söhne is paused.")
+    audit(page, "overview-paused")
+    press(page, "Resume")
+    expect(title).to_have_text("Everything is in sync.")
+
+
+def test_a_node_that_lacks_what_its_link_leaves_out_is_not_said_to_have_everything(
+    page: Page, client: httpx.Client, peer: str
+) -> None:
+    go(page, "")
+    about = page.get_by_role("listitem").filter(has_text="In sync")
+    expect(about).to_contain_text("Has everything that is here.")
+    client.patch(peer, json={"excludes": ["**/*.tmp"]}).raise_for_status()
+    expect(about).to_contain_text("everything, but not files that end in .tmp.")
+
+
+def test_nodes_are_compared_and_the_page_says_what_came_of_it(page: Page) -> None:
+    arrive(page, "upkeep")
+    press(page, "Compare: Compare with the other nodes")
+    says(page, "Compared with 1 node. This one lacks nothing.")
+
+
+def test_a_file_and_a_folder_of_one_name_both_stay(
+    page: Page, second: NodeProcess, client: httpx.Client
+) -> None:
+    with second.client() as other:
+        (link,) = other.get("/sync/peers").json()["items"]
+        pause = f"/sync/peers/{link['node_id']}"
+        other.patch(pause, json={"enabled": False}).raise_for_status()
+        put(client, "/contact", b"a file")
+        put(other, "/contact/inside.txt", b"in a folder")
+        other.patch(pause, json={"enabled": True}).raise_for_status()
+    go(page, "conflicts")
+    says(page, "It is a file and a folder of the same name")
+    look(page, "conflict-file-and-folder")
+    press(page, "Keep both")
+    expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
+    assert read(client, "/contact/inside.txt") == b"in a folder"
+
+
+def policies(client: httpx.Client) -> list[dict[str, Any]]:
+    return client.get("/sync/policies").json()["items"]
+
+
+def test_rules_for_a_folder_are_made_changed_and_removed(
+    page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client, troubles: Troubles
+) -> None:
+    troubles.expect("400")
+    go(page, "cluster")
+    press(page, "Add rules")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Folder").fill("Photos/*.jpg")
+    dialog.get_by_label("Two edits at once").select_option("newest")
+    press(dialog, "Save")
+    expect(dialog.get_by_role("alert")).to_contain_text("a policy is for a folder")
+    dialog.get_by_label("Folder").fill("Photos")
+    dialog.get_by_label("Who changes files there").select_option("Only these nodes")
+    press(dialog, "Save")
+    expect(dialog.get_by_role("alert")).to_have_text("Choose at least one node.")
+    dialog.get_by_role("group", name="These nodes").get_by_role("checkbox").first.check()
+    audit(page, "cluster-rules")
+    press(dialog, "Save")
+    expect(dialog).to_be_hidden()
+    [made] = policies(client)
+    assert (made["path"], made["conflicts"], made["consistency"]) == ("/Photos/**", "newest", None)
+    assert len(made["writers"]) == 1
+    assert made["writers"][0] in {node.node_id, second.node_id}
+    table = page.get_by_role("region", name="Rules for folders")
+    expect(table).to_contain_text("The newest holds")
+    audit(page, "cluster-with-rules")
+    act(page, "/Photos", "Remove")
+    press(page.get_by_role("dialog"), "Remove")
+    says(page, "None: on every node, files can be changed")
+    assert policies(client) == []
+
+
+def test_a_folder_is_kept_on_some_nodes_only(
+    page: Page, second: NodeProcess, client: httpx.Client
+) -> None:
+    said = {"path": "/Photos", "writers": [second.node_id]}
+    client.put("/sync/policies", json=said).raise_for_status()
+    go(page, "cluster")
+    table = page.get_by_role("region", name="Rules for folders")
+    dialog = page.get_by_role("dialog")
+    act(page, "/Photos", "Change")
+    dialog.get_by_label("Who changes files there").select_option("All nodes")
+    dialog.get_by_label("The content of files is kept on").select_option("One node")
+    press(dialog, "Save")
+    expect(table).to_contain_text("All nodes")
+    expect(table).to_contain_text("if its disk breaks, the file is lost")
+    assert policies(client)[0]["copies"] == 1
+
+
+def test_a_node_is_told_what_it_is_for(
+    page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client
+) -> None:
+    go(page, "cluster")
+    press(page, "What nodes are for")
+    dialog = page.get_by_role("dialog", name="What nodes are for")
+    boxes = dialog.get_by_role("checkbox", name="Refuses changes by people")
+    expect(boxes).to_have_count(2)
+    look(page, "cluster-roles")
+    boxes.first.check()
+    press(dialog, "Save")
+    expect(dialog).to_be_hidden()
+    expect(page.get_by_text("refuses changes by people", exact=True)).to_be_visible()
+    members = client.get("/sync/members").json()["items"]
+    closed = [one["node_id"] for one in members if one["reject_local_writes"]]
+    assert len(closed) == 1
+    answer = client.patch(f"/sync/members/{closed[0]}", json={"reject_local_writes": None})
+    answer.raise_for_status()
+    assert closed[0] in {node.node_id, second.node_id}
+
+
+def test_a_folder_says_that_what_is_changed_here_stays_here(
+    page: Page, second: NodeProcess, client: httpx.Client
+) -> None:
+    said = {"path": "/notes", "writers": [second.node_id]}
+    client.put("/sync/policies", json=said).raise_for_status()
+    put(client, "/notes/a.txt", b"a")
+    go(page, "files")
+    page.get_by_role("link", name="notes", exact=True).click()
+    says(page, "What is changed here stays on this node.")
+    page.get_by_role("link", name="All files").click()
+    expect(page.get_by_role("link", name="notes", exact=True)).to_be_visible()
+    expect(page.get_by_text("What is changed here stays on this node.")).to_be_hidden()
+
+
+def test_it_is_shown_how_much_each_node_keeps_and_what_is_on_its_way(
+    page: Page, client: httpx.Client
+) -> None:
+    films = "/<i>films"
+    go(page, "cluster")
+    expect(page.get_by_role("heading", name="Rules for folders")).to_be_visible()
+    expect(page.get_by_role("region", name="Who keeps what")).to_be_hidden()
+    client.put("/sync/policies", json={"path": films, "copies": 1}).raise_for_status()
+    shares = page.get_by_role("region", name="Who keeps what")
+    expect(shares.get_by_text(f"50 % of {films}")).to_have_count(2)
+    expect(shares.get_by_text("Has all of it")).to_have_count(2)
+    expect(page.get_by_role("region", name="Rules for folders")).to_contain_text("One node")
+
+    def answer(route: Route) -> None:
+        told = route.fetch().json()
+        moves = {"lacking": 12, "lacking_bytes": 60_000_000, "bytes_per_s": 500_000}
+        told["items"][0]["moves"] |= moves
+        told["items"][1]["leaving"] |= {"leaving": True, "files": 3, "bytes": 5_000_000}
+        route.fulfill(json=told)
+
+    page.route("**/sync/placement/nodes", answer)
+    says(shares, "12 files (60 MB) to fetch, about 2 min left.")
+    says(shares, "3 files (5.0 MB) to hand over.")
+    audit(page, "cluster-placement")
+    page.unroute_all(behavior="ignoreErrors")
+    client.delete("/sync/policies", params={"path": films}).raise_for_status()
+    expect(shares).to_be_hidden()

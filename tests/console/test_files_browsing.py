@@ -1,65 +1,86 @@
-"""Somebody walks through folders of any length, and finds what they look for."""
+"""Somebody walks through folders of any length, finds what they look for, and chooses it."""
 
-from collections.abc import Callable
+import zipfile
 
+import httpx
 import pytest
 from blake3 import blake3
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import Shot
-from tests.support.browser import sign_in
+from tests.console.conftest import act, delete, press, put, says, sizes
+from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
-MANY = 20_000
-LINE = b"a line\n"
+ROW = 44
+"""Pixels."""
+
+
+def fill(client: httpx.Client, folder: str, count: int, stem: str = "page") -> list[str]:
+    """Make many files; later names are older, and every fifth file is larger."""
+    names = [f"{stem}-{number:04}.txt" for number in range(count)]
+    chunk = blake3(b"chunk:x").hexdigest()
+    files = [
+        {
+            "path": f"{folder}/{name}",
+            "chunks": [chunk] * (1 if number % 5 else 2),
+            "mtime_ns": (1_750_000_000 - number) * 10**9,
+        }
+        for number, name in enumerate(names)
+    ]
+    client.put(f"/blobs/chunks/{chunk}", content=b"x").raise_for_status()
+    client.post("/blobs/commit", json={"files": files}).raise_for_status()
+    return names
 
 
 @pytest.fixture(scope="module")
-def archive(node: NodeProcess) -> str:
-    """A folder with many files; later names are older, and every fifth file is larger."""
-    chunk = blake3(b"chunk:" + LINE).hexdigest()
-    with node.client() as client:
-        client.put(f"/blobs/chunks/{chunk}", content=LINE).raise_for_status()
-        for start in range(0, MANY, 10_000):
-            files = [
-                {
-                    "path": f"/archive/scan-{number:05}.txt",
-                    "chunks": [chunk] * (2 if number % 5 == 0 else 1),
-                    "mtime_ns": (1_750_000_000 - number) * 10**9,
-                }
-                for number in range(start, start + 10_000)
-            ]
-            client.post("/blobs/commit", json={"files": files}).raise_for_status()
-    return "archive"
+def names(node: NodeProcess) -> list[str]:
+    """Those of a folder that no test changes. The console asks for 500 rows at a time."""
+    with node.client() as root:
+        return fill(root, "/archive", 1600, "scan")
 
 
-def open_folder(page: Page, node: NodeProcess, path: str) -> None:
-    page.goto(f"{node.url}/console/#/files/{path}")
+@pytest.fixture
+def archive(page: Page, names: list[str]) -> Page:
+    """The page of that folder, at its top."""
+    go(page, "files/archive")
+    says(page, f"{len(names):,} items")
+    scroll(page, 0)
+    expect(page.get_by_role("link", name=names[0])).to_be_visible()
+    return page
 
 
-def test_a_long_folder_is_walked_with_the_keyboard_alone(
-    page: Page, node: NodeProcess, archive: str
-) -> None:
-    open_folder(page, node, archive)
-    expect(page.get_by_text("20,000 items")).to_be_visible()
-    page.get_by_role("row").first.focus()
-    page.keyboard.press("End")
-    expect(page.get_by_role("link", name="scan-19999.txt")).to_be_visible()
-    page.keyboard.press("ArrowUp")
-    page.keyboard.press("Enter")
-    expect(page.get_by_role("heading", name="scan-19998.txt")).to_be_focused()
-    page.keyboard.press("Escape")
-    expect(page.get_by_role("row").filter(has_text="scan-19998.txt")).to_be_focused()
-    page.keyboard.press("Backspace")
-    expect(page.get_by_role("link", name="archive")).to_be_visible()
+def visit(page: Page, folder: str, count: int) -> None:
+    go(page, f"files{folder}")
+    says(page, f"{count} items")
+    expect(page.get_by_role("link", name="page-0000.txt")).to_be_visible()
 
 
-def test_only_the_rows_in_sight_exist_and_a_frame_takes_little(
-    page: Page, node: NodeProcess, archive: str
-) -> None:
-    open_folder(page, node, archive)
-    expect(page.get_by_text("20,000 items")).to_be_visible()
-    session = page.context.new_cdp_session(page)
+def scroll(page: Page, row: int) -> None:
+    page.get_by_role("grid").evaluate(f"grid => grid.scrollTop = {(row - 3) * ROW}")
+
+
+def downloaded(page: Page) -> list[str]:
+    with page.expect_download() as saved:
+        press(page, "Download")
+    with zipfile.ZipFile(saved.value.path()) as archive:
+        return archive.namelist()
+
+
+def test_a_long_folder_is_walked_with_the_keyboard_alone(archive: Page) -> None:
+    archive.get_by_role("row").first.focus()
+    archive.keyboard.press("End")
+    expect(archive.get_by_role("link", name="scan-1599.txt")).to_be_visible()
+    archive.keyboard.press("ArrowUp")
+    archive.keyboard.press("Enter")
+    expect(archive.get_by_role("heading", name="scan-1598.txt")).to_be_focused()
+    archive.keyboard.press("Escape")
+    expect(archive.get_by_role("row").filter(has_text="scan-1598.txt")).to_be_focused()
+    archive.keyboard.press("Backspace")
+    expect(archive.get_by_role("link", name="archive")).to_be_visible()
+
+
+def test_only_the_rows_in_sight_exist_and_a_frame_takes_little(archive: Page) -> None:
+    session = archive.context.new_cdp_session(archive)
     session.send("Performance.enable")
 
     def spent() -> float:
@@ -67,57 +88,35 @@ def test_only_the_rows_in_sight_exist_and_a_frame_takes_little(
         metrics = session.send("Performance.getMetrics")["metrics"]
         return next(one["value"] for one in metrics if one["name"] == "ThreadTime")
 
-    box = page.get_by_role("grid").bounding_box()
+    box = archive.get_by_role("grid").bounding_box()
     assert box
-    page.mouse.move(box["x"] + 200, box["y"] + 200)
-    before, frames = spent(), 40
+    archive.mouse.move(box["x"] + 200, box["y"] + 200)
+    before, frames = spent(), 15
     for _ in range(frames):
-        page.mouse.wheel(0, 600)
-        page.evaluate("new Promise(requestAnimationFrame)")
+        archive.mouse.wheel(0, 600)
+        archive.evaluate("new Promise(requestAnimationFrame)")
     assert (spent() - before) / frames < 0.05
-    assert page.get_by_role("row").count() < 60
+    assert archive.get_by_role("row").count() < 60
+    session.detach()
 
 
-@pytest.mark.parametrize(
-    ("column", "first", "again"),
-    [
-        ("name", "scan-19999.txt", "scan-00000.txt"),
-        ("changed", "scan-00000.txt", "scan-19999.txt"),
-        ("size", "scan-19995.txt", "scan-00001.txt"),
-    ],
-)
-def test_a_long_folder_is_sorted_either_way(
-    page: Page, node: NodeProcess, archive: str, column: str, first: str, again: str
-) -> None:
-    open_folder(page, node, archive)
-    expect(page.get_by_text("20,000 items")).to_be_visible()
-    for name in (first, again):
-        page.get_by_role("button", name=f"Sort by {column}").click()
-        expect(page.get_by_role("row").first).to_contain_text(name)
-
-
-def test_files_and_folders_are_found_by_a_part_of_their_names(
-    page: Page, node: NodeProcess, archive: str, shot: Shot, accessible: Callable[[], None]
-) -> None:
-    open_folder(page, node, archive)
-    expect(page.get_by_text("20,000 items")).to_be_visible()
-    page.keyboard.press("/")
-    page.keyboard.type("SCAN-0123")
-    expect(page.get_by_text("10 found")).to_be_visible()
-    page.get_by_label("Find by name").fill("photo")
-    expect(page.get_by_role("link", name="Photos")).to_be_visible()
-    page.get_by_label("Find by name").fill("e")
-    expect(page.get_by_role("link", name="readme.txt")).to_be_visible()
-    shot("files-found")
-    accessible()
-    page.get_by_label("Find by name").fill("no such name")
-    expect(page.get_by_role("heading", name="Nothing is called “no such name”")).to_be_visible()
-    page.get_by_label("Find by name").fill("")
-    expect(page.get_by_text("20,000 items")).to_be_visible()
+def test_files_and_folders_are_found_by_a_part_of_their_names(archive: Page) -> None:
+    archive.keyboard.press("/")
+    archive.keyboard.type("SCAN-123")
+    says(archive, "10 found")
+    archive.get_by_label("Find by name").fill("photo")
+    expect(archive.get_by_role("link", name="Photos")).to_be_visible()
+    archive.get_by_label("Find by name").fill("e")
+    expect(archive.get_by_role("link", name="readme.txt")).to_be_visible()
+    audit(archive, "files-found")
+    archive.get_by_label("Find by name").fill("no such name")
+    expect(archive.get_by_role("heading", name="Nothing is called “no such name”")).to_be_visible()
+    archive.get_by_label("Find by name").fill("")
+    says(archive, "1,600 items")
 
 
 def test_a_found_file_leads_to_its_folder(page: Page, node: NodeProcess) -> None:
-    open_folder(page, node, "Photos")
+    go(page, "files/Photos")
     page.get_by_label("Find by name").fill("ideas")
     page.get_by_role("link", name="ideas.md").click()
     page.get_by_role("link", name="/notes", exact=True).click()
@@ -125,73 +124,244 @@ def test_a_found_file_leads_to_its_folder(page: Page, node: NodeProcess) -> None
     expect(page.get_by_role("link", name="shopping.txt")).to_be_visible()
 
 
-def test_a_folder_shows_what_others_change_in_it(page: Page, node: NodeProcess) -> None:
-    open_folder(page, node, "notes")
-    expect(page.get_by_role("link", name="ideas.md")).to_be_visible()
-    with node.client() as client:
-        client.put("/files/notes/fresh.txt", content=b"new").raise_for_status()
-        expect(page.get_by_role("link", name="fresh.txt")).to_be_visible()
-        client.delete("/files/notes/fresh.txt").raise_for_status()
+def test_a_long_folder_is_sorted_either_way_and_the_order_is_remembered(archive: Page) -> None:
+    top = archive.get_by_role("row").first
+    for column, first in (
+        ("changed", "scan-0000.txt"),
+        ("changed", "scan-1599.txt"),
+        ("size", "scan-1595.txt"),
+        ("size", "scan-0001.txt"),
+        ("name", "scan-0000.txt"),
+        ("name", "scan-1599.txt"),
+    ):
+        with archive.expect_response("**/files/archive/?*"):
+            press(archive, f"Sort by {column}")
+        expect(top, f"by {column}").to_contain_text(first)
+    go(archive, "files/notes")
+    archive.reload()
+    expect(top).to_contain_text("shopping.txt")
+    press(archive, "Sort by name")
+    expect(top).to_contain_text("ideas.md")
+
+
+def test_a_folder_shows_what_others_change_in_it(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    go(page, f"files{folder}")
+    says(page, "Nothing in here")
+    put(client, f"{folder}/fresh.txt", b"new")
+    expect(page.get_by_role("link", name="fresh.txt")).to_be_visible()
+    delete(client, f"{folder}/fresh.txt")
     expect(page.get_by_role("link", name="fresh.txt")).to_be_hidden()
 
 
-def test_somebody_who_comes_back_is_where_they_were(
-    page: Page, node: NodeProcess, archive: str
-) -> None:
-    open_folder(page, node, archive)
-    expect(page.get_by_text("20,000 items")).to_be_visible()
-    page.get_by_role("grid").evaluate("grid => grid.scrollTop = 440000")
-    page.get_by_role("link", name="scan-10005.txt").click()
-    expect(page.get_by_role("heading", name="scan-10005.txt")).to_be_visible()
-    page.go_back()
-    expect(page.get_by_role("complementary", name="Preview")).to_be_hidden()
-    expect(page.get_by_role("link", name="scan-10005.txt")).to_be_visible()
+def test_somebody_who_comes_back_is_where_they_were(archive: Page) -> None:
+    scroll(archive, 1003)
+    archive.get_by_role("link", name="scan-1005.txt").click()
+    expect(archive.get_by_role("heading", name="scan-1005.txt")).to_be_visible()
+    archive.go_back()
+    expect(archive.get_by_role("complementary", name="Preview")).to_be_hidden()
+    expect(archive.get_by_role("link", name="scan-1005.txt")).to_be_visible()
 
 
 def test_while_a_slow_node_reads_a_folder_nobody_takes_it_for_an_empty_one(
-    page: Page, node: NodeProcess
+    page: Page, folder: str
 ) -> None:
-    page.route("**/files/notes/?*", lambda _: None)
-    open_folder(page, node, "notes")
-    expect(page.get_by_text("reading…")).to_be_visible()
+    page.route(f"**/files{folder}/?*", lambda _: None)
+    go(page, f"files{folder}")
+    says(page, "reading…")
 
 
-def test_while_texts_are_still_read_nobody_is_told_that_none_has_the_words(
-    page: Page, node: NodeProcess
-) -> None:
+def test_while_texts_are_still_read_nobody_is_told_that_none_has_the_words(page: Page) -> None:
     page.route(
         "**/search?*",
         lambda route: route.fulfill(json={"items": [], "next": None, "indexed": 0.5}),
     )
-    open_folder(page, node, "notes")
+    go(page, "files/notes")
     page.get_by_label("Find by name").fill("rhinoceros")
-    expect(page.get_by_text("Not all texts are read yet.")).to_be_visible()
+    says(page, "Not all texts are read yet.")
     page.unroute("**/search?*")
-    expect(page.get_by_text("No text has it either.")).to_be_visible()
+    says(page, "No text has it either.")
 
 
-def test_words_are_found_in_any_order_and_by_their_ending(page: Page, node: NodeProcess) -> None:
+def test_words_are_found_in_any_order_and_by_their_ending(page: Page) -> None:
     for words in ("summer 2026", "*.SVG"):
-        page.goto(f"{node.url}/console/#/files?find={words}")
+        go(page, f"files?find={words}")
         expect(page.get_by_role("grid", name=f"Found for {words}")).to_contain_text("summer.svg")
 
 
-def test_the_order_is_remembered(page: Page, node: NodeProcess) -> None:
-    open_folder(page, node, "notes")
-    page.get_by_role("button", name="Sort by name").click()
-    page.reload()
-    expect(page.get_by_role("row").first).to_contain_text("shopping.txt")
+TEXTS = {
+    "/letters/to the bank.txt": "Dear Sir, the harbour <b>fees</b> of last summer are too high.",
+    "/letters/2026/reply.txt": "We are sorry: the harbour fees stay as they are, since "
+    + "a " * 200,
+    "/harbour map.txt": "north is up",
+}
 
 
-def test_dates_and_numbers_are_in_the_language_of_the_browser(
-    browser: Browser, node: NodeProcess
+def test_files_are_found_by_what_is_in_them(page: Page, client: httpx.Client, folder: str) -> None:
+    for path, text in TEXTS.items():
+        put(client, folder + path, text.encode())
+    go(page, "files")
+    page.get_by_label("Find by name or text").fill("harbour")
+    expect(page.get_by_text("3 found", exact=True)).to_be_visible()
+    rows = page.get_by_role("row")
+    expect(rows.nth(0)).to_contain_text("harbour map.txt")
+    expect(page.get_by_role("mark")).to_have_count(2)
+    says(page, "the harbour <b>fees</b> of last summer")
+    audit(page, "files-texts")
+    page.get_by_label("Find by name or text").fill("harb")
+    expect(page.get_by_text("3 found", exact=True)).to_be_visible()
+    page.get_by_label("Find by name or text").fill('"fees stay"')
+    expect(page.get_by_text("1 found", exact=True)).to_be_visible()
+    page.get_by_role("link", name="reply.txt").click()
+    expect(page.get_by_role("region", name="Text of the file")).to_contain_text("We are sorry")
+
+
+def test_a_range_has_the_rows_that_were_never_in_sight(archive: Page, names: list[str]) -> None:
+    archive.get_by_label("Choose scan-0000.txt").check()
+    archive.get_by_role("row").first.press("End")
+    expect(archive.get_by_role("link", name=names[-1])).to_be_visible()
+    scroll(archive, 1299)
+    archive.get_by_label("Choose scan-1299.txt").click(modifiers=["Shift"])
+    says(archive, "1,300 chosen")
+    look(archive, "files-chosen")
+    assert downloaded(archive) == names[:1300]
+
+
+def test_all_are_chosen_and_nothing_is_offered_before_their_names_are_there(
+    archive: Page, names: list[str]
 ) -> None:
-    with node.client() as client:
-        dated = {"X-AeorSync-Mtime": "1709640000000"}
-        client.put("/files/dated/a.bin", content=bytes(1500), headers=dated).raise_for_status()
-    with browser.new_context(locale="de-DE", timezone_id="UTC") as context:
-        page = context.new_page()
-        sign_in(page, node)
-        open_folder(page, node, "dated")
-        expect(page.get_by_role("row")).to_contain_text("5. März 2024")
-        expect(page.get_by_role("row")).to_contain_text("1,5 kB")
+    archive.get_by_label("Choose scan-0000.txt").check()
+    held: list[Route] = []
+    archive.route("**/files/archive/?sort=name&order=asc", lambda route: held.append(route))  # noqa: PLW0108
+    with archive.expect_request("**/files/archive/?sort=name&order=asc"):
+        archive.keyboard.press("Control+a")
+    says(archive, "choosing…")
+    expect(archive.get_by_role("button", name="Delete")).to_be_hidden()
+    archive.unroute_all()
+    says(archive, "1,600 chosen")
+    assert downloaded(archive) == names
+
+
+def test_all_that_is_found_is_chosen(page: Page, names: list[str]) -> None:
+    go(page, "files?find=scan-1")
+    expect(page.get_by_role("link", name=names[1000])).to_be_visible()
+    page.get_by_label("Choose all").click()
+    says(page, "600 chosen")
+
+
+def test_a_range_goes_by_names_though_others_came_before_it(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    made = fill(client, folder, 510)
+    visit(page, folder, 510)
+    page.get_by_label("Choose page-0002.txt").check()
+
+    def intrude(route: Route) -> None:
+        fill(client, folder, 100, "a")
+        route.continue_()
+
+    page.route(f"**/files{folder}/?*offset=0&limit=*", intrude)
+    page.get_by_label("Choose page-0005.txt").click(modifiers=["Shift"])
+    says(page, "4 chosen")
+    press(page, "Delete")
+    says(page, "Deleted 4 items.")
+    assert sorted(sizes(client, folder))[100:] == made[:2] + made[6:]
+
+
+def test_what_could_not_be_done_is_counted_and_keeps_no_others_back(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    made = fill(client, f"{folder}/source", 30)
+    fill(client, f"{folder}/goal", 5)
+    visit(page, f"{folder}/source", 30)
+    page.get_by_label("Choose all").click()
+    press(page, "Move")
+    dialog = page.get_by_role("dialog", name="Move 30 items")
+    press(dialog, "Up to")
+    press(dialog, "goal")
+    says(dialog, f"{folder}/goal")
+    press(dialog, "Move here")
+    says(page, "Moved 25 items into goal.")
+    expect(page.get_by_role("alert")).to_contain_text("Not done: 5 of 30.")
+    assert sorted(sizes(client, f"{folder}/source")) == made[:5]
+
+
+def test_long_work_is_stopped_and_says_what_is_left(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    fill(client, folder, 526)
+    visit(page, folder, 526)
+    page.route("**/files/batch", lambda _: None)
+    page.get_by_label("Choose all").click()
+    press(page, "Delete")
+    press(page, "Stop")
+    page.unroute_all()
+    expect(page.get_by_role("alert")).to_contain_text("Not done: 26 of 526.")
+    assert len(sizes(client, folder)) == 26
+
+
+def test_many_files_are_deleted_and_brought_back_in_few_requests(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    made = fill(client, folder, 510)
+    visit(page, folder, 510)
+    page.get_by_label("Choose all").click()
+    with requests(page) as asked:
+        page.get_by_role("button", name="Delete", exact=True).click()
+        says(page, "Deleted 510 items.")
+        assert sizes(client, folder) == {}
+        says(page, "Nothing in here")
+        press(page, "Undo")
+        expect(page.get_by_text("510 items", exact=True)).to_be_visible()
+    assert sorted(sizes(client, folder)) == made
+    assert [one.method for one in asked if one.method not in {"GET", "HEAD"}] == ["POST"] * 4
+
+
+def test_menus_and_dialogs_end_with_their_page(page: Page) -> None:
+    go(page, "files")
+    page.get_by_role("link", name="notes", exact=True).click()
+    press(page, "More for ideas.md")
+    expect(page.get_by_role("menu")).to_be_visible()
+    page.go_back()
+    expect(page.get_by_role("menu")).to_be_hidden()
+    act(page, "readme.txt", "Rename")
+    expect(page.get_by_role("dialog")).to_be_visible()
+    page.go_forward()
+    expect(page.get_by_role("dialog")).to_be_hidden()
+
+
+@pytest.mark.parametrize("count", [3, 510], ids=["short", "long"])
+def test_a_folder_that_is_gone_says_so_and_leads_up_and_back(
+    page: Page, client: httpx.Client, folder: str, troubles: Troubles, count: int
+) -> None:
+    troubles.expect("404")
+    inner = f"{folder}/outer/inner"
+    fill(client, inner, count)
+    visit(page, inner, count)
+    delete(client, inner)
+    gone = page.get_by_role("heading", name="This folder is not here any more")
+    expect(gone).to_be_visible()
+    expect(page.get_by_role("row")).to_have_count(0)
+    expect(page.get_by_role("link", name="Up to outer")).to_be_visible()
+    look(page, "files-gone")
+    press(page, "Deleted files")
+    press(page, "Restore inner")
+    says(page, f"{count} items")
+
+
+def test_so_does_one_that_was_gone_before_anybody_looked(page: Page, troubles: Troubles) -> None:
+    troubles.expect("404")
+    go(page, "files/notes/gone")
+    expect(page.get_by_role("heading", name="This folder is not here any more")).to_be_visible()
+    expect(page.get_by_role("link", name="Up to notes")).to_be_visible()
+
+
+def test_all_rows_are_printed(archive: Page, names: list[str]) -> None:
+    archive.emulate_media(media="print")
+    try:
+        archive.evaluate("dispatchEvent(new Event('beforeprint'))")
+        expect(archive.locator(".paper")).to_be_visible()
+        assert archive.locator(".paper td:first-child").all_text_contents() == names
+    finally:
+        archive.emulate_media(media="screen")

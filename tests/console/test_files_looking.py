@@ -1,26 +1,38 @@
-"""Somebody looks into a file. Nothing in it runs."""
+"""Somebody looks into a file, or at pictures one after the other. Nothing in a file runs."""
 
+import struct
+import zlib
 from urllib.parse import quote
 
+import httpx
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Locator, Page, expect
 
+from tests.console.conftest import (
+    delete,
+    press,
+    put,
+    says,
+)
+from tests.support.browser import (
+    audit,
+    go,
+    look,
+    requests,
+    sign_in,
+)
 from tests.support.nodes import NodeProcess
 
+PLAIN = {"Content-Type": "text/plain"}
 TEXT = "Grüße, 10 €\nzweite Zeile\n"
 
 
-def put(node: NodeProcess, path: str, content: bytes, **headers: str) -> None:
-    with node.client() as client:
-        client.put(f"/files{quote(path)}", content=content, headers=headers).raise_for_status()
-
-
-def look_at(page: Page, node: NodeProcess, path: str) -> None:
-    folder, _, name = path.rpartition("/")
-    page.goto(f"{node.url}/console/#/files{quote(folder)}?show={quote(name, safe='')}")
-    expect(
-        page.get_by_role("complementary", name="Preview").get_by_role("heading").first
-    ).to_be_visible()
+def look_at(page: Page, folder: str, name: str) -> Locator:
+    """Open the preview of a file; returns where its text is."""
+    go(page, f"files{folder}?show={quote(name, safe='')}")
+    panel = page.get_by_role("complementary", name="Preview")
+    expect(panel.get_by_role("heading").first).to_be_visible()
+    return page.get_by_role("region", name="Text of the file")
 
 
 @pytest.mark.parametrize(
@@ -35,18 +47,17 @@ def look_at(page: Page, node: NodeProcess, path: str) -> None:
     ],
 )
 def test_a_text_is_read_as_its_program_saved_it(
-    page: Page, node: NodeProcess, name: str, content: bytes
+    page: Page, client: httpx.Client, folder: str, name: str, content: bytes
 ) -> None:
-    put(node, f"/texts/{name}", content, **{"Content-Type": "text/plain"})
-    look_at(page, node, f"/texts/{name}")
-    expect(page.get_by_role("region", name="Text of the file")).to_contain_text(TEXT)
+    put(client, f"{folder}/{name}", content, **PLAIN)
+    expect(look_at(page, folder, name)).to_contain_text(TEXT)
 
 
-def test_whoever_reads_a_text_says_which_code_page_it_has(page: Page, node: NodeProcess) -> None:
-    put(
-        node, "/texts/letter.txt", "Привет, Ада".encode("cp1251"), **{"Content-Type": "text/plain"}
-    )
-    look_at(page, node, "/texts/letter.txt")
+def test_whoever_reads_a_text_says_which_code_page_it_has(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/letter.txt", "Привет, Ада".encode("cp1251"), **PLAIN)
+    look_at(page, folder, "letter.txt")
     page.get_by_label("Letters look wrong?").select_option("Cyrillic")
     expect(page.get_by_role("region", name="Text of the file")).to_have_text("Привет, Ада")
 
@@ -55,17 +66,14 @@ def test_whoever_reads_a_text_says_which_code_page_it_has(page: Page, node: Node
     ("name", "content"),
     [
         ("page.html", b"<script>top.hacked = 1</script><img src=x onerror='top.hacked = 1'>"),
-        (
-            "drawing.svg",
-            b'<svg xmlns="http://www.w3.org/2000/svg" onload="top.hacked=1"/>',
-        ),
+        ("drawing.svg", b'<svg xmlns="http://www.w3.org/2000/svg" onload="top.hacked=1"/>'),
     ],
 )
 def test_nothing_in_a_hostile_file_runs(
-    page: Page, node: NodeProcess, name: str, content: bytes
+    page: Page, client: httpx.Client, folder: str, name: str, content: bytes
 ) -> None:
-    put(node, f"/hostile/{name}", content)
-    look_at(page, node, f"/hostile/{name}")
+    put(client, f"{folder}/{name}", content)
+    look_at(page, folder, name)
     panel = page.get_by_role("complementary", name="Preview")
     expect(panel.get_by_role("region", name="Text").or_(panel.get_by_role("img"))).to_be_visible()
     assert page.evaluate("window.hacked") is None
@@ -84,44 +92,143 @@ def test_nothing_in_a_hostile_file_runs(
     ],
     ids=["markup", "quotes", "arabic", "address", "signs", "long", "blank"],
 )
-def test_names_of_every_kind_stay_names(page: Page, node: NodeProcess, name: str) -> None:
-    with node.client() as client:
-        client.put(f"/files/odd/{quote(name, safe='')}", content=b"odd").raise_for_status()
-    page.goto(f"{node.url}/console/#/files/odd")
+def test_names_of_every_kind_stay_names(
+    page: Page, client: httpx.Client, folder: str, name: str
+) -> None:
+    put(client, f"{folder}/{name}", b"odd")
+    go(page, f"files{folder}")
     page.get_by_title(name, exact=True).last.click()
     expect(page.get_by_role("region", name="Text of the file")).to_have_text("odd")
     assert page.evaluate("window.hacked") is None
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
-def test_a_name_cannot_pretend_to_end_otherwise(page: Page, node: NodeProcess) -> None:
-    put(node, "/turned/letter\u202etxt.exe", b"MZ")
-    page.goto(f"{node.url}/console/#/files/turned")
+def test_a_name_cannot_pretend_to_end_otherwise(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
+    go(page, f"files{folder}")
     expect(page.get_by_role("link", name="letter\ufffdtxt.exe")).to_be_visible()
 
 
 def test_what_somebody_reads_does_not_change_under_their_eyes(
-    page: Page, node: NodeProcess
+    page: Page, client: httpx.Client, folder: str
 ) -> None:
-    put(node, "/read/news.txt", b"old")
-    look_at(page, node, "/read/news.txt")
-    text = page.get_by_role("region", name="Text of the file")
+    put(client, f"{folder}/news.txt", b"old")
+    text = look_at(page, folder, "news.txt")
     expect(text).to_have_text("old")
-    put(node, "/read/news.txt", b"new")
-    expect(page.get_by_text("Changed just now.")).to_be_visible()
+    put(client, f"{folder}/news.txt", b"new")
+    says(page, "Changed just now.")
     expect(text).to_have_text("old")
-    page.get_by_role("button", name="Show what is new").click()
+    press(page, "Show what is new")
     expect(text).to_have_text("new")
-    with node.client() as client:
-        client.delete("/files/read/news.txt").raise_for_status()
-    expect(page.get_by_text("This was deleted or moved just now.")).to_be_visible()
+    delete(client, f"{folder}/news.txt")
+    says(page, "This was deleted or moved just now.")
 
 
-def test_a_preview_is_whole_however_low_the_window_is(page: Page, node: NodeProcess) -> None:
-    put(node, "/texts/long.txt", b"a line\n" * 500, **{"Content-Type": "text/plain"})
+def test_a_preview_is_whole_however_low_the_window_is(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/long.txt", b"a line\n" * 500, **PLAIN)
     page.set_viewport_size({"width": 640, "height": 400})
-    look_at(page, node, "/texts/long.txt")
+    look_at(page, folder, "long.txt")
     expect(page.get_by_role("region", name="Text of the file")).to_be_attached()
     hidden = """text => text.getBoundingClientRect().bottom
         - text.closest(".preview").getBoundingClientRect().bottom"""
     assert page.get_by_role("region", name="Text of the file").evaluate(hidden) <= 0
+
+
+WIDTH, HEIGHT = 600, 400
+NAMES = ("a.png", "b.png", "d.png")
+
+
+def png(blue: int) -> bytes:
+    def part(kind: bytes, data: bytes) -> bytes:
+        return len(data).to_bytes(4) + kind + data + zlib.crc32(kind + data).to_bytes(4)
+
+    rows = b"".join(b"\0" + bytes([y // 2, 120, blue]) * WIDTH for y in range(HEIGHT))
+    head = part(b"IHDR", struct.pack(">IIBBBBB", WIDTH, HEIGHT, 8, 2, 0, 0, 0))
+    return b"\x89PNG\r\n\x1a\n" + head + part(b"IDAT", zlib.compress(rows)) + part(b"IEND", b"")
+
+
+@pytest.fixture
+def album(page: Page, client: httpx.Client, folder: str) -> Page:
+    """The page of a folder: three pictures, a text among them, and a picture that is none."""
+    fill_album(client, folder)
+    go(page, f"files{folder}")
+    expect(thumbnails(page)).to_have_count(len(NAMES))
+    return page
+
+
+def fill_album(client: httpx.Client, folder: str) -> None:
+    files = {name: png(100 * number) for number, name in enumerate(NAMES)}
+    for name, content in {**files, "c.txt": b"text", "e.png": b"no picture"}.items():
+        put(client, f"{folder}/{name}", content)
+
+
+def thumbnails(page: Page) -> Locator:
+    return page.get_by_role("grid").locator("img")
+
+
+def shows(page: Page, name: str) -> None:
+    expect(page.get_by_role("dialog", name=name).get_by_role("img", name=name)).to_be_visible()
+
+
+def test_thumbnails_are_small_made_once_and_gone_when_somebody_signs_out(
+    stranger: Page, node: NodeProcess, client: httpx.Client, folder: str
+) -> None:
+    fill_album(client, folder)
+    sign_in(stranger, node, place=f"files{folder}")
+    expect(thumbnails(stranger)).to_have_count(len(NAMES))
+    expect(thumbnails(stranger).first).to_have_js_property("naturalWidth", 168)
+    look(stranger, "files-pictures")
+    with requests(stranger) as asked:
+        stranger.reload()
+        expect(thumbnails(stranger)).to_have_count(len(NAMES))
+    assert not [one.url for one in asked if one.url.endswith(NAMES)]
+    press(stranger, "Sign out")
+    expect(stranger.get_by_label("Key")).to_be_visible()
+    # Requests for one database are answered in their order, so this comes after the deletion.
+    stores = """new Promise((resolve) => indexedDB.open("thumbnails").onsuccess =
+        (event) => resolve(event.target.result.objectStoreNames.length))"""
+    assert stranger.evaluate(stores) == 0
+
+
+def test_a_changed_picture_gets_a_new_thumbnail(
+    album: Page, client: httpx.Client, folder: str
+) -> None:
+    other = thumbnails(album).last.get_attribute("src") or ""
+    put(client, f"{folder}/a.png", png(200))
+    expect(thumbnails(album).first).to_have_attribute("src", other)
+
+
+def test_arrows_and_swipes_lead_through_the_pictures_and_escape_to_the_last_one(
+    album: Page,
+) -> None:
+    thumbnails(album).first.click()
+    shows(album, "a.png")
+    audit(album, "files-viewer")
+    for key in ("ArrowLeft", "ArrowRight", "ArrowRight"):
+        album.keyboard.press(key)
+    shows(album, "d.png")
+    press(album, "Next picture")
+    expect(album.get_by_role("dialog")).to_contain_text("cannot show this kind of file")
+    album.keyboard.press("ArrowLeft")
+    session = album.context.new_cdp_session(album)
+    for step, places in (("Start", [300]), ("Move", [400]), ("Move", [500]), ("End", [])):
+        points = [{"x": x, "y": 300} for x in places]
+        session.send("Input.dispatchTouchEvent", {"type": f"touch{step}", "touchPoints": points})
+    session.detach()
+    shows(album, "b.png")
+    album.keyboard.press("Escape")
+    expect(album.get_by_role("row").filter(has_text="b.png")).to_be_focused()
+
+
+def test_a_preview_fills_the_window_and_follows(album: Page) -> None:
+    album.get_by_role("row").first.press("Enter")
+    album.get_by_title("Open in full size").click()
+    shows(album, "a.png")
+    album.keyboard.press("ArrowRight")
+    shows(album, "b.png")
+    album.keyboard.press("Escape")
+    expect(album.get_by_role("complementary", name="Preview")).to_contain_text("b.png")

@@ -1,72 +1,55 @@
 """The first page: is everything in sync, what needs a decision, what happened?"""
 
 import re
-from collections.abc import Callable
 
+import httpx
+import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import Shot, make_conflict
-from tests.support.browser import sign_in
+from tests.console.conftest import (
+    disagree,
+    put,
+    says,
+)
+from tests.support.browser import (
+    go,
+    sign_in,
+)
 from tests.support.nodes import NodeProcess, wait_until
 
 MOST_BYTES = 200_000
 
 
-def label(node: NodeProcess, peer: NodeProcess, name: str) -> None:
-    with node.client() as client:
-        client.patch(f"/sync/peers/{peer.node_id}", json={"label": name}).raise_for_status()
-
-
-def test_one_sentence_tells_how_everything_stands_and_a_paused_node_is_resumed(
-    page: Page, node: NodeProcess, second: NodeProcess, shot: Shot, accessible: Callable[[], None]
+@pytest.mark.usefixtures("no_conflicts")
+def test_a_conflict_is_counted_and_leads_to_its_versions(
+    page: Page, client: httpx.Client, folder: str
 ) -> None:
-    label(node, second, "<i>Workshop</i> & Söhne")
-    title = page.get_by_role("heading", level=1)
-    expect(title).to_have_text("Everything is in sync.")
-    with node.client() as client:
-        client.patch(f"/sync/peers/{second.node_id}", json={"enabled": False}).raise_for_status()
-    expect(title).to_have_text("<i>Workshop</i> & Söhne is paused.")
-    shot("overview-paused")
-    accessible()
-    page.get_by_role("button", name="Resume").click()
-    expect(title).to_have_text("Everything is in sync.")
-
-
-def test_what_happened_last_is_there_at_once_and_news_come_by_themselves(
-    page: Page, node: NodeProcess
-) -> None:
-    news = page.get_by_role("main").get_by_role("list").filter(has_text="readme.txt")
-    expect(news).to_be_visible()
-    expect(news.get_by_text("<b>bold & co.txt")).to_be_visible()
-    with node.client() as client:
-        client.put("/files/notes/just%20now.txt", content=b"x").raise_for_status()
-    expect(news.get_by_role("listitem").first).to_contain_text("just now.txt")
-    news.get_by_role("link", name="just now.txt").click()
-    expect(page).to_have_url(re.compile("#/files/notes"))
-
-
-def test_a_conflict_is_counted_and_leads_to_its_versions(page: Page, node: NodeProcess) -> None:
-    make_conflict(node, "/notes/second.txt")
+    disagree(client, f"{folder}/first.txt")
+    go(page, "")
+    expect(page.get_by_role("link", name="Compare the versions of first.txt")).to_be_visible()
+    disagree(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("Conflicts"))
     expect(badge).to_contain_text("2 waiting")
-    expect(page.get_by_text("2 files have two versions")).to_be_visible()
+    says(page, "2 files have two versions")
     page.get_by_role("link", name="Compare the versions of second.txt").click()
-    expect(page).to_have_url(re.compile("#/conflicts/notes/second.txt"))
+    expect(page).to_have_url(re.compile(f"#/conflicts{folder}/second.txt"))
 
 
 def test_the_page_is_light_and_nothing_of_it_is_asked_for_late(
     stranger: Page, node: NodeProcess
 ) -> None:
-    sizes: list[int] = []
+    lengths: list[int] = []
     session = stranger.context.new_cdp_session(stranger)
     session.send("Network.enable")
+    session.send("Network.clearBrowserCache")
     session.on(
-        "Network.loadingFinished", lambda told: sizes.append(int(told["encodedDataLength"]))
+        "Network.loadingFinished", lambda told: lengths.append(int(told["encodedDataLength"]))
     )
     sign_in(stranger, node)
-    expect(stranger.get_by_text("Files and folders")).to_be_visible()
+    says(stranger, "Files and folders")
     wait_until(lambda: stranger.evaluate("document.readyState") == "complete")
-    assert sum(sizes) < MOST_BYTES
+    session.detach()
+    assert sum(lengths) < MOST_BYTES
     late = stranger.evaluate(
         """() => {
             const known = [...document.querySelectorAll("link[href], script[src]")];
@@ -83,13 +66,15 @@ def test_the_page_is_light_and_nothing_of_it_is_asked_for_late(
     assert late == []
 
 
-def test_a_node_that_lacks_what_its_link_leaves_out_is_not_said_to_have_everything(
-    page: Page, node: NodeProcess, second: NodeProcess
+def test_what_happened_last_is_there_at_once_and_news_come_by_themselves(
+    stranger: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
-    about = page.get_by_role("listitem").filter(has_text="In sync")
-    expect(about).to_contain_text("Has everything that is here.")
-    with node.client() as client:
-        peer = f"/sync/peers/{second.node_id}"
-        client.patch(peer, json={"excludes": ["**/*.tmp"]}).raise_for_status()
-        expect(about).to_contain_text("everything, but not files that end in .tmp.")
-        client.patch(peer, json={"excludes": None}).raise_for_status()
+    client.post("/files/mkdir", json={"path": f"{folder}-new"}).raise_for_status()
+    put(client, f"{folder}/<i>before & co.txt", b"x")
+    sign_in(stranger, node)
+    news = stranger.get_by_role("main").get_by_role("list").filter(has_text="<i>before & co.txt")
+    expect(news).to_be_visible()
+    put(client, f"{folder}-new/just now.txt", b"x")
+    expect(news.get_by_role("listitem").first).to_contain_text("just now.txt")
+    news.get_by_role("link", name="just now.txt").click()
+    expect(stranger).to_have_url(re.compile(f"#/files{folder}-new"))

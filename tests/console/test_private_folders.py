@@ -1,16 +1,16 @@
 """The console says what a private folder is, asks for no passphrase, and changes nothing in it."""
 
-from collections.abc import Callable
+from collections.abc import Iterator
 from pathlib import Path
 
+import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import Shot, make_conflict
-from tests.console.test_files_changing import act, files, undo
+from tests.console.conftest import act, delete, disagree, press, put, says, sizes
 from tests.console.test_files_uploading import choose
-from tests.support.browser import Troubles
+from tests.support.browser import Troubles, audit, go, look
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"
@@ -24,20 +24,18 @@ TREE = {
 }
 
 
-@pytest.fixture
-def folder(node: NodeProcess, request: pytest.FixtureRequest) -> str:
-    """A folder with a private one and a plain file, for each test."""
-    path = f"/{request.node.name[:30]}"
-    with node.client() as client:
-        for name, (content, kind) in TREE.items():
-            fields = {"Content-Type": kind}
-            client.put(f"/files{path}/{name}", content=content, headers=fields).raise_for_status()
-    return path
+@pytest.fixture(autouse=True)  # so it goes only when the page has left it
+def folder(client: httpx.Client, folder: str) -> Iterator[str]:
+    """A folder with a private one and a plain file."""
+    for name, (content, kind) in TREE.items():
+        put(client, f"{folder}/own/{name}", content, **{"Content-Type": kind})
+    yield f"{folder}/own"
+    delete(client, folder)
 
 
 @pytest.fixture
-def here(page: Page, node: NodeProcess, folder: str) -> Page:
-    page.goto(f"{node.url}/console/#/files{folder}")
+def here(page: Page, folder: str) -> Page:
+    go(page, f"files{folder}")
     expect(page.get_by_role("gridcell", name="Private folder")).to_be_visible()
     return page
 
@@ -49,45 +47,41 @@ def offered(page: Page, name: str) -> list[str]:
 
 
 def test_the_sign_says_what_it_is_and_how_to_open_it(
-    here: Page, node: NodeProcess, folder: str, shot: Shot, accessible: Callable[[], None]
+    here: Page, node: NodeProcess, folder: str
 ) -> None:
-    shot("private-row")
+    look(here, "private-row")
     assert offered(here, "diary") == ["Open", "Download", "Copy link", "Delete"]
     here.get_by_role("menuitem", name="Open").click()
     expect(here.get_by_role("heading", name=HEADING)).to_be_visible()
     command = f"aeorsync sync ./diary {node.url}{folder}/diary --private"
     expect(here.get_by_label("The command to run")).to_have_text(command)
     expect(here.locator("input[type=password]:visible")).to_have_count(0)
-    shot("private-sign")
-    accessible()
+    audit(here, "private-sign")
 
 
-def test_the_store_offers_no_change_and_no_search(
-    here: Page, node: NodeProcess, folder: str, shot: Shot, accessible: Callable[[], None]
-) -> None:
+def test_the_store_offers_no_change_and_no_search(page: Page, folder: str) -> None:
     for place in "diary.private", "diary.private/BBB?show=CCC":
-        here.goto(f"{node.url}/console/#/files{folder}/{place}")
-        expect(here.get_by_role("heading", name=HEADING)).to_be_visible()
+        go(page, f"files{folder}/{place}")
+        expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
         for name in "Upload", "New folder", "Past":
-            expect(here.get_by_role("button", name=name)).to_have_count(0)
-    shot("private-store")
-    accessible()
-    here.get_by_role("searchbox").fill("may")
-    told = here.get_by_role("status").filter(has_text="nodes cannot search it")
+            expect(page.get_by_role("button", name=name)).to_have_count(0)
+    audit(page, "private-store")
+    page.get_by_role("searchbox").fill("may")
+    told = page.get_by_role("status").filter(has_text="nodes cannot search it")
     expect(told).to_have_text(f"{folder}/diary is private: nodes cannot search it.")
 
 
 def test_the_address_of_the_sign_as_a_folder_leads_to_it(
-    here: Page, node: NodeProcess, folder: str, troubles: Troubles
+    page: Page, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("40[04]")
-    here.goto(f"{node.url}/console/#/files{folder}/diary")
-    expect(here.get_by_role("heading", name=HEADING)).to_be_visible()
+    go(page, f"files{folder}/diary")
+    expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
 
 
 @pytest.mark.parametrize("name", ["diary", "diary.private/a.txt"])
 def test_no_upload_goes_over_or_into_it(
-    here: Page, node: NodeProcess, folder: str, tmp_path: Path, name: str
+    here: Page, client: httpx.Client, folder: str, tmp_path: Path, name: str
 ) -> None:
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text("plain")
@@ -95,63 +89,64 @@ def test_no_upload_goes_over_or_into_it(
     expect(
         here.get_by_text(f"{folder}/diary is private: only aeorsync changes it")
     ).to_be_visible()
-    assert files(node, folder) == TREE.keys()
+    assert sizes(client, folder).keys() == TREE.keys()
 
 
 def test_nothing_is_moved_into_the_store_and_it_is_not_renamed(
-    here: Page, node: NodeProcess, folder: str
+    here: Page, client: httpx.Client, folder: str
 ) -> None:
     refused = here.get_by_role("dialog").get_by_text("is private: only aeorsync changes it")
     act(here, "plain.txt", "Move")
-    here.get_by_role("dialog").get_by_role("button", name="diary.private").click()
+    press(here.get_by_role("dialog"), "diary.private")
     expect(here.get_by_role("dialog").get_by_role("button", name="BBB")).to_be_visible()
-    here.get_by_role("button", name="Move here").click()
+    press(here, "Move here")
     expect(refused).to_be_visible()
     here.keyboard.press("Escape")
     act(here, "diary.private", "Rename")
     here.get_by_label("New name").fill("other")
     here.get_by_label("New name").press("Enter")
     expect(refused).to_be_visible()
-    assert files(node, folder) == TREE.keys()
+    assert sizes(client, folder).keys() == TREE.keys()
 
 
 def test_deleting_one_half_takes_both_and_both_come_back(
-    here: Page, node: NodeProcess, folder: str, troubles: Troubles
+    here: Page, client: httpx.Client, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("404.*kdf.json")
     offered(here, "diary")
     here.get_by_role("menuitem", name="Delete").click()
-    expect(here.get_by_text("Deleted diary.")).to_be_visible()
-    assert files(node, folder) == {"plain.txt"}
-    undo(here)
-    wait_until(lambda: files(node, folder) == TREE.keys())
+    says(here, "Deleted diary.")
+    assert sizes(client, folder).keys() == {"plain.txt"}
+    press(here, "Undo")
+    wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
     act(here, "diary.private", "Delete")
-    wait_until(lambda: files(node, folder) == {"plain.txt"})
-    here.get_by_role("button", name="Past").click()
+    wait_until(lambda: sizes(client, folder).keys() == {"plain.txt"})
+    press(here, "Past")
     here.get_by_role("menuitem", name="Deleted files").click()
-    here.get_by_role("dialog").get_by_role("button", name="Restore").click()
-    wait_until(lambda: files(node, folder) == TREE.keys())
+    press(here.get_by_role("dialog"), "Restore")
+    wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
 
 
-def test_a_restore_says_that_it_stays(here: Page, node: NodeProcess, folder: str) -> None:
-    with node.client() as client:
-        made = client.post("/versions/snapshots", json={"name": "before"}).json()
-        for name in "plain.txt", "diary.private/AAA":
-            client.delete(f"/files{folder}/{name}").raise_for_status()
-    here.goto(f"{node.url}/console/#/files?at={made['id']}")
-    act(here, folder[1:], "Restore")
-    expect(here.get_by_text(f"Private, and left unchanged: {folder}/diary.").first).to_be_visible()
-    assert files(node, folder) == TREE.keys() - {"diary.private/AAA"}
+def test_a_restore_says_that_it_stays(page: Page, client: httpx.Client, folder: str) -> None:
+    made = client.post("/versions/snapshots", json={"name": "before"}).json()
+    for name in "plain.txt", "diary.private/AAA":
+        delete(client, f"{folder}/{name}")
+    go(page, f"files{folder.removesuffix('/own')}?at={made['id']}")
+    act(page, "own", "Restore")
+    expect(page.get_by_text(f"Private, and left unchanged: {folder}/diary.").first).to_be_visible()
+    assert sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
 
 
+@pytest.mark.usefixtures("no_conflicts")
 def test_a_conflict_in_it_is_left_to_aeorsync(
-    here: Page, node: NodeProcess, folder: str, shot: Shot
+    page: Page, client: httpx.Client, folder: str
 ) -> None:
-    make_conflict(node, f"{folder}/diary.private/DDD")
-    here.goto(f"{node.url}/console/#/conflicts{folder}/diary.private/DDD")
-    expect(here.get_by_text("is private: settle it with aeorsync")).to_be_visible()
-    expect(here.get_by_role("button", name="Keep")).to_have_count(0)
-    here.get_by_role("checkbox", name="Choose all").check()
-    expect(here.get_by_text("1 chosen")).to_be_visible()  # the plain one
-    expect(here.get_by_role("checkbox", name="Choose DDD")).not_to_be_checked()
-    shot("private-conflict")
+    disagree(client, f"{folder}/plain.txt")
+    disagree(client, f"{folder}/diary.private/DDD")
+    go(page, f"conflicts{folder}/diary.private/DDD")
+    says(page, "is private: settle it with aeorsync")
+    expect(page.get_by_role("button", name="Keep")).to_have_count(0)
+    page.get_by_role("checkbox", name="Choose all").check()
+    says(page, "1 chosen")  # the plain one
+    expect(page.get_by_role("checkbox", name="Choose DDD")).not_to_be_checked()
+    look(page, "private-conflict")

@@ -8,11 +8,15 @@ from playwright.sync_api import Page, expect
 from tests.support.nodes import NodeProcess
 
 
-def test_the_page_shows_all_that_the_openapi_document_says(
+def test_an_address_leads_into_a_page_with_all_that_the_openapi_document_says(
     stranger: Page, node: NodeProcess
 ) -> None:
     api = httpx.get(f"{node.url}/openapi.json").json()
-    stranger.goto(f"{node.url}/console/api.html")
+    stranger.goto(f"{node.url}/console/api.html#post_files_copy")
+    expect(stranger.get_by_role("heading", name="POST /files/copy")).to_be_in_viewport()
+    stranger.get_by_role("link", name="CopyRequest").click()
+    expect(stranger.get_by_role("heading", name="CopyRequest")).to_be_in_viewport()
+    expect(stranger.locator("#CopyRequest")).to_contain_text(re.compile(r"paths \[string\]"))
     expect(stranger.get_by_role("heading", name="Bodies")).to_be_visible()
     shown = stranger.evaluate(
         "Object.fromEntries([...document.querySelectorAll('section')]"
@@ -39,13 +43,3 @@ def test_the_page_shows_all_that_the_openapi_document_says(
     assert missing == []
     places = stranger.evaluate("[...document.links].map((one) => one.hash.slice(1))")
     assert set(places) - {""} <= shown.keys()
-
-
-def test_an_address_leads_to_a_request_and_that_to_its_body(
-    stranger: Page, node: NodeProcess
-) -> None:
-    stranger.goto(f"{node.url}/console/api.html#post_files_copy")
-    expect(stranger.get_by_role("heading", name="POST /files/copy")).to_be_in_viewport()
-    stranger.get_by_role("link", name="CopyRequest").click()
-    expect(stranger.get_by_role("heading", name="CopyRequest")).to_be_in_viewport()
-    expect(stranger.locator("#CopyRequest")).to_contain_text(re.compile(r"paths \[string\]"))

@@ -1,17 +1,17 @@
 """What stands around every page: signing in, where one can go, and a node that comes and goes."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
+import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import Shot
-from tests.support.browser import PHONE, Troubles, sign_in
+from tests.console.conftest import press, put, says
+from tests.support.browser import PHONE, Troubles, audit, go, sign_in
 from tests.support.nodes import NodeProcess
 
-LIMITED = {"label": "Ada's laptop", "rules": [{"/notes/**": "crudl---"}]}
 PAGES = ["Overview", "Files", "History", "Conflicts", "Cluster", "Snapshots", "Access", "Upkeep"]
 
 
@@ -26,47 +26,35 @@ def heading(page: Page, text: str) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text(text)
 
 
-def make_key(node: NodeProcess, **request: object) -> str:
-    with node.client() as client:
-        key: str = client.post("/auth/keys", json=request).raise_for_status().json()["key"]
-    return key
-
-
 def test_somebody_signs_in_with_a_key_and_out_again(
-    stranger: Page,
-    node: NodeProcess,
-    shot: Shot,
-    accessible: Callable[[], None],
-    troubles: Troubles,
+    stranger: Page, node: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("401")
     stranger.goto(node.url)
     key = stranger.get_by_label("Key")
     expect(key).to_be_focused()
-    shot("sign-in")
-    accessible()
+    audit(stranger, "sign-in")
     key.fill("aeor_k_wrong")
     key.press("Enter")
     expect(stranger.get_by_role("alert")).to_contain_text("does not know that key")
     key.fill(f"  {node.key} ")
     key.press("Enter")
     heading(stranger, "Everything is on this node, and only here.")
-    stranger.get_by_role("button", name="Sign out").click()
+    press(stranger, "Sign out")
     expect(key).to_be_visible()
     stranger.reload()
     expect(key).to_be_visible()
 
 
 def test_a_link_signs_in_once_and_leaves_no_trace_in_the_address(
-    stranger: Page, node: NodeProcess, troubles: Troubles
+    stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("401")
-    with node.client() as client:
-        link = client.post("/console/links").raise_for_status().json()["url"]
+    link = client.post("/console/links").raise_for_status().json()["url"]
     stranger.goto(link)
     heading(stranger, "Everything is on this node, and only here.")
     expect(stranger).to_have_url(f"{node.url}/console/")
-    stranger.get_by_role("button", name="Sign out").click()
+    press(stranger, "Sign out")
     expect(stranger.get_by_label("Key")).to_be_visible()
     stranger.goto(link)
     expect(stranger.get_by_role("alert")).to_contain_text("This link was used before")
@@ -82,6 +70,8 @@ def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
 
 
 def test_the_keyboard_is_enough(page: Page) -> None:
+    go(page, "")
+    page.reload()
     heading(page, "Everything is on this node, and only here.")
     page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Skip to the content")).to_be_focused()
@@ -110,7 +100,7 @@ def test_colours_are_those_of_the_system_until_somebody_wants_others(page: Page)
 
 
 def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
-    page.set_viewport_size({"width": PHONE[0], "height": PHONE[1]})
+    page.set_viewport_size(PHONE)
     more = page.get_by_role("button", name="More", exact=True)
     more.click()
     expect(page.get_by_role("menuitem", name="Cluster")).to_be_focused()
@@ -121,87 +111,68 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
     heading(page, "Access")
 
 
-def test_a_limited_key_sees_only_what_it_may_do(
-    stranger: Page, node: NodeProcess, shot: Shot
-) -> None:
-    sign_in(stranger, node, make_key(node, **LIMITED))
-    heading(stranger, "All files")
-    links = stranger.get_by_role("navigation", name="Pages").get_by_role("link")
-    expect(links).to_have_text(["Files", "History", re.compile("Conflicts"), "Access"])
-    expect(stranger.get_by_text("Ada's laptop")).to_be_visible()
-    shot("limited")
-    stranger.goto(f"{node.url}/console/#/cluster")
-    heading(stranger, "All files")
-
-
-def test_a_node_that_restarts_loses_nothing_that_was_typed(
-    stranger: Page, mortal: NodeProcess, troubles: Troubles
-) -> None:
-    troubles.expect("ERR_|503|502")
-    sign_in(stranger, mortal)
-    stranger.get_by_role("link", name="Add a node").click()
-    address = stranger.get_by_label("Address of this node, as the new one reaches it")
-    address.fill("https://files.example")
-    mortal.kill()
-    away = stranger.get_by_text("The node does not answer")
-    expect(away).to_be_visible()
-    mortal.start()
-    expect(away).to_be_hidden()
-    expect(address).to_have_value("https://files.example")
-    with mortal.client() as client:
-        client.put("/files/after.txt", content=b"x").raise_for_status()
-    stranger.keyboard.press("Escape")
-    stranger.get_by_role("link", name="Overview").click()
-    expect(stranger.get_by_role("link", name="after.txt")).to_be_visible()
-
-
-def test_a_page_that_is_opened_while_the_node_is_away_comes_with_it(
+def test_a_node_that_restarts_brings_the_page_that_was_opened_and_loses_nothing_typed(
     stranger: Page, mortal: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("ERR_|503|502")
     sign_in(stranger, mortal)
     heading(stranger, "Everything is on this node, and only here.")
+    away = stranger.get_by_text("The node does not answer")
     mortal.kill()
-    expect(stranger.get_by_text("The node does not answer")).to_be_visible()
+    expect(away).to_be_visible()
     stranger.get_by_role("link", name="Cluster").click()
     mortal.start()
-    expect(stranger.get_by_text("Fingerprint of all files")).to_be_visible()
+    says(stranger, "Fingerprint of all files")
+    go(stranger, "cluster?add")
+    address = stranger.get_by_label("Address of this node, as the new one reaches it")
+    address.fill("https://files.example")
+    expect(away).to_be_hidden()
+    mortal.kill()
+    expect(away).to_be_visible()
+    mortal.start()
+    expect(away).to_be_hidden()
+    expect(address).to_have_value("https://files.example")
+    with mortal.client() as client:
+        put(client, "/after.txt", b"x")
+    stranger.keyboard.press("Escape")
+    stranger.get_by_role("link", name="Overview").click()
+    expect(stranger.get_by_role("link", name="after.txt")).to_be_visible()
 
 
 def test_a_key_that_ends_asks_for_another_and_keeps_the_page(
-    stranger: Page, mortal: NodeProcess, troubles: Troubles
+    stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("401")
-    with mortal.client() as client:
-        made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
-        sign_in(stranger, mortal, made["api_key"])
-        stranger.get_by_role("link", name="Add a node").click()
-        address = stranger.get_by_label("Address of this node, as the new one reaches it")
-        address.fill("https://files.example")
-        client.delete(f"/auth/keys/admin/{made['key_id']}").raise_for_status()
+    made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
+    sign_in(stranger, node, made["api_key"])
+    stranger.get_by_role("link", name="Add a node").click()
+    address = stranger.get_by_label("Address of this node, as the new one reaches it")
+    address.fill("https://files.example")
+    client.delete(f"/auth/keys/admin/{made['key_id']}").raise_for_status()
     again = stranger.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
     expect(address).to_have_value("https://files.example")
-    again.get_by_label("Key").fill(mortal.key or "")
-    again.get_by_role("button", name="Sign in").click()
+    again.get_by_label("Key").fill(node.key or "")
+    press(again, "Sign in")
     expect(again).to_be_hidden()
     expect(stranger.locator("#account")).to_contain_text("Full access")
     expect(address).to_have_value("https://files.example")
 
 
 def test_whoever_signs_in_again_is_signed_in_in_all_windows(
-    page: Page, node: NodeProcess, troubles: Troubles
+    stranger: Page, node: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("401")
-    other = page.context.new_page()
+    sign_in(stranger, node)
+    other = stranger.context.new_page()
     other.goto(f"{node.url}/console/#/cluster?add")
     address = other.get_by_label("Address of this node, as the new one reaches it")
     address.fill("https://files.example")
-    page.get_by_role("button", name="Sign out").click()
+    press(stranger, "Sign out")
     again = other.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
-    page.get_by_label("Key").fill(node.key or "")
-    page.get_by_role("button", name="Sign in").click()
+    stranger.get_by_label("Key").fill(node.key or "")
+    press(stranger, "Sign in")
     expect(again).to_be_hidden()
     expect(address).to_have_value("https://files.example")
 

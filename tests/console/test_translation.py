@@ -5,12 +5,14 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, Page, expect
+from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import PATIENCE_MS, make_conflict
+from tests.console.conftest import disagree, put, says
+from tests.support.browser import Window, go, sign_in
 from tests.support.nodes import NodeProcess
 
 ROOT = Path(__file__).parents[2]
@@ -29,20 +31,19 @@ def made_up(text: str) -> str:
     return re.sub("[A-Za-z]", lambda letter: chr(ord(letter[0]) - ord("A") + 0x410), text)
 
 
-@pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+@pytest.fixture
+def house(tmp_path: Path) -> Iterator[NodeProcess]:
     """A node that has no Latin letter in its name or its files."""
-    with NodeProcess(tmp_path_factory.mktemp("texts") / "data", "--name", "дом") as node:
-        with node.client() as client:
-            for number in range(5):
-                client.put(f"/files/1/{number}", content=b"12").raise_for_status()
-            client.post("/versions/snapshots", json={"name": "7"}).raise_for_status()
-        make_conflict(node, "/1/5", b"1\n", b"2\n")
+    with NodeProcess(tmp_path / "data", "--name", "дом") as node, node.client() as client:
+        for number in range(5):
+            put(client, f"/1/{number}", b"12")
+        client.post("/versions/snapshots", json={"name": "7"}).raise_for_status()
+        disagree(client, "/1/5", b"1\n", b"2\n", base=b"0\n")
         yield node
 
 
 @pytest.fixture
-def context(browser: Browser) -> Iterator[BrowserContext]:
+def page(house: NodeProcess, browser: Browser) -> Iterator[Page]:
     """A Russian browser that gets the made-up texts."""
     english = json.loads((ROOT / "aeorsync/console/static/texts/en.json").read_text())
     texts = {
@@ -50,20 +51,21 @@ def context(browser: Browser) -> Iterator[BrowserContext]:
         for key, text in english.items()
     }
     texts["{0} item|items"] = {"many": "{0} штук"}
-    with browser.new_context(locale="ru-RU") as context:
-        context.set_default_timeout(PATIENCE_MS)
-        fields = {"Content-Language": "ru"}
-        context.route("**/texts.json", lambda route: route.fulfill(json=texts, headers=fields))
-        yield context
+    fields = {"Content-Language": "ru"}
+    with closing(Window(browser, house, "ru-RU")) as window:
+        window.page.route("**/texts.json", lambda route: route.fulfill(json=texts, headers=fields))
+        sign_in(window.page, house)
+        yield window.page
+        assert not window.troubles.unexpected()
 
 
 def english(page: Page, awaited: str) -> set[str]:
     """The Latin words of a page, once it has a text."""
     expect(page.get_by_text(made_up(awaited)).first).to_be_attached()
-    # No words: addresses, versions, hashes and types; below, the lines in conflict.
+    # No words: addresses, versions, hashes and types.
     text = re.sub(r"\S*\d\S*|\b[a-f]{4,}\b|text/plain", "", page.evaluate(WORDS))
     words = set(re.findall("[A-Za-z]{2,}", text))
-    return words - {"aeorsync", "root", "Start", "some", "day", "Bring", "tools"}
+    return words - {"aeorsync", "root"}
 
 
 def test_all_texts_stand_in_the_one_file() -> None:
@@ -72,7 +74,7 @@ def test_all_texts_stand_in_the_one_file() -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_no_page_and_no_dialog_has_an_english_word_left(page: Page, node: NodeProcess) -> None:
+def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
     left = {}
     for place, awaited, buttons in (
         ("", "Everything is on this node", ()),
@@ -84,7 +86,7 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page, node: NodePr
         ("upkeep", "Each day at", ()),
         ("files/1?show=0", "Kind", ("New folder", "Past", "More for 1")),
     ):
-        page.goto(f"{node.url}/console/#/{place}")
+        go(page, place)
         left[place] = english(page, awaited)
         for name in buttons:
             page.get_by_role("button", name=made_up(name)).first.click()
@@ -94,5 +96,5 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page, node: NodePr
             page.keyboard.press("Escape")
             expect(opened).to_be_hidden()
     assert {place: words for place, words in left.items() if words} == {}
-    expect(page.get_by_text("6 штук")).to_be_visible()
+    says(page, "6 штук")
     expect(page.locator("html")).to_have_attribute("lang", "ru")

@@ -1,6 +1,5 @@
 """The console as somebody has it before them: in Debian's Chromium, at a desk and on a phone."""
 
-import json
 import os
 import re
 import shutil
@@ -8,26 +7,59 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Page, Request, ViewportSize, expect, sync_playwright
 
 from tests.support.nodes import NodeProcess
 
 SHOTS: Final = "CONSOLE_SHOTS"
 """Variable that names the folder for pictures; without it none are kept."""
 
-DESK: Final = (1440, 900)
-PHONE: Final = (360, 780)
+DESK: Final[ViewportSize] = {"width": 1440, "height": 900}
+PHONE: Final[ViewportSize] = {"width": 360, "height": 780}
 
-_ALL: Final[dict[str, object]] = {"resultTypes": ["violations"]}
-_OF_COLOURS: Final[dict[str, object]] = {
-    "resultTypes": ["violations"],
-    "runOnly": {"type": "rule", "values": ["color-contrast", "link-in-text-block"]},
+PATIENCE_MS: Final = 30_000
+"""Other tests run beside these."""
+
+_RULES: Final[dict[Any, dict[str, object]]] = {
+    "dark": {"runOnly": ["color-contrast", "link-in-text-block"]},
+    "light": {},
 }
-"""What axe-core is asked for where only the colours are others."""
+"""What axe-core is asked for; in the dark only the colours are others."""
+
+_BARRIERS: Final = """async (rules) => {
+    const options = { ...rules, resultTypes: ["violations"], preload: { assets: ["media"] } };
+    return (await axe.run(options)).violations.flatMap(({ id, help, nodes }) =>
+        nodes.map(({ html, any }) => [id, help, html.slice(0, 200), any[0]?.message].join(": ")));
+}"""
+
+_COUNT_REQUESTS: Final = """{
+    const ask = fetch;
+    window.unanswered = 0;
+    window.fetch = (...given) => (unanswered++, ask(...given).finally(() => unanswered--));
+}"""
+
+_TIDY: Final = """async () => {
+    const all = (selector) => [...document.querySelectorAll(selector)];
+    const rest = () => new Promise((go) => setTimeout(go, 40));
+    for (const dialog of all("dialog")) dialog.close();
+    document.querySelector("#main").replaceChildren();
+    location.hash = "#/history?between=tests";
+    for (let quiet = 0, turns = 0; quiet < 2; turns++) {
+        if (turns > 100) return false;
+        await rest();
+        for (const button of all(".notice .only-icon, [aria-label='Close the uploads']"))
+            button.click();
+        const isBusy = unanswered || all("dialog, .notice, #uploads *, #main:empty").length;
+        quiet = isBusy ? 0 : quiet + 1;
+    }
+    sessionStorage.clear();
+    return (localStorage.order ?? "name asc") === "name asc" && !localStorage.theme;
+}"""
+"""Ends what a test began, and waits for what is on its way; false if only loading anew helps."""
 
 
 @contextmanager
@@ -38,7 +70,7 @@ def running() -> Iterator[Browser]:
     if program is None:
         text = "no Chromium on PATH: ./scripts/install --test could not get it by apt"
         (pytest.fail if "CI" in os.environ else pytest.skip)(text)
-    expect.set_options(timeout=30_000)  # the machine may be busy
+    expect.set_options(timeout=PATIENCE_MS)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program)
         try:
@@ -92,52 +124,132 @@ class Troubles:
         ]
 
 
-def sign_in(page: Page, node: NodeProcess, key: str | None = None) -> None:
-    """Sign in with a key, and open the console."""
+class Window:
+    """A browser window that one test after the other uses.
+
+    Loading the console costs as much as twenty clicks, so it stays loaded where it can.
+    """
+
+    def __init__(self, browser: Browser, node: NodeProcess, locale: str = "en-GB") -> None:
+        self.node = node
+        self.context = browser.new_context(
+            viewport=DESK, locale=locale, timezone_id="UTC", reduced_motion="reduce"
+        )
+        self.context.set_default_timeout(PATIENCE_MS)
+        self.context.add_init_script(_COUNT_REQUESTS)
+        self.page = self.context.new_page()
+        self.troubles = Troubles()
+        self.troubles.watch(self.page)
+
+    def close(self) -> None:
+        """Close it."""
+        self.context.close()
+
+    def signed_in(self, key: str | None = None) -> Iterator[Page]:
+        """Lend the console to a test, which finds nothing of those before it."""
+        if "/console/#" not in self.page.url:
+            sign_in(self.page, self.node, key, "history")
+            expect(self.page.get_by_role("heading", level=1)).to_be_visible()
+        yield self.page
+        self._restore()
+        if not self.page.evaluate(_TIDY):
+            self._forget()
+        self._judge()
+
+    def strange(self) -> Iterator[Page]:
+        """Lend a test the empty page of somebody who was never here before."""
+        yield self.page
+        self._restore()
+        self._forget()
+        self._judge()
+
+    def _restore(self) -> None:
+        for other in self.context.pages[1:]:
+            other.close()
+        self.page.unroute_all(behavior="ignoreErrors")
+        if self.page.viewport_size != DESK:
+            self.page.set_viewport_size(DESK)
+
+    def _forget(self) -> None:
+        # A page of the same origin reaches the storage, and keeps the process of the browser.
+        self.page.goto(f"{self.node.url}/console/icon.svg")
+        self.page.evaluate("localStorage.clear(), sessionStorage.clear()")
+        self.context.clear_cookies()
+
+    def _judge(self) -> None:
+        unexpected = self.troubles.unexpected()
+        self.troubles.seen.clear()
+        self.troubles.expected.clear()
+        assert not unexpected, unexpected
+
+
+def sign_in(page: Page, node: NodeProcess, key: str | None = None, place: str = "") -> None:
+    """Sign in with a key, and load the console."""
     answer = page.context.request.post(
-        f"{node.url}/console/session",
-        data={"key": key or node.key},
-        headers={"Origin": node.url},
+        f"{node.url}/console/session", data={"key": key or node.key}, headers={"Origin": node.url}
     )
     assert answer.ok, answer.text()
-    page.goto(f"{node.url}/console/")
+    page.goto(f"{node.url}/console/#/{place}")
+
+
+def go(page: Page, place: str) -> None:
+    """Change the address within the console; nothing of the page before is found afterwards."""
+    change = """(place) => new Promise((done) => {
+        const hash = new URL(`#/${place}`, location).hash;
+        if (hash === location.hash) return done();
+        const empty = () => done(document.querySelector("#main").replaceChildren());
+        addEventListener("hashchange", empty, { once: true, capture: true });
+        location.hash = hash;
+    })"""
+    page.evaluate(change, place)
+
+
+@contextmanager
+def requests(page: Page) -> Iterator[list[Request]]:
+    """What a page asks for meanwhile."""
+    asked: list[Request] = []
+
+    def note(request: Request) -> None:
+        asked.append(request)
+
+    page.on("request", note)
+    try:
+        yield asked
+    finally:
+        page.remove_listener("request", note)
+
+
+@contextmanager
+def altered(page: Page, script: str) -> Iterator[None]:
+    """Alter the browser meanwhile, by a script that returns how that is undone."""
+    undo = page.evaluate_handle(script)
+    try:
+        yield
+    finally:
+        undo.evaluate("undo => void undo()")
 
 
 def look(page: Page, name: str) -> None:
-    """See that a page fits at a desk and on a phone, light and dark; keep pictures if wanted.
-
-    Args:
-        page: As the test left it.
-        name: Begins the names of the pictures.
-    """
-    folder = os.environ.get(SHOTS)
-    before = page.viewport_size
-    schemes: tuple[Literal["light", "dark"], ...] = ("light", "dark")
-    for place, (width, height) in {"desk": DESK, "phone": PHONE}.items():
-        page.set_viewport_size({"width": width, "height": height})
+    """See that a page fits at a desk and on a phone; keep pictures of that name if wanted."""
+    before = page.viewport_size or DESK
+    for place, size in {"desk": DESK, "phone": PHONE}.items():
+        page.set_viewport_size(size)
         wide = page.evaluate("document.documentElement.scrollWidth")
-        assert wide <= width, f"{name} is {wide} wide at {width}"
-        for scheme in schemes if folder else ():
+        assert wide <= size["width"], f"{name} is {wide} wide at {size['width']}"
+        for scheme in _RULES if SHOTS in os.environ else ():
             page.emulate_media(color_scheme=scheme)
-            path = Path(folder or "") / f"{name}-{place}-{scheme}.png"
+            path = Path(os.environ[SHOTS]) / f"{name}-{place}-{scheme}.png"
             page.screenshot(path=path, full_page=place == "phone", animations="disabled")
-    page.emulate_media(color_scheme="light")
-    if before is not None:
-        page.set_viewport_size(before)
+    page.set_viewport_size(before)
 
 
-def barriers(page: Page) -> list[str]:
-    """What would keep somebody out, by the rules of axe-core: WCAG 2.2 AA and good practice."""
-    found: list[str] = []
-    schemes: dict[Literal["light", "dark"], dict[str, object]]
-    schemes = {"light": _ALL, "dark": _OF_COLOURS}
-    for scheme, options in schemes.items():
-        page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
-        for rule in Axe().run(page, options=options).response["violations"]:
-            places = [
-                f"{node['html'][:200]} {json.dumps(node['any'][:1])[:200]}"
-                for node in rule["nodes"]
-            ]
-            found += [f"{scheme}: {rule['id']}: {rule['help']}: {place}" for place in places]
-    page.emulate_media(color_scheme="light", reduced_motion="no-preference")
-    return found
+def audit(page: Page, name: str) -> None:
+    """`look`, and see that nobody is kept out, by axe-core: WCAG 2.2 AA and good practice."""
+    look(page, name)
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(f"() => {{ {Axe().axe_script}\n }}")
+    found = {}
+    for scheme, rules in _RULES.items():
+        page.emulate_media(color_scheme=scheme)
+        found[scheme] = page.evaluate(_BARRIERS, rules)
+    assert found == {"dark": [], "light": []}, found

@@ -1,0 +1,113 @@
+"""Somebody with a limited key, in a German browser, is offered what they may do and no more."""
+
+import re
+from collections.abc import Iterator
+from contextlib import closing
+
+import httpx
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from tests.console.conftest import act, disagree, make_key, press, put, says, waits
+from tests.support.browser import Troubles, Window, go, look
+from tests.support.nodes import NodeProcess
+
+RULES = (
+    {"/guest/mine/**": "crudl---"},
+    {"/guest/**": "-r--l---"},
+    {"/guest": "-r--l---"},
+    {"**": "--------"},
+)
+
+
+@pytest.fixture(scope="module")
+def window(node: NodeProcess, browser: Browser) -> Iterator[Window]:
+    with closing(Window(browser, node, "de-DE")) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def key(node: NodeProcess) -> str:
+    with node.client() as root:
+        return make_key(root, "Ada's laptop", *RULES)
+
+
+@pytest.fixture
+def page(window: Window, key: str) -> Iterator[Page]:
+    yield from window.signed_in(key)
+
+
+def test_only_their_pages_are_there(page: Page) -> None:
+    go(page, "cluster")
+    expect(page.get_by_role("heading", level=1)).to_have_text("All files")
+    links = page.get_by_role("navigation", name="Pages").get_by_role("link")
+    expect(links).to_have_text(["Files", "History", re.compile("Conflicts"), "Access"])
+    says(page, "Ada's laptop")
+    look(page, "limited")
+
+
+def test_of_keys_and_people_they_see_their_own_key(page: Page) -> None:
+    go(page, "access")
+    expect(page.get_by_role("row")).to_have_count(2)
+    expect(page.get_by_role("row").last).to_contain_text("Do everything in guest/mine; read guest")
+    expect(page.get_by_role("heading", name="People")).to_have_count(0)
+
+
+def test_they_change_files_only_where_they_may_and_find_no_others(
+    page: Page, client: httpx.Client
+) -> None:
+    for name in ("a.txt", "mine/c.txt"):
+        put(client, f"/guest/{name}", b"x")
+    go(page, "files/guest")
+    press(page, "More for a.txt")
+    expect(page.get_by_role("menuitem", name="Download")).to_be_visible()
+    expect(page.get_by_role("menuitem", name="Delete")).to_be_hidden()
+    page.keyboard.press("Escape")
+    look(page, "files-limited")
+    page.get_by_role("link", name="mine").click()
+    expect(page.get_by_role("button", name="Upload", exact=True)).to_be_visible()
+    act(page, "c.txt", "Delete")
+    expect(page.get_by_role("link", name="c.txt")).to_be_hidden()
+    press(page, "Undo")
+    expect(page.get_by_role("link", name="c.txt")).to_be_visible()
+    page.get_by_label("Find by name").fill("readme")
+    expect(page.get_by_role("heading", name="Nothing is called “readme”")).to_be_visible()
+
+
+@pytest.mark.usefixtures("no_conflicts")
+def test_they_resolve_what_they_may_change_and_see_nothing_else(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    disagree(client, "/guest/mine/torn.txt")
+    disagree(client, f"{folder}/secret/torn.txt")
+    go(page, "conflicts")
+    expect(page.get_by_role("button", name="Combine both")).to_be_visible()
+    expect(page.get_by_text("secret")).to_have_count(0)
+    press(page, "Combine both")
+    expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
+    assert waits(client) == [f"{folder}/secret/torn.txt"]
+
+
+def test_they_see_the_past_of_what_they_may_read(
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str, troubles: Troubles
+) -> None:
+    troubles.expect("404")
+    for path in ("/guest/plan.md", f"{folder}/plan.md"):
+        put(ada, path, b"Hedge, 14 m")
+        put(client, path, b"Hedge, 12 m")
+    go(page, "history?name=plan")
+    expect(page.get_by_role("link", name="plan.md", exact=True)).to_have_count(1)
+    expect(page.get_by_role("button", name="Bring back")).to_have_count(0)
+    look(page, "history-limited")
+    page.get_by_role("link", name="plan.md", exact=True).click()
+    press(page, "Bring back")
+    expect(page.get_by_role("alert")).to_contain_text("Your key may not write there.")
+
+
+def test_dates_and_numbers_are_in_the_language_of_the_browser(
+    page: Page, client: httpx.Client
+) -> None:
+    put(client, "/guest/old/a.bin", bytes(1500), **{"X-AeorSync-Mtime": "1709640000000"})
+    go(page, "files/guest/old")
+    expect(page.get_by_role("row")).to_contain_text("5. März 2024")
+    expect(page.get_by_role("row")).to_contain_text("1,5 kB")
