@@ -56,6 +56,8 @@ _TIDY: Final = """async () => {
         const isBusy = unanswered || all("dialog, .notice, #uploads *, #main:empty").length;
         quiet = isBusy ? 0 : quiet + 1;
     }
+    if (Object.keys(sessionStorage).some((name) => name.startsWith("decisions")))
+        (await import("/console/js/conflicts/resolving.js")).decisions.length = 0;
     sessionStorage.clear();
     return (localStorage.order ?? "name asc") === "name asc" && !localStorage.theme;
 }"""

@@ -95,7 +95,7 @@ def test_a_reader_jumps_anywhere(diary, folder, is_past):
     version = diary.stat(f"{folder}/a").version if is_past else None
     random = Random(2)
     with diary.open(f"{folder}/a", version=version) as file:
-        for at in (len(LONG) - 5, 0, *random.sample(range(len(LONG)), 4), len(LONG)):
+        for at in (len(LONG) - 5, 0, *random.sample(range(len(LONG)), 12), len(LONG)):
             file.seek(at)
             assert file.read(300_000) == LONG[at : at + 300_000]
 
