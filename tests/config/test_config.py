@@ -455,3 +455,7 @@ def test_proxies_are_addresses_or_networks() -> None:
 def test_a_misspelt_variable_is_told_and_those_of_others_are_not() -> None:
     told = list(misspelt({"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}))
     assert told == ["nothing reads the variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]
+
+
+def test_a_name_that_would_act_on_a_terminal_is_refused() -> None:
+    assert refusal(name="a\x1b[2J").startswith("--name")
