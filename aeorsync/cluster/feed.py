@@ -22,8 +22,8 @@ that were written on the sending node: one that it got from a peer, the receiver
 peer, too, and should get only once.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
 from typing import Final
 
 import msgspec
@@ -101,6 +101,17 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     def keeps_back(self, key: bytes) -> bool:
         """Return whether the filters of this node hide a path from the reader."""
         return not (self.given.is_everything or is_wanted(self.given.filter, key))
+
+    def prefixes(self) -> list[bytes]:
+        """Return what the keys of a listing begin with, in tree order; none begins another."""
+        if self.shows_system or not self.given.is_everything:
+            return [b""]  # a node also has to hear of records, and of what is kept back
+        keys = (one[1:].replace(b"/", b"\0").rstrip(b"\0") for one in self.wanted.beginnings())
+        found: list[bytes] = []
+        for key in sorted(keys):
+            if not found or not key.startswith(found[-1]):
+                found.append(key)
+        return found
 
     def passes(self, key: bytes) -> bool:
         """Return whether the reader gets the changes of a path."""
@@ -226,7 +237,7 @@ def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[S
         if phase != cursor.phase:
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
         read = view.walk if phase is Phase.LIVE else view.tombstones
-        for key, data in read(system=True, after=cursor.key):
+        for key, data in _within(partial(read, system=True), reader_filter.prefixes(), cursor.key):
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.keeps_back(key)
             if reader_filter.passes(key):
@@ -236,6 +247,19 @@ def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[S
                 yield Step(here, kept_back=kept_back)
                 return
     yield Step(Cursor(cursor.epoch, cursor.seq), kept_back=kept_back)
+
+
+def _within(
+    read: Callable[..., Iterator[tuple[bytes, bytes]]], prefixes: Iterable[bytes], after: bytes
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the entries past a key whose keys have one of some sorted prefixes; read no others."""
+    for prefix in prefixes:
+        # No key has the byte FF, so none lies between this and the prefix.
+        before = prefix and prefix[:-1] + bytes([prefix[-1] - 1, 0xFF])
+        for key, data in read(after=max(after, before)):
+            if not key.startswith(prefix):
+                break
+            yield key, data
 
 
 def _follow(

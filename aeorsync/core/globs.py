@@ -367,6 +367,13 @@ class Filter(msgspec.Struct, frozen=True):
             return False
         return self.excluded is None or not self.excluded.matches(path)
 
+    def beginnings(self) -> list[bytes]:
+        """Return some bytes, with one of which each path that passes begins."""
+        if self.included is None or any(glob.is_negated for glob in self.included.globs):
+            return [b""]
+        outlines = (outline for glob in self.included.globs for outline in glob.outlines())
+        return [outline.partition(b"\0")[0] for outline in outlines]
+
     def leads_through(self, folder: str) -> bool:
         """Whether something is named below a folder, and so passes though the folder does not."""
         globs = () if self.included is None else self.included.globs
