@@ -22,10 +22,11 @@ from aeorsync.cli.output.text import count
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import PATIENCE_S, Backoff
+from aeorsync.client.calls.syncing import pages
 from aeorsync.config.settings import Exit
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.versions import Kind
-from aeorsync.errors import AeorError, BadRequestError, UnavailableError
+from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.folder.context import PassContext, PassStats, Rest
 from aeorsync.folder.disk.root import DiskError, RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -192,21 +193,15 @@ async def listed(client: AsyncClient, scope: Scope) -> dict[str, RemoteState]:
         AeorError: The server cannot be reached, or its answer is invalid.
     """
     found: dict[str, RemoteState] = {}
-    cursor, server = None, _server(client, scope)
-    while True:
-        page = await server.diff(cursor, scope.globs, packed=True)
+    async for page in pages(_server(client, scope).diff, None, scope.globs):
         if page.begins:
             found.clear()
-        if page.more and page.root_hash == cursor:
-            raise BadRequestError("the server tells the same page again and again")
         for path, state in (await bridge.run(read_page, page, scope)).items():
             if state is None:
                 found.pop(path, None)
             else:
                 found[path] = state
-        if not page.more:
-            return found
-        cursor = page.root_hash
+    return found
 
 
 class _Patience:

@@ -8,9 +8,8 @@ import asyncio
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.calls.syncing import SyncCalls, pages
 from aeorsync.client.private import vault
-from aeorsync.client.private.roots import pages
 from aeorsync.core.paths import literal
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
@@ -74,7 +73,7 @@ class Notes:
         globs = [literal(self._kdf), f"{literal(self._folder)}/*"]
         files: dict[str, FileAdded | None] = {}
         cursor, is_full = "", False
-        async for page in pages(self._calls, self._cursor, globs):
+        async for page in pages(self._calls.diff, self._cursor, globs):
             is_full |= page.full
             changes = page.changes
             files.update((one.path, None) for one in changes.files_deleted)
@@ -86,15 +85,10 @@ class Notes:
 
     def _take(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # it vouches for nothing, and that is noticed where it counts
-            deletions = self.add(piece)
+            deletions = seals.open_note(self._key, piece)
+            seals.add_deletions(self.known, deletions)
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions
-
-    def add(self, piece: bytes) -> Deletions:
-        """Take in a note, and return its deletions; raises `ForgedError`."""
-        deletions = seals.open_note(self._key, piece)
-        seals.add_deletions(self.known, deletions)
-        return deletions
 
     def write(self, deletions: Deletions) -> Noting:
         """Return what vouches for some deletions."""

@@ -212,7 +212,7 @@ class PrivateReads(AsyncClient):
         is_many = state == State() and len(files) > _MANY
         told = {}
         if is_many:
-            await self.store.glance_at_notes()
+            await self.store.read_notes()
             told = await self._server.look_up(files)
 
         async def opened(path: str) -> Entry | None:

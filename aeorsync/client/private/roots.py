@@ -4,20 +4,18 @@ It asks about each folder on the way, from the top down, and stops at the first 
 pay for that with a request for each folder above them, and load nothing of the ciphers.
 """
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.reading import ReadCalls
+from aeorsync.client.calls.syncing import SyncCalls, pages
 from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, literal
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
-from aeorsync.wire.sync import Changes, DiffReply, FileAdded
-
-if TYPE_CHECKING:
-    from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.wire.sync import Changes, FileAdded
 
 _NOT_FOR_US: Final = (NotFoundError, DeniedError, BadRequestError)
 
@@ -110,7 +108,7 @@ def _kdf(root: str) -> str:
 # By the calls of a folder client
 
 
-async def find_root(calls: "SyncCalls", path: str) -> str | None:
+async def find_root(calls: SyncCalls, path: str) -> str | None:
     """Return the root of the private folder that a path is, or is in; None if it is in none.
 
     It asks from the top down, so the node hears no name below the root.
@@ -130,32 +128,18 @@ def store_of(root: str) -> str:
     return root + layout.SUFFIX
 
 
-async def list_files(calls: "SyncCalls", globs: Iterable[str]) -> list[FileAdded]:
+async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
     """Return the files that match some globs."""
     return (await list_changes(calls, globs)).files_added
 
 
-async def list_changes(calls: "SyncCalls", globs: Iterable[str]) -> Changes:
+async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
     """Return all that is there and matches some globs, as if it were added."""
     found = Changes()
-    async for page in pages(calls, None, list(globs)):
+    async for page in pages(calls.diff, None, list(globs)):
         if page.begins:
             found = Changes()
         found.files_added.extend((*page.changes.files_added, *page.changes.files_modified))
         found.symlinks_added.extend(page.changes.symlinks_added)
         found.directories_added.extend(page.changes.directories_added)
     return found
-
-
-async def pages(
-    calls: "SyncCalls", cursor: str | None, globs: Sequence[str]
-) -> AsyncIterator[DiffReply]:
-    """Yield the changes since a cursor that match some globs, up to the present."""
-    while True:
-        page = await calls.diff(cursor, globs, packed=True)
-        yield page
-        if not page.more:
-            return
-        if page.root_hash == cursor:
-            raise BadRequestError("the server tells the same page again and again")
-        cursor = page.root_hash

@@ -8,7 +8,7 @@ import asyncio
 import mimetypes
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeVar
@@ -105,7 +105,6 @@ class Store:
         self.moved: dict[str, str] = {}
         """Where the node has versions that were moved with their whole folder, by their ids."""
         self._hidden = re.compile(rf"{re.escape(vault.store_of(root))}(?:/[\w+-]+)*", re.ASCII)
-        self._glanced: set[str] = set()
         self._fresh_until = float("-inf")
         self._turn = asyncio.Lock()
 
@@ -144,24 +143,12 @@ class Store:
         """Raise `OtherFolderError` unless this is ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
-    async def glance_at_notes(self) -> None:
-        """Read new notes of deletions as files: for `Notes.read` a node scans its whole tree."""
-
-        async def take(path: str) -> None:
-            with suppress(NotFoundError, ForgedError):
-                self.server.notes.add(await self.node.read(path))
-            self._glanced.add(path)
-
+    async def read_notes(self) -> None:
+        """Read new notes of deletions, unless that was done a moment ago."""
         async with self._turn:
-            if SystemClock().monotonic() < self._fresh_until:
-                return
-            with suppress(NotFoundError):
-                some = self.node.list(f"{vault.store_of(self.root)}/{layout.GONE}", after="")
-                notes = {
-                    one.path async for one in some if one.kind == "file" and one.size <= MAX_CHUNK
-                }
-                await each(take, notes - self._glanced)
-            self._fresh_until = SystemClock().monotonic() + _FRESH_S
+            if SystemClock().monotonic() >= self._fresh_until:
+                await self.server.notes.read()
+                self._fresh_until = SystemClock().monotonic() + _FRESH_S
 
     def is_back(self, path: str, told: FileAdded | LinkAdded | FolderAdded) -> bool:
         """Whether by the notes that were read, a node has put back what was deleted at a path."""
@@ -201,7 +188,7 @@ class Store:
         found = await self.read_seal(path, state, most if there.size <= most else _HEAD)
         if state != NOW:
             return found
-        await self.glance_at_notes()
+        await self.read_notes()
         history = Marked.parse(found.entry.etag or "").history
         # Who replaces all sides of a conflict has to know what each was made from.
         if found.entry.conflict or self._was_deleted(path, history):

@@ -39,7 +39,8 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.errors import BadRequestError, ConflictError, CorruptError, UnavailableError
+from aeorsync.client.calls.syncing import pages
+from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
@@ -88,9 +89,8 @@ class Observer:
         listed: set[str] | None = None
         is_new = await bridge.run(self._ledger.is_empty)
         is_doubtful = False
-        while True:
-            page = await self._ask(cursor)
-            if page is None:
+        async for page in pages(self._work.server.diff, cursor, self._work.scope.globs):
+            if await self._needs_listing(page, cursor):
                 return await self._read_changes(None)
             if page.full and (listed is None or page.begins):
                 # A listing also begins anew if the server was replaced in the middle of it.
@@ -105,21 +105,14 @@ class Observer:
                 listed.update(found.paths)
             cursor = page.root_hash
             self._work.report(Progress(Phase.LISTING, len(newly), 0))
-            if not page.more:
-                break
-        newly.update(await bridge.run(self._note_end, listed, cursor))
+        newly.update(await bridge.run(self._note_end, listed, page.root_hash))
         return newly
 
-    async def _ask(self, cursor: str | None) -> DiffReply | None:
-        """Ask for a page; None when everything has to be listed, for another cluster answers."""
-        page = await self._work.server.diff(cursor, self._work.scope.globs, packed=True)
-        if page.more and page.root_hash == cursor:
-            raise BadRequestError("the server tells the same page again and again")
+    async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
+        """Whether everything has to be listed: another cluster answers, or other policies hold."""
         if page.cluster != self._answers and await self._begins_anew(page.cluster, cursor):
-            return None
-        if await bridge.run(self._has_new_policies, page.policies) and cursor is not None:
-            return None
-        return page
+            return True
+        return await bridge.run(self._has_new_policies, page.policies) and cursor is not None
 
     def _has_new_policies(self, policies: str) -> bool:
         """Note the server's policies; return whether other paths may be in conflict by them."""
