@@ -243,7 +243,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     refusal = await call.node.member.refusal()
     if refusal is not None and endpoint.takes_bytes:
         raise ReadOnlyError(refusal)  # before the file is sent
-    heard = [one.name for one in endpoint.parameters if one.place == "header"]
+    heard = (one.name for one in endpoint.parameters if one.place == "header")
     asked = IdempotentRequest(call.node, call.caller.owner, scope, heard)
     async with consistency.confirming(call, endpoint, asked) as confirmation:
         intent = Intent(

@@ -105,9 +105,7 @@ class Router:
             if len(shape) != len(parts):
                 continue
             pairs = list(zip(shape, parts, strict=True))
-            if all(part for name, part in pairs if name.startswith("{")) and all(
-                name.startswith("{") or name.encode() == part for name, part in pairs
-            ):
+            if all(part if name[:1] == "{" else name.encode() == part for name, part in pairs):
                 segments = {
                     name[1:-1]: paths.decode(part) for name, part in pairs if name.startswith("{")
                 }
