@@ -40,17 +40,13 @@ THIS: Final = "this"
 
 def tell_all(where: ServerPath, *, as_json: bool) -> None:
     """List the conflicts at and below a path."""
-
-    async def look(client: AsyncClient) -> list[Conflict]:
-        found = await _conflicts(client, where)
-        return [one for one in found if _is_below(one.path, where)]
-
-    conflicts = on_paths([where], look)
+    found, has_private = on_paths([where], lambda client: _conflicts(client, where))
+    conflicts = [one for one in found if _is_below(one.path, where)]
     if as_json:
         say_json({"items": to_json(conflicts), "count": len(conflicts)})
         return
     if not conflicts:
-        say(Text("no conflicts", "green"))
+        say(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
         return
     rows = [(when(one.created_at), what_happened(one), name(one.path)) for one in conflicts]
     say(
@@ -59,8 +55,8 @@ def tell_all(where: ServerPath, *, as_json: bool) -> None:
     )
 
 
-async def _conflicts(client: AsyncClient, where: ServerPath) -> list[Conflict]:
-    """Return all conflicts but those in private folders that were not opened; of these it says."""
+async def _conflicts(client: AsyncClient, where: ServerPath) -> tuple[list[Conflict], bool]:
+    """Return all conflicts but those in unopened private folders, and whether it named such."""
     found, roots, shut = [], Roots(client), Counter[str]()
     for one in await client.conflicts():
         root, mark, _ = one.path.partition(f"{SUFFIX}/")
@@ -68,12 +64,13 @@ async def _conflicts(client: AsyncClient, where: ServerPath) -> list[Conflict]:
             shut[root] += 1
         else:
             found.append(one)
-    for root, number in shut.items():
-        if is_inside(TreePath(root), TreePath(where.path.partition("*")[0].rstrip("/") or "/")):
-            command = shlex.join(["aeorsync", "conflicts", "list", root])
-            text = f"{count(number, 'conflict')} in a private folder: {command}"
-            say(Text(f"note: {printable(text)}", "yellow"), err=True)
-    return found
+    top = TreePath(where.path.partition("*")[0].rstrip("/") or "/")
+    named = [root for root in shut if is_inside(TreePath(root), top)]
+    for root in named:
+        command = shlex.join(["aeorsync", "conflicts", "list", root])
+        text = f"{count(shut[root], 'conflict')} in a private folder: {command}"
+        say(Text(f"note: {printable(text)}", "yellow"), err=True)
+    return found, bool(named)
 
 
 def _is_private(wanted: Sequence[ServerPath]) -> bool:
@@ -296,9 +293,10 @@ async def _meant(
         globs = [Glob.parse(one.path) for one in wanted]
     except BadRequestError as error:
         raise CommandError(error.message, Exit.USAGE) from error
+    found, _ = await _conflicts(client, wanted[0])
     return [
         (conflict, None)
-        for conflict in await _conflicts(client, wanted[0])
+        for conflict in found
         if any(glob.matches(conflict.path) for glob in globs)
         or any(_is_below(conflict.path, one) for one in wanted)
     ]

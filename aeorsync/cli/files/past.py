@@ -92,14 +92,18 @@ def history(
     caller: Caller,
 ) -> None:
     """Show all versions of a file that can be had again, the newest first."""
-    where = place(path, caller)
+    try:
+        where = place(path, caller)
+    except CommandError as error:
+        if hint := _local_hint(path):  # such as ./plan.txt
+            raise CommandError(f"{path} is no path on a server. {hint}", Exit.USAGE) from error
+        raise
     try:
         reply = on_paths([where], lambda client: _pages(client, where, limit))
     except CommandError as error:
-        hint = _hint(where, path) if error.exit_code == Exit.NOT_FOUND else None
-        if hint is None:
-            raise
-        raise CommandError(hint, Exit.NOT_FOUND) from error
+        if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where, path)):
+            raise CommandError(hint, Exit.NOT_FOUND) from error
+        raise
     show(reply, lambda it: history_lines(it, limit), as_json=caller.as_json)
 
 
@@ -123,16 +127,22 @@ async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
 
 def _hint(where: ServerPath, text: str) -> str | None:
     """Return what was probably meant by a path that has no history; None if nobody knows."""
-    from aeorsync.cli.conflicts.local_paths import spot  # noqa: PLC0415  # takes a while
-
     if on_paths([where], lambda client: is_folder(client, where.path)):
         command = shlex.join(["aeorsync", "restore", where.path, "--at", "yesterday", "--dry-run"])
         return f"{where.path} is a folder. To see what was different in it: {command}"
+    hint = _local_hint(text)
+    return hint and f"nothing is known of {where.path}. {hint}"
+
+
+def _local_hint(text: str) -> str | None:
+    """Return how to ask about a file in a synced folder of this machine, if the text names one."""
+    from aeorsync.cli.conflicts.local_paths import spot  # noqa: PLC0415  # takes a while
+
     here = None if "://" in text or not text.isprintable() else spot(text)
     if here is None:
         return None
     command = shlex.join(["aeorsync", "history", f"{here.note.url}{here.path}"])
-    return f"nothing is known of {where.path}. To see the history of {here.local}: {command}"
+    return f"To see the history of {here.local}: {command}"
 
 
 def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
