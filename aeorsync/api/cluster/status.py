@@ -4,6 +4,7 @@ import msgspec
 
 from aeorsync import __version__
 from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.state.data_disk import disk_use, disk_warning
 from aeorsync.api.web.endpoint import Call, Json, Routes, answer
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.peers.records import PeerState
@@ -44,6 +45,7 @@ class StatusReply(msgspec.Struct, frozen=True):
             another copy of its database uses it; null if none did within the last hour.
         lost_packs: What it lacks since it was started without some of its packs,
             and what to do; null for nothing.
+        full_disk: How full the disk of its data folder is, in words; null up to 90 %.
     """
 
     node_id: int
@@ -63,6 +65,7 @@ class StatusReply(msgspec.Struct, frozen=True):
     exposed_keys: tuple[ExposedKey, ...]
     held_back: str | None
     lost_packs: str | None
+    full_disk: str | None
 
 
 @routes.add("GET", "/sync/status")
@@ -93,6 +96,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             exposed_keys=node.files.exposed.found,
             held_back=node.repository.store.held_back,
             lost_packs=_lost(member.keeper.moves) if has_lost else None,
+            full_disk=disk_warning(await bridge.run(disk_use, node.folder)),
         )
     )
 

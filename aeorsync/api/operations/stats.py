@@ -13,9 +13,9 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from aeorsync import __version__
-from aeorsync.api.operations import health
 from aeorsync.api.operations.jobs import look_for_damage
 from aeorsync.api.request import permissions
+from aeorsync.api.state.data_disk import disk_status, disk_use
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer
@@ -233,7 +233,7 @@ def _figures(node: Node, links: _Links) -> StatsReply:
             waiting=repository.waiting,
         ),
         health=HealthFacts(
-            status=health.disk_status(health.disk_use(node.folder)),
+            status=disk_status(disk_use(node.folder)),
             in_step=links.verdict.is_healthy,
             unhealthy_peers=len(links.verdict.unhealthy),
             laggy_peers=len(links.verdict.laggy),

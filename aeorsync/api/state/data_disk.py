@@ -1,0 +1,48 @@
+"""Looks at the disk of the data folder, for those who report on it. Blocking."""
+
+import os
+import shutil
+from pathlib import Path
+from typing import Literal
+
+DEGRADED = 0.90
+UNHEALTHY = 0.98
+
+Status = Literal["healthy", "degraded", "unhealthy"]
+
+
+def disk_status(used: float) -> Status:
+    """Return the status for a disk of which this share, 0 to 1, is in use."""
+    if used > UNHEALTHY:
+        return "unhealthy"
+    return "degraded" if used > DEGRADED else "healthy"
+
+
+def is_there(folder: Path) -> bool:
+    """Whether a folder has not been moved away, and its disk answers."""
+    try:
+        folder.stat()
+    except OSError:
+        return False
+    return True
+
+
+def disk_use(folder: Path | None) -> float:
+    """Return the share of a folder's disk that is in use, as ordinary users see it.
+
+    All is in use where nothing can be written: Linux mounts a disk that fails so.
+    """
+    if folder is None:
+        return 0.0
+    if not is_there(folder) or os.statvfs(folder).f_flag & os.ST_RDONLY:
+        return 1.0
+    usage = shutil.disk_usage(folder)
+    return usage.used / max(1, usage.used + usage.free)
+
+
+def disk_warning(used: float) -> str | None:
+    """Return what an operator should know of a disk that is not healthy."""
+    if disk_status(used) == "healthy":
+        return None
+    state = "full, read-only or gone" if used == 1 else f"{int(used * 100)} % full"
+    return f"the data folder's disk is {state}; see docs/troubles.md"
