@@ -59,6 +59,7 @@ def _rank(path: Path) -> tuple[bool, int, int]:
 def _no_logins_of_whoever_runs_this(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         for name in ("AEORSYNC_URL", "AEORSYNC_KEY", "AEORSYNC_PROFILE"):
             patch.delenv(name, raising=False)
         yield
