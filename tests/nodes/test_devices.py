@@ -246,7 +246,7 @@ def test_the_code_comes_through_a_pipe_while_it_can_be_used(
             wait_until(lambda: "The code works once" in shown.read_text())
             code = re.findall(r"accept \S+ (\d+-\w+-\w+)", shown.read_text())[0]
             laptop.run("login", nas.url, "--key", code)
-            one.wait(60)
+            assert one.wait(60) == 0
         finally:
             one.kill()
 

@@ -159,10 +159,9 @@ async def show(call: Call) -> Json[InvitationState]:
     found = _find(call)
     if found.terms.maker != call.caller.key_id and not call.caller.is_root:
         raise NotFoundError("there is no such code")
-    state = "open" if found.is_open(call.node.wall.monotonic()) else "ended"
     guest = found.guest
     reply = InvitationState(
-        state=state if guest is None else "used",
+        state=found.state(call.node.wall.monotonic()),
         label=None if guest is None else guest.label,
         key_id=None if guest is None or guest.record is None else guest.record.key_id,
         tries_left=found.tries,

@@ -74,6 +74,12 @@ class Invitation:
         """Whether the code can be used."""
         return self.tries > 0 and self._using is None and now < self.until
 
+    def state(self, now: float) -> str:
+        """Return ``open``, ``used`` or ``ended``; it is open until its guest has a key."""
+        if self.guest is not None:
+            return "used"
+        return "open" if self.is_open(now) or self._using is not None else "ended"
+
     async def greet(self, message: bytes, now: float) -> tuple[str, bytes]:
         """Begin an exchange; returns its name and the message for the other side."""
         if not self.is_open(now):

@@ -10,11 +10,13 @@ from uuid import uuid4
 import httpx
 import pytest
 
+from aeorsync.api.accounts import invitations
 from aeorsync.api.state.invitations import LIFE_S, MAX_OPEN, REPEAT_S, TRIES
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, Secret
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.runtime import bridge
 from tests.api.conftest import Browser, Start
 from tests.support.repositories import put, put_many
 
@@ -239,3 +241,19 @@ def test_without_auth_nobody_needs_a_code(start: Start) -> None:
         start(is_open=True).status("POST", "/invitations", json={}, headers={"Host": "localhost"})
         == 409
     )
+
+
+def test_a_code_has_not_ended_for_its_maker_while_the_key_is_being_made(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    guest = Guest(call, invite(call)["code"])
+    await_result, meanwhile = bridge.await_result, []
+
+    async def asked_first(future):
+        monkeypatch.undo()
+        meanwhile.append((await call.client.get(guest.place)).json())
+        return await await_result(future)
+
+    monkeypatch.setattr(invitations.bridge, "await_result", asked_first)
+    guest.come()
+    assert [told["state"] for told in meanwhile] == ["open"]
