@@ -308,9 +308,9 @@ class _Body(httpx.AsyncByteStream):
 
 
 def _origin(url: httpx.URL) -> tuple[str, str, int]:
-    port = url.port or _PORTS.get(url.scheme)
-    if port is None:
+    if url.scheme not in _PORTS:
         raise httpx.UnsupportedProtocol(f"{url.scheme} is not spoken here")
+    port = url.port or _PORTS[url.scheme]
     return url.scheme, unquote(url.raw_host.decode("ascii")), port
 
 

@@ -54,8 +54,9 @@ async def test_a_name_is_tried_at_all_its_addresses_and_other_schemes_are_not_sp
             return [(2, 1, 6, "", (f"127.0.0.{last}", port)) for last in (2, 1)]
 
         monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", both)
-        with pytest.raises(UnavailableError):
-            await Connection("ftp://some.host").call("GET", "/")
+        for url in ("ftp://some.host", f"ftp://some.host:{port}"):
+            with pytest.raises(UnavailableError):
+                await Connection(url).call("GET", "/")
         way = Connection(f"http://some.host:{port}")
         assert (await way.call("GET", "/"), len(server.seen)) == (b"{}", 1)
         await way.close()
