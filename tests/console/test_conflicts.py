@@ -50,6 +50,7 @@ def test_one_click_keeps_one_version_and_another_takes_that_back_also_after_a_re
     assert read(client, f"{folder}/keep.txt") == ADAS
     expect(page.locator("#notices").get_by_role("button", name="Undo")).to_be_visible()
     page.reload()
+    expect(page.get_by_role("heading", name="Resolved lately", level=2)).to_be_visible()
     press(page, "Undo")
     expect(page.get_by_role("heading", name="keep.txt")).to_be_visible()
     assert waits(client) == [f"{folder}/keep.txt"]

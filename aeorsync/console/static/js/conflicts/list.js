@@ -108,7 +108,7 @@ export function conflictList(folder, link, changed, isPrivate) {
       );
       refill(
         lately,
-        decisions.length > 0 && h("h3", null, t`Resolved lately`),
+        decisions.length > 0 && h("h2", null, t`Resolved lately`),
         decisions
           .slice(0, MOST_LATELY)
           .map((decision) =>
