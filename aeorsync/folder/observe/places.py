@@ -121,8 +121,10 @@ def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dic
     is not fetched stays there.
     """
     found: dict[str, str] = {}
+    within: set[str] = set()  # these, and the folders in them
     for folder in sorted(local.folders_above(news)):
-        if not found.keys().isdisjoint(local.ways(folder)):
+        if local.parent(folder) in within:
+            within.add(folder)
             continue
         paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
         change_of = news.get if is_all else ledger.change_of
@@ -130,6 +132,7 @@ def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dic
         own = own_files.of_folder(rows, partial(_beginning, rows)) if len(rows) > 1 else None
         if own is not None:
             found[folder] = own.value
+            within.add(folder)
     return found
 
 
