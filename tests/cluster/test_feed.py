@@ -1,6 +1,7 @@
 """What a reader is told of a path, and the small files that come with the news of them."""
 
 from itertools import pairwise
+from unittest import mock
 
 import pytest
 from hypothesis import given, settings
@@ -8,6 +9,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from aeorsync.api.cluster import diff
+from aeorsync.cluster import feed
 from aeorsync.cluster.feed import (
     LARGEST_INLINE,
     MOST_INLINE,
@@ -15,12 +17,13 @@ from aeorsync.cluster.feed import (
     ReaderFilter,
     gone,
     inline_frames,
+    read_page,
     spans,
     store_inline,
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id
-from aeorsync.core.paths import parse, to_key
+from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.core.versions import Kind
 from aeorsync.storage.repository import Repository
@@ -29,7 +32,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Codec, Decoder, encode_chunk, parse_chunk
 from tests.support.cycles import cycle, noise
 from tests.support.peer import FakePeer
-from tests.support.repositories import get, put
+from tests.support.repositories import get, memory_repository, put, put_many
 
 FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 
@@ -220,3 +223,45 @@ def test_what_is_large_and_what_is_many_stays_behind(theirs: Repository) -> None
     for number in range(2 * MOST_INLINE):
         put(theirs, f"/many{number}", b"%d" % number)
     assert len(along(theirs, "", seq)) < 2 * MOST_INLINE
+
+
+NAMES = ["a", "a b", "a.private", "ab", "a\u00a1", "b", "ä", "a*"]
+TREE = [f"/{top}/{name}" for top in NAMES for name in ("a", "ab/x", "b")]
+PARTS = ["a", "ab", "a*", "a\\*", "?", "*", "**", "{a,b}", "{ab,a/a}", "[ab]", "ä", "a b", "a**"]
+globs = st.builds(
+    lambda head, parts: head + "/".join(parts),
+    st.sampled_from(["/", "/", "/", "!/", "**/", ""]),
+    st.lists(st.sampled_from(PARTS), min_size=1, max_size=3),
+)
+
+
+@pytest.fixture(scope="module")
+def filled():
+    repository = memory_repository()
+    put_many(repository, TREE)
+    yield repository
+    repository.close()
+
+
+def listing(repository, wanted: Filter) -> list[list[bytes]]:
+    """The keys of each page of a listing."""
+    pages = [read_page(repository, None, ReaderFilter(wanted))]
+    while pages[-1].has_more:
+        pages.append(read_page(repository, pages[-1].cursor, ReaderFilter(wanted)))
+    return [[key for key, _ in page.items] for page in pages]
+
+
+@settings(max_examples=200, derandomize=True)
+@given(st.lists(globs, min_size=1, max_size=3), st.sampled_from([1, 3, 1000]))
+def test_a_listing_has_all_that_its_globs_match_once_and_in_order(filled, texts, scan) -> None:
+    wanted = Filter.parse(texts)
+    with filled.view() as view:
+        expected = [key for key, _ in view.walk() if wanted.passes(from_key(key))]
+    with mock.patch.object(feed, "MAX_SCAN", scan):
+        assert [key for page in listing(filled, wanted) for key in page] == expected
+
+
+def test_the_listing_of_a_folder_does_not_go_through_the_rest_of_the_tree(filled) -> None:
+    with mock.patch.object(feed, "MAX_SCAN", 6):
+        pages = listing(filled, Filter.parse(["/b", "/b/**"]))
+    assert pages == [[b"b", b"b\0a", b"b\0ab", b"b\0ab\0x", b"b\0b"]]

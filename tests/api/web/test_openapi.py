@@ -1,9 +1,7 @@
 """GET /openapi.json and /system/health."""
 
 import json
-import subprocess
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,13 +9,11 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.app import App
-from aeorsync.api.operations.health import disk_status, disk_use
 from aeorsync.api.web import cors
 from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, answer
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.conftest import Browser
-from tests.support.mounts import mounted
 
 
 @pytest.fixture(scope="module")
@@ -87,20 +83,6 @@ def test_health_needs_no_token(still: Browser) -> None:
     assert reply.json()["version"] == __version__
     assert reply.json()["status"] in {"healthy", "degraded", "unhealthy"}
     assert still("HEAD", "/system/health", token="").content == b""
-
-
-def test_health_goes_by_the_share_of_the_disk_that_is_used(tmp_path: Path) -> None:
-    assert disk_status(0.0) == disk_status(0.90) == "healthy"
-    assert disk_status(0.901) == disk_status(0.98) == "degraded"
-    assert disk_status(0.981) == disk_status(1.0) == "unhealthy"
-    assert disk_use(None) == 0 <= disk_use(tmp_path) <= 1
-
-
-def test_a_disk_that_fails_and_can_only_be_read_is_not_healthy(tmp_path: Path) -> None:
-    with mounted(tmp_path):
-        assert disk_status(disk_use(tmp_path)) == "healthy"
-        subprocess.run(["mount", "-o", "remount,ro", tmp_path], check=True)
-        assert disk_status(disk_use(tmp_path)) == "unhealthy"
 
 
 def test_reading_and_looking_may_both_be_answered_with_not_modified(document: Any) -> None:

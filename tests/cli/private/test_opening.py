@@ -56,7 +56,9 @@ def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wir
     assert run("cat", f"{root}/SECRET made/SECRET copy").stdout == b"SECRET new"
     diary.put(text, b"SECRET other", base="")
     assert b"SECRET.txt" in run("conflicts", "list", root).stdout
-    assert b"1 conflict in a private folder" in run("conflicts", "list").stderr
+    outside = run("conflicts", "list")
+    assert b"1 conflict in a private folder" in outside.stderr
+    assert outside.stdout == b"no other conflicts\n"
     assert b"-SECRET other" in run("conflicts", "diff", text).stdout
     assert b"undo" not in run("conflicts", "keep-both", text, "--name", "SECRET both").stdout
     run("restore", root, "--snapshot", "monday")

@@ -1,0 +1,36 @@
+"""A disk that fills up or fails is reported."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from aeorsync.api.cluster import status
+from aeorsync.api.state.data_disk import disk_status, disk_use
+from tests.api.conftest import Browser
+from tests.support.mounts import mounted
+
+
+def test_health_goes_by_the_share_of_the_disk_that_is_used(tmp_path: Path) -> None:
+    assert disk_status(0.0) == disk_status(0.90) == "healthy"
+    assert disk_status(0.901) == disk_status(0.98) == "degraded"
+    assert disk_status(0.981) == disk_status(1.0) == "unhealthy"
+    assert disk_use(None) == 0 <= disk_use(tmp_path) <= 1
+
+
+def test_a_disk_that_fails_and_can_only_be_read_is_not_healthy(tmp_path: Path) -> None:
+    with mounted(tmp_path):
+        assert disk_status(disk_use(tmp_path)) == "healthy"
+        subprocess.run(["mount", "-o", "remount,ro", tmp_path], check=True)
+        assert disk_status(disk_use(tmp_path)) == "unhealthy"
+
+
+@pytest.mark.parametrize(
+    ("used", "words"), [(0.90, None), (0.957, "is 95 % full"), (1.0, "is full, read-only or gone")]
+)
+def test_the_status_says_when_the_disk_is_nearly_full(
+    call: Browser, monkeypatch: pytest.MonkeyPatch, used: float, words: str | None
+) -> None:
+    monkeypatch.setattr(status, "disk_use", lambda _: used)
+    told = call.json("GET", "/sync/status")["full_disk"]
+    assert told == (words and f"the data folder's disk {words}; see docs/troubles.md")
