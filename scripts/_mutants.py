@@ -36,7 +36,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 TABLES = ROOT / "tests" / "mutants"
 PAGE = TABLES / "README.md"
-COPIED = ("aeorsync", "tests", "scripts", "docs", "systemd")
+COPIED = ("aeorsync", "tests", "scripts", "docs", "systemd", "monitoring")
 COPIED_FILES = ("pyproject.toml", "requirements.lock", "README.md", "CHANGELOG.md", "LICENSE")
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (tests/.+?)(?: - .*)?$", re.MULTILINE)
 _PASSED, _FAILING = 0, 1

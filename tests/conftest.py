@@ -4,7 +4,7 @@ import logging
 import os
 import signal
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -13,11 +13,14 @@ import structlog
 from hypothesis import settings
 
 from aeorsync.runtime import log, resources
-from tests.support import processes
+from tests.support import loops, processes
 
 # How long one example takes says more about what else the machine does than about the code.
 settings.register_profile("aeorsync", deadline=None)
 settings.load_profile("aeorsync")
+
+# Tracebacks with colours and local variables take a second each.
+structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback
 
 for _name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROXY"):
     os.environ.pop(_name, None)  # all that is asked here is on this machine
@@ -42,6 +45,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Leave the tests themselves out of each search for garbage."""
     resources.search_seldom()
+
+
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    """Run a test that is a coroutine: in the event loop of its node, or in one of its own."""
+    loop = pyfuncitem.funcargs.get("loop")
+    runner = partial(loops.run, seconds=120) if loop is None else loop.run
+    return loops.call_test(pyfuncitem, runner)
 
 
 @cache

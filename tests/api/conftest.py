@@ -1,7 +1,6 @@
 """A node in this process, and clients that call it without a socket."""
 
 import asyncio
-import inspect
 import os
 import sys
 from collections.abc import (
@@ -27,7 +26,6 @@ from uuid import uuid4
 import httpx
 import msgspec
 import pytest
-import structlog
 from blake3 import blake3
 from starlette.types import Message
 
@@ -84,8 +82,6 @@ PAGES = Pages()
 ROUTER = cache(Router)
 """Made once for each table of routes."""
 
-# Tracebacks with colours and local variables take a second each.
-structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback
 if "sniffio" not in sys.modules and find_spec("sniffio") is None:
     sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
 
@@ -461,16 +457,3 @@ def there(call: Browser) -> Iterator[Served]:
     context = served(call.here)
     yield call.run(context.__aenter__())
     call.run(context.__aexit__(None, None, None))
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Run an async test in the event loop of its node."""
-    if not inspect.iscoroutinefunction(pyfuncitem.obj):
-        return None
-    given = pyfuncitem.funcargs
-    test = pyfuncitem.obj(
-        **{name: given[name] for name in inspect.signature(pyfuncitem.obj).parameters}
-    )
-    (given["loop"].run if "loop" in given else asyncio.run)(test)
-    return True

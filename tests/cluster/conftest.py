@@ -9,13 +9,8 @@ from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network
-from tests.support.loops import call_test
 from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository
-
-
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    return call_test(pyfuncitem)
 
 
 @pytest.fixture

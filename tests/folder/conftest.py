@@ -15,7 +15,6 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
 from aeorsync.wire.limits import KIB
 from tests.folder.stories import ANY, Hosted, Make, Person
-from tests.runtime.conftest import pytest_pyfunc_call  # noqa: F401  # tests may be coroutines
 from tests.support.folders import World
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess

@@ -1,5 +1,6 @@
 """An index of a repository, and short words for looking into it."""
 
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
@@ -14,7 +15,6 @@ from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_question
 from aeorsync.storage.repository import Repository
-from tests.runtime.conftest import pytest_pyfunc_call  # noqa: F401  # tests may be coroutines
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository, put
 
@@ -27,6 +27,7 @@ class OwnWorker:
         self.is_closed = False
         self.calls: list[str] = []
         self.is_lost = False
+        self._turn = threading.Lock()  # closing SQLite under another thread kills the interpreter
 
     @cached_property
     def index(self) -> Index:
@@ -36,14 +37,16 @@ class OwnWorker:
     def call(self, name: str, *arguments: object, work_s: float = 0) -> object:
         del work_s
         self.calls.append(name)
-        return getattr(self.index, name)(*arguments)
+        with self._turn:
+            return getattr(self.index, name)(*arguments)
 
     def stop(self) -> None:
         """Nothing runs."""
 
     def close(self) -> None:
         self.is_closed = True
-        self.index.close()
+        with self._turn:
+            self.index.close()
 
     def has_lost_file(self) -> bool:
         was_lost, self.is_lost = self.is_lost, False

@@ -37,7 +37,7 @@ async def beside(work: Coroutine[Any, Any, object]) -> AsyncIterator[None]:
             await task
 
 
-def call_test(test: Any, runner: Callable[[Any], object] = run) -> bool | None:
+def call_test(test: Any, runner: Callable[[Any], object]) -> bool | None:
     """Run a test that is a coroutine, for the hook ``pytest_pyfunc_call``; None for others."""
     if not inspect.iscoroutinefunction(test.obj):
         return None

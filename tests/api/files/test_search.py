@@ -1,7 +1,6 @@
 """Whoever searches finds what they may read, and learns nothing of the rest."""
 
 import asyncio
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,22 +14,6 @@ from aeorsync.search.search import Search
 from tests.api.asking import put
 from tests.api.conftest import Browser, running
 from tests.search.conftest import OwnWorker
-
-
-class Worker(OwnWorker):
-    """Is closed between two calls: closing SQLite under another thread kills the interpreter."""
-
-    def __init__(self, path: Path) -> None:
-        super().__init__(path)
-        self._turn = threading.Lock()
-
-    def call(self, name: str, *arguments: object, work_s: float = 0) -> object:
-        with self._turn:
-            return super().call(name, *arguments, work_s=work_s)
-
-    def close(self) -> None:
-        with self._turn:
-            super().close()
 
 
 class Searcher(Browser):
@@ -66,7 +49,7 @@ class Searcher(Browser):
 
 @pytest.fixture(autouse=True)
 def _in_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(search, "Worker", Worker)
+    monkeypatch.setattr(search, "Worker", OwnWorker)
     monkeypatch.setattr(search, "PATIENCE_S", 20.0)
     monkeypatch.setattr(search, "FIRST_S", 20.0)
     monkeypatch.setattr(search, "BUSY", 0.0)
