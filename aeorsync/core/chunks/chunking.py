@@ -43,9 +43,9 @@ class Chunking:
         """Return the chunk that holds a part of a file."""
         return part
 
-    def from_chunk(self, chunk: Buffer) -> bytes:
-        """Return the part of a file that a chunk holds."""
-        return bytes(chunk)
+    def from_chunk(self, chunk: Buffer) -> Buffer:
+        """Return the part of a file that a chunk holds; it may be the chunk's own memory."""
+        return chunk
 
 
 PLAIN = Chunking()

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, Self
 
 from aeorsync.core.chunks.chunking import Chunking
 from aeorsync.core.chunks.delta_bases import find_replaced
-from aeorsync.core.hashing import HASH_SIZE, chunk_id
+from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.folder.disk.file_content import Holder, read_place
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
@@ -81,7 +81,7 @@ async def fetch(server: Server, ids: Iterable[bytes], *, checked: bool = False) 
     return [chunk async for chunk in found if isinstance(chunk, Chunk)]
 
 
-def unpack(chunk: Chunk, chunking: Chunking) -> bytes:
+def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
     """Return the bytes of a file in a chunk from the server; `DamagedError` if they are others."""
     text = "the server sent a chunk that does not match its name"
     try:
@@ -111,7 +111,7 @@ class ChunkSources:
         for handle in self._open.values():
             os.close(handle)
 
-    def get(self, wanted: bytes) -> bytes | None:
+    def get(self, wanted: bytes) -> Buffer | None:
         """Return the bytes of a chunk, as `unpack` does; None when it is nowhere."""
         chunk = self._fetched.get(wanted)
         if chunk is not None:

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from blake3 import blake3
 
 from aeorsync.core.chunks.chunking import Chunker, Chunking
-from aeorsync.core.hashing import chunk_id, hasher
+from aeorsync.core.hashing import Buffer, chunk_id, hasher
 from aeorsync.errors import AeorError, CorruptError, StaleError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory, Staged
@@ -50,7 +50,7 @@ AHEAD: Final = 4
 _CHUNK: Final = 128 * KIB
 """Average size of a chunk."""
 _PIECE: Final = 4 * MIB
-_Parts: TypeAlias = list[tuple[bytes, bytes | None]]
+_Parts: TypeAlias = list[tuple[bytes, Buffer | None]]
 """Ids of chunks, with the bytes of the file in them; None for a chunk that is nowhere."""
 
 
