@@ -15,6 +15,7 @@ import typer
 from aeorsync.cli import main
 from aeorsync.config.settings import Exit
 from tests.cli.conftest import Call
+from tests.support.ports import NOBODY
 
 NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
 """They print something else than facts."""
@@ -51,7 +52,7 @@ def test_an_error_is_an_object_for_programs_and_a_line_for_people(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """No server answers, and no data is where it is looked for."""
-    monkeypatch.setenv("AEORSYNC_URL", "http://127.0.0.1:1")
+    monkeypatch.setenv("AEORSYNC_URL", NOBODY)
     words = name.split()
     for parameter in COMMANDS[name].params:
         if parameter.required:

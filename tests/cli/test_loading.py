@@ -12,6 +12,7 @@ import typer
 from aeorsync import cli
 from aeorsync.cli import main
 from tests.support.nodes import NodeProcess
+from tests.support.ports import NOBODY
 
 SLOW = {
     "aeorsync.folder",
@@ -34,7 +35,7 @@ KEEPS = {"aeorsync.folder", "sqlite3", "uvloop"}
 """What who keeps a folder cannot do without."""
 HTTP = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
-PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": "http://127.0.0.1:1"}
+PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": NOBODY}
 COMMANDS = typer.main.get_group(main.app).commands
 
 

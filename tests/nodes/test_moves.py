@@ -13,7 +13,7 @@ import pytest
 from tests.nodes.conftest import SOON
 from tests.support.name_server import NAME, NameServer
 from tests.support.nodes import NodeProcess, await_links, is_active, pair, settle, wait_until
-from tests.support.ports import free_port
+from tests.support.ports import NOBODY, free_port
 
 
 def is_linked(*nodes: NodeProcess) -> bool:
@@ -52,7 +52,8 @@ def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_pat
     auth = ("--auth", f"file://{tmp_path}/identity", "--topology", "explicit")
     with ExitStack() as stack:
         a, b = (stack.enter_context(NodeProcess(tmp_path / name, *auth)) for name in "ab")
-        server = stack.enter_context(NameServer(f"0 0 {a.port} 127.0.0.1.", "0 0 1 127.0.0.1."))
+        records = (f"0 0 {url.rpartition(':')[2]} 127.0.0.1." for url in (a.url, NOBODY))
+        server = stack.enter_context(NameServer(*records))
         config = tmp_path / "c.toml"
         config.write_text(f'[cluster]\npeers_srv = "{server.service}"\n')
         flags = ("--config", str(config), "--peers-srv-interval", "1")
@@ -61,14 +62,14 @@ def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_pat
         await_links(c)
         assert srv(c) == {
             "name": NAME,
-            "addresses": ["http://127.0.0.1:1", a.url],
-            "silent": ["http://127.0.0.1:1"],
+            "addresses": sorted([NOBODY, a.url]),
+            "silent": [NOBODY],
             "read_at": srv(c)["read_at"],
             "error": None,
         }
         server.fails = True
         wait_until(lambda: srv(c)["error"])
-        assert srv(c)["addresses"][1] == a.url
+        assert a.url in srv(c)["addresses"]
         # The record of one node goes, and that of another comes.
         server.records, server.fails = [f"0 0 {b.port} 127.0.0.1."], False
         wait_until(lambda: {one["node_id"] for one in c.peers()} == {a.node_id, b.node_id})
@@ -82,7 +83,7 @@ def test_one_living_seed_of_several_is_enough(tmp_path: Path) -> None:
     with ExitStack() as stack:
         a = stack.enter_context(NodeProcess(tmp_path / "a", *auth))
         b = stack.enter_context(NodeProcess(tmp_path / "b", *auth, "--peers", a.url))
-        seeds = f"http://127.0.0.1:1,{b.url},http://127.0.0.1:2"
+        seeds = f"{NOBODY},{b.url},http://127.0.0.1:{free_port()}"
         c = stack.enter_context(NodeProcess(tmp_path / "c", *auth, AEORSYNC_PEERS=seeds))
         c.key = a.key
         both = {a.node_id, b.node_id}

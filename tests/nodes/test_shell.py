@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.nodes.conftest import COMMAND, Run
+from tests.support.ports import NOBODY
 from tests.support.terminal import Terminal
 
 
@@ -40,8 +41,8 @@ def test_what_a_line_cannot_mean_is_refused_and_the_next_one_runs(
 
 
 def test_the_options_of_the_shell_are_those_of_its_commands(run: Run) -> None:
-    done = run("shell", "--url", "http://127.0.0.1:1", give=b"ls /\n", code=10)
-    assert b"127.0.0.1:1" in done.stderr
+    done = run("shell", "--url", NOBODY, give=b"ls /\n", code=10)
+    assert NOBODY.encode() in done.stderr
 
 
 def test_ctrl_c_ends_a_command_and_not_the_shell(

@@ -23,6 +23,7 @@ from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
 from tests.support.loops import run
 from tests.support.peer import Body, answer, each
+from tests.support.ports import NOBODY
 
 
 def call(*replies: httpx.Response | Exception, deadline_s: float = messages.CALL_S) -> bytes:
@@ -165,8 +166,8 @@ async def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
 
 
 def test_the_environment_does_not_choose_the_way(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
-    monkeypatch.setenv("ALL_PROXY", "http://127.0.0.1:1")
+    monkeypatch.setenv("HTTP_PROXY", NOBODY)
+    monkeypatch.setenv("ALL_PROXY", NOBODY)
     way = Connection("http://peer")
     assert way._client._mounts == {}
     run(way.close())

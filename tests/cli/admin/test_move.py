@@ -13,6 +13,7 @@ from aeorsync.storage.data_folder import read_identity
 from aeorsync.storage.shared import opening
 from tests.cli.conftest import Call
 from tests.support.nodes import NodeFailedError, NodeProcess
+from tests.support.ports import NOBODY
 from tests.support.postgres import serving
 
 
@@ -32,7 +33,7 @@ def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsyn
 
     def run(data: Path, to: str, code: int = Exit.OK, identity: str = "identity") -> Any:
         words = ["move", "-D", str(data), "--to", to, "--json", "--postgres", conninfo]
-        words += ["--s3", "http://127.0.0.1:1/bucket", "--auth", f"file://{tmp_path / identity}"]
+        words += ["--s3", f"{NOBODY}/bucket", "--auth", f"file://{tmp_path / identity}"]
         return json.loads(aeorsync(*words, code=code).out)
 
     return run

@@ -10,6 +10,7 @@ from aeorsync.config.settings import Exit
 from tests.cli.private.test_opening import fill
 from tests.client.private.conftest import hidden
 from tests.nodes.conftest import told
+from tests.support.ports import NOBODY
 from tests.tools.folders.trees import look
 
 
@@ -93,7 +94,7 @@ def test_a_copy_and_an_archive_open_without_a_node(run, node, root, here, copy):
     with node.client() as http:
         packed = http.get("/files/download", params={"path": f"{root}.private"}).content
     zipfile.ZipFile(io.BytesIO(packed)).extractall(here / "zip")
-    away = {"AEORSYNC_URL": "http://127.0.0.1:1"}
+    away = {"AEORSYNC_URL": NOBODY}
     for source, goal in ((copy.name, "a"), ("zip", "b"), (copy.name, "a")):
         run("private", "decrypt", source, "-o", goal, **away)
         assert look(here / goal).tree == look(here / "from").tree

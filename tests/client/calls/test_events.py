@@ -11,6 +11,7 @@ from aeorsync.client.model import Event
 from aeorsync.errors import UnavailableError
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
+from tests.support.ports import NOBODY
 
 
 def paths(events: list[Event]) -> list[str]:
@@ -58,7 +59,7 @@ def test_what_happens_while_the_server_is_away_is_told_when_it_is_back(tmp_path:
 
 def test_a_server_that_never_answered_is_not_waited_for() -> None:
     async def main() -> None:
-        async with AsyncClient("http://127.0.0.1:1") as client:
+        async with AsyncClient(NOBODY) as client:
             with pytest.raises(UnavailableError):
                 await anext(client.events())
 

@@ -24,6 +24,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import ARRIVING
 from tests.storage.shared.places import LARGE, Place
 from tests.storage.stores import chunk, has_all, keep
+from tests.support.ports import NOBODY
 
 FRESH = chunk(LARGE.data[::-1])
 
@@ -93,7 +94,7 @@ def test_a_node_that_has_not_all_arrived_claims_nothing(place: Place) -> None:
 def test_no_data_is_moved_out_of_another_folder(place: Place) -> None:
     database_id(store := place.open())
     store.begin_run()
-    where = SharedPlace(place.conninfo, "http://127.0.0.1:1", "bucket")
+    where = SharedPlace(place.conninfo, NOBODY, "bucket")
     with patch.object(opening, "connect", side_effect=[Bucket(), place.bucket]):
         with pytest.raises(StartupError, match="not the one that the node has"):
             opening.open_store(where, None)

@@ -16,6 +16,7 @@ from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import problem
 from aeorsync.storage.shared.opening import _encrypted, open_store
 from tests.support.buckets import S3Server
+from tests.support.ports import NOBODY
 from tests.support.postgres import Server
 
 PROVEN = "sslmode=verify-full"
@@ -86,7 +87,7 @@ def test_who_found_no_database_may_be_started_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(database, "PATIENCE_S", 0)
-    place = SharedPlace(f"host={tmp_path}", "http://127.0.0.1:1", "bucket", keys=("a", "b"))
+    place = SharedPlace(f"host={tmp_path}", NOBODY, "bucket", keys=("a", "b"))
     with pytest.raises(UnavailableError, match="the database does not answer") as failed:
         open_store(place, None)
     assert "\\n" not in failed.value.message

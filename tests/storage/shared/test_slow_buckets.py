@@ -15,6 +15,7 @@ from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import connect
 from tests.support.buckets import S3Server
+from tests.support.ports import NOBODY
 
 OK = b'HTTP/1.1 200 OK\r\nETag: "x"\r\nContent-Length: 0\r\n\r\n'
 BODY = os.urandom(1 << 20)
@@ -73,7 +74,7 @@ def test_an_upload_ends_when_the_bucket_is_silent(monkeypatch: pytest.MonkeyPatc
 def test_a_bucket_on_this_machine_is_reached_without_the_proxy(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setenv("http_proxy", "http://127.0.0.1:9")
+    monkeypatch.setenv("http_proxy", NOBODY)
     with S3Server(tmp_path / "bucket") as server:
         bucket = calls(server.url)
         bucket.put("packs/1", BODY)
