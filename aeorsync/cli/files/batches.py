@@ -22,7 +22,7 @@ from aeorsync.cli.output.text import count
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import PATIENCE_S, Backoff
-from aeorsync.client.calls.syncing import pages
+from aeorsync.client.calls.changes import pages
 from aeorsync.config.settings import Exit
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.versions import Kind

@@ -6,7 +6,7 @@
 The id of a chunk is `core.hashing.chunk_id`; the receiver of a chunk checks it.
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
@@ -346,17 +346,3 @@ def _named(op: str) -> Request:
 def _pack(file: blobs.CommitFile) -> blobs.CommitFile:
     ids = b"".join(map(bytes.fromhex, file.chunks))
     return msgspec.structs.replace(file, chunks=[], chunk_ids=ids)
-
-
-async def pages(
-    diff: Callable[..., Awaitable[DiffReply]], cursor: str | None, globs: Sequence[str] | None
-) -> AsyncIterator[DiffReply]:
-    """Yield the changes since a cursor, up to the present; ``diff`` is as `SyncCalls.diff`."""
-    while True:
-        page = await diff(cursor, globs, packed=True)
-        if page.more and page.root_hash == cursor:
-            raise BadRequestError("the server tells the same page again and again")
-        yield page
-        if not page.more:
-            return
-        cursor = page.root_hash

@@ -8,7 +8,8 @@ import asyncio
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from aeorsync.client.calls.syncing import SyncCalls, pages
+from aeorsync.client.calls.changes import pages
+from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.core.paths import literal
 from aeorsync.core.private import layout, seals

@@ -6,16 +6,19 @@ pay for that with a request for each folder above them, and load nothing of the 
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from aeorsync.client.calls.changes import pages
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.reading import ReadCalls
-from aeorsync.client.calls.syncing import SyncCalls, pages
 from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, literal
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
 from aeorsync.wire.sync import Changes, FileAdded
+
+if TYPE_CHECKING:
+    from aeorsync.client.calls.syncing import SyncCalls
 
 _NOT_FOR_US: Final = (NotFoundError, DeniedError, BadRequestError)
 
@@ -108,7 +111,7 @@ def _kdf(root: str) -> str:
 # By the calls of a folder client
 
 
-async def find_root(calls: SyncCalls, path: str) -> str | None:
+async def find_root(calls: "SyncCalls", path: str) -> str | None:
     """Return the root of the private folder that a path is, or is in; None if it is in none.
 
     It asks from the top down, so the node hears no name below the root.
@@ -128,12 +131,12 @@ def store_of(root: str) -> str:
     return root + layout.SUFFIX
 
 
-async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
+async def list_files(calls: "SyncCalls", globs: Iterable[str]) -> list[FileAdded]:
     """Return the files that match some globs."""
     return (await list_changes(calls, globs)).files_added
 
 
-async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
+async def list_changes(calls: "SyncCalls", globs: Iterable[str]) -> Changes:
     """Return all that is there and matches some globs, as if it were added."""
     found = Changes()
     async for page in pages(calls.diff, None, list(globs)):

@@ -39,7 +39,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.client.calls.syncing import pages
+from aeorsync.client.calls.changes import pages
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ChangeKind

@@ -1,0 +1,20 @@
+"""Follows the list of changes of a server from page to page."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+
+from aeorsync.errors import BadRequestError
+from aeorsync.wire.sync import DiffReply
+
+
+async def pages(
+    diff: Callable[..., Awaitable[DiffReply]], cursor: str | None, globs: Sequence[str] | None
+) -> AsyncIterator[DiffReply]:
+    """Yield the changes since a cursor, up to the present; ``diff`` is as `SyncCalls.diff`."""
+    while True:
+        page = await diff(cursor, globs, packed=True)
+        if page.more and page.root_hash == cursor:
+            raise BadRequestError("the server tells the same page again and again")
+        yield page
+        if not page.more:
+            return
+        cursor = page.root_hash
