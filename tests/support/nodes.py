@@ -272,7 +272,10 @@ def _topologies(node: NodeProcess) -> list[str]:
 
 def is_active(node: NodeProcess) -> bool:
     """Whether all links of a node are active, and there are some."""
-    answer = node.ask("GET", "/sync/peers")
+    try:
+        answer = node.ask("GET", "/sync/peers")
+    except httpx.TransportError:
+        return False  # a node that has just joined starts anew
     return answer.is_success and {peer["state"] for peer in answer.json()["items"]} == {"active"}
 
 
