@@ -50,7 +50,8 @@ def pytest_collection_finish() -> None:
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     """Run a test that is a coroutine: in the event loop of its node, or in one of its own."""
     loop = pyfuncitem.funcargs.get("loop")
-    runner = partial(loops.run, seconds=120) if loop is None else loop.run
+    # Less than a minute: by then a link pulls anyway, and would hide that it was not woken.
+    runner = partial(loops.run, seconds=50) if loop is None else loop.run
     return loops.call_test(pyfuncitem, runner)
 
 
