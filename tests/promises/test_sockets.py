@@ -358,7 +358,8 @@ def test_who_reads_nothing_costs_little_and_the_others_are_served(
             assert client.get("/files/f").content == b"0123456789"
         assert time.monotonic() - began < 40
         assert memory_of(node) - before < 400 * MIB
-    assert client.get("/files/large").status_code == 200
+    # Once the node has heard that they left, their memory is free again.
+    wait_until(lambda: client.get("/files/large").status_code == 200)
 
 
 def test_idle_streams_cost_little_and_are_let_go(node: NodeProcess, client: httpx.Client) -> None:
