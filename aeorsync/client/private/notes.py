@@ -5,6 +5,7 @@ time, and no clock has a say. Once there are `_MANY` small ones, the next writer
 """
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -14,8 +15,9 @@ from aeorsync.client.private import vault
 from aeorsync.core.paths import literal
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
-from aeorsync.core.private.seals import Deletions
+from aeorsync.core.private.seals import Deletions, History, Marked
 from aeorsync.errors import ForgedError
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import FileAdded
@@ -32,11 +34,11 @@ class Noting(NamedTuple):
     deletes: list[CommitDelete]
 
 
-class Notes:
+class DeletionNotes:
     """The notes of one folder, as far as they were read. Belongs to one event loop."""
 
     def __init__(self, calls: SyncCalls, root: str, key: FolderKey) -> None:
-        self.known: Deletions = {}
+        self._known: Deletions = {}
         self._calls = calls
         self._root = root
         self._key = key
@@ -44,10 +46,18 @@ class Notes:
         self._kdf = f"{vault.store_of(root)}/{layout.KDF}"
         self._small: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
         self._cursor: str | None = None
+        self._read_at = float("-inf")
         self._turn = asyncio.Lock()
 
-    async def read(self) -> Deletions:
-        """Read the notes that are new, and return all deletions.
+    def deleted(self, path: str) -> History:
+        """Return what was deleted at a path of the folder, by the notes that were read."""
+        return self._known.get(self._name(path), {}) if self._known else {}
+
+    def _name(self, path: str) -> bytes:
+        return self._key.path_id(path[len(self._root) + 1 :])
+
+    async def read(self, *, unless_within_s: float = 0) -> None:
+        """Read the notes that are new, unless that was done a moment ago.
 
         The same request shows whether the folder still has our key, so every write begins here.
 
@@ -55,6 +65,8 @@ class Notes:
             OtherFolderError: It has another one, or none.
         """
         async with self._turn:
+            if SystemClock().monotonic() < self._read_at + unless_within_s:
+                return
             files, cursor, is_full = await self._changes()
             data = await vault.read_small(self._calls, filter(None, files.values()))
             if is_full or self._kdf in files:
@@ -66,8 +78,7 @@ class Notes:
                 self._small.pop(path, None)
                 if file is not None and path != self._kdf:
                     self._take(file, data.get(path, b""))
-            self._cursor = cursor
-        return self.known
+            self._cursor, self._read_at = cursor, SystemClock().monotonic()
 
     async def _changes(self) -> tuple[dict[str, FileAdded | None], str, bool]:
         """Return what changed (None: it is gone), the next cursor, and whether that is all."""
@@ -87,14 +98,17 @@ class Notes:
     def _take(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # it vouches for nothing, and that is noticed where it counts
             deletions = seals.open_note(self._key, piece)
-            seals.add_deletions(self.known, deletions)
+            seals.add_deletions(self._known, deletions)
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions
 
-    def write(self, deletions: Deletions) -> Noting:
-        """Return what vouches for some deletions."""
+    def write(self, deletes: Iterable[CommitDelete]) -> Noting:
+        """Return what vouches for some deletions, whose bases tell their histories."""
+        deletions: Deletions = {}
+        for one in deletes:
+            if history := Marked.parse(one.base or "").history:
+                seals.add_deletions(deletions, {self._name(one.path): history})
         joins = self._small if deletions and len(self._small) >= _MANY else {}
-        deletions = dict(deletions)
         for _, more in joins.values():
             seals.add_deletions(deletions, more)
         chunks = list(map(vault.as_chunk, seals.close_notes(self._key, deletions)))
@@ -106,5 +120,5 @@ class Notes:
             )
             for chunk in chunks
         ]
-        deletes = [CommitDelete(path=path, base=etag) for path, (etag, _) in joins.items()]
-        return Noting(files, chunks, deletes)
+        joined = [CommitDelete(path=path, base=etag) for path, (etag, _) in joins.items()]
+        return Noting(files, chunks, joined)

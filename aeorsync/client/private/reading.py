@@ -15,7 +15,7 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import SHORT, Sealed, State, Store, each, entry_of
+from aeorsync.client.private.store import FRESH_S, SHORT, Sealed, State, Store, each, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -212,7 +212,7 @@ class PrivateReads(AsyncClient):
         is_many = state == State() and len(files) > _MANY
         told = {}
         if is_many:
-            await self.store.read_notes()
+            await self._server.notes.read(unless_within_s=FRESH_S)
             told = await self._server.look_up(files)
 
         async def opened(path: str) -> Entry | None:

@@ -29,8 +29,8 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.roots import Roots
-from aeorsync.client.private.server import visible_of
-from aeorsync.client.private.store import Store, each, genuine_ids
+from aeorsync.client.private.server import visible_of, written_again
+from aeorsync.client.private.store import Store, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
@@ -45,7 +45,7 @@ from aeorsync.errors import (
     PassphraseError,
 )
 from aeorsync.runtime import bridge, randomness
-from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink, CommitRequest
+from aeorsync.wire.blobs import CommitDelete, CommitFolder, CommitLink, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FolderAdded, Loser
@@ -268,26 +268,17 @@ class _Copier:
     async def _version(
         self, source: Store, target: AsyncPrivateFolder, path: str, one: Loser
     ) -> Change:
-        old, new = source.root + path, target.root + path
-        ids = genuine_ids(old, one.version, one.chunk_ids)
-        if one.kind == "symlink":
-            return CommitLink(path=new, target=one.target, base="", mtime_ns=one.mtime_ns)
+        old = source.root + path
+        change = written_again(genuine(old, one), target.root + path, base="")
+        if isinstance(change, CommitLink):
+            return change
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
-        download = PrivateDownload(entry, source.key, source.pieces_by_id(old, ids), 0, None)
+        download = PrivateDownload(entry, source.key, source.pieces_of(old, one), 0, None)
         try:
             names = await self._send(download, target.store)
         finally:
             await download.close()
-        return CommitFile(
-            path=new,
-            chunk_ids=b"".join(names),
-            content_hash=one.content_hash,
-            size=one.size,
-            base="",
-            mtime_ns=one.mtime_ns,
-            executable=one.executable,
-            mode=one.mode,
-        )
+        return replace(change, chunk_ids=b"".join(names))
 
     async def _send(self, download: PrivateDownload, target: Store) -> list[bytes]:
         """Send a file in the pieces of the new key, and return their ids."""

@@ -26,7 +26,7 @@ from aeorsync.client.calls.chunk_frames import Along
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
-from aeorsync.client.private.notes import Notes
+from aeorsync.client.private.notes import DeletionNotes
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
@@ -35,7 +35,7 @@ from aeorsync.core.paths import MAX_PATH, literal
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import GOES_ON, FolderKey
-from aeorsync.core.private.seals import HOMELESS, History, Marked, Seal, bare
+from aeorsync.core.private.seals import HOMELESS, Marked, Seal, bare
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -114,7 +114,7 @@ class PrivateServer:
         self._part = part or root
         self._clock = SystemClock() if clock is None else clock
         self._last_edit = 0
-        self.notes = Notes(calls, root, key)
+        self.notes = DeletionNotes(calls, root, key)
         self._foreign: set[str] = set()
         self._is_sign_sure = False
 
@@ -208,12 +208,6 @@ class PrivateServer:
         entries: list[FileAdded | LinkAdded | FolderAdded] = [*found.files_added]
         entries += (*found.symlinks_added, *found.directories_added)
         return {one.path: one for one in entries}
-
-    async def deleted(self, paths: Iterable[str]) -> dict[str, History]:
-        """Return what somebody with the key has deleted at some paths, as far as notes tell."""
-        known = await self.notes.read()
-        names = {path: self.key.path_id(self._inner(path)) for path in paths} if known else {}
-        return {path: known[name] for path, name in names.items() if name in known}
 
     async def remarks(self, *, mends: bool) -> list[str]:
         """Return what a person should hear of, once; with ``mends`` put a lost sign back."""
@@ -401,11 +395,7 @@ class PrivateServer:
             )
             for one, opened, head in zip(written, made, heads, strict=True)
         ]
-        gone: seals.Deletions = {}
-        for one in request.deletes:
-            if history := Marked.parse(one.base or "").history:
-                seals.add_deletions(gone, {self.key.path_id(self._inner(one.path)): history})
-        noting = self.notes.write(gone)
+        noting = self.notes.write(request.deletes)
         hidden = replace(
             request,
             deletes=[*self._deletes(request.deletes), *noting.deletes],
@@ -464,7 +454,7 @@ class PrivateServer:
         if is_edit:
             writer = self._writer if history else 1 + randomness.below(seals.BEGINNERS)
             # It has to differ from all that was deleted here, even if a clock was set back.
-            deleted = self.notes.known.get(self.key.path_id(inner), {}).get(writer, 0)
+            deleted = self.notes.deleted(f"{self.root}/{inner}").get(writer, 0)
             history = seals.edited(history, writer, max(self._next_edit(), deleted + 1))
         edits = sorted(history.items())
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns
@@ -616,6 +606,22 @@ def visible_of(entry: FileAdded | LinkAdded) -> Loser:
     )
 
 
+def written_again(version: Loser, path: str, base: str | None) -> CommitFile | CommitLink:
+    """Return the change that writes a file or symlink at a path, from the pieces that it has."""
+    if version.kind == "symlink":
+        return CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
+    return CommitFile(
+        path=path,
+        chunk_ids=version.chunk_ids,
+        content_hash=version.content_hash,
+        size=version.size,
+        base=base,
+        mtime_ns=version.mtime_ns,
+        executable=version.executable,
+        mode=version.mode,
+    )
+
+
 def _glob(hidden: str, tail: str = "") -> str:
     """Return the glob of a path; if that is too long, of all in a folder above it."""
     while len(f"{literal(hidden)}/**".encode()) > MAX_GLOB:
@@ -648,17 +654,7 @@ def _again(path: str, version: Loser, base: str | None) -> CommitRequest:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
     if version.kind == "directory":
         raise BadRequestError(f"{path}: delete the file, and the folder of that name is back")
-    if version.kind == "symlink":
-        link = CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
-        return CommitRequest(links=[link])
-    file = CommitFile(
-        path=path,
-        chunk_ids=version.chunk_ids,
-        content_hash=version.content_hash,
-        size=version.size,
-        base=base,
-        mtime_ns=version.mtime_ns,
-        executable=version.executable,
-        mode=version.mode,
-    )
-    return CommitRequest(files=[file])
+    change = written_again(version, path, base)
+    if isinstance(change, CommitLink):
+        return CommitRequest(links=[change])
+    return CommitRequest(files=[change])

@@ -1,10 +1,9 @@
 """Looks at single versions in the encrypted part of a private folder, also at those of the past.
 
-`server.PrivateServer` learns all from the list of changes, for which a node looks at its whole
-tree, and which knows only the present. Here a seal is the beginning of a file that is read.
+`server.PrivateServer` learns all from the list of changes, which knows only the present. Here a
+seal is the beginning of a file that is read.
 """
 
-import asyncio
 import mimetypes
 import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -20,7 +19,7 @@ from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Pieces, Splitter, forged
-from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
+from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer, visible_of
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
@@ -34,11 +33,10 @@ from aeorsync.errors import (
     PreconditionError,
     UnavailableError,
 )
-from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MIB
-from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded
+from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded, Loser
 
 A = TypeVar("A")
 T = TypeVar("T")
@@ -50,7 +48,7 @@ _HEAD: Final = 1024
 """Bytes that hold nearly every seal."""
 _AT_ONCE: Final = 8
 _TRIES: Final = 8
-_FRESH_S: Final = 1.0
+FRESH_S: Final = 1.0
 """For so long, readers go by the notes of deletions that they have."""
 
 
@@ -105,8 +103,6 @@ class Store:
         self.moved: dict[str, str] = {}
         """Where the node has versions that were moved with their whole folder, by their ids."""
         self._hidden = re.compile(rf"{re.escape(vault.store_of(root))}(?:/[\w+-]+)*", re.ASCII)
-        self._fresh_until = float("-inf")
-        self._turn = asyncio.Lock()
 
     def part(self, folder: str) -> PrivateServer:
         """Return a server whose list of changes has only a folder in this one."""
@@ -143,13 +139,6 @@ class Store:
         """Raise `OtherFolderError` unless this is ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
-    async def read_notes(self) -> None:
-        """Read new notes of deletions, unless that was done a moment ago."""
-        async with self._turn:
-            if SystemClock().monotonic() >= self._fresh_until:
-                await self.server.notes.read()
-                self._fresh_until = SystemClock().monotonic() + _FRESH_S
-
     def is_back(self, path: str, told: FileAdded | LinkAdded | FolderAdded) -> bool:
         """Whether by the notes that were read, a node has put back what was deleted at a path."""
         if isinstance(told, FolderAdded) or any(one.deleted for one in told.losers):
@@ -157,8 +146,7 @@ class Store:
         return self._was_deleted(path, Marked.parse(told.etag or "").history)
 
     def _was_deleted(self, path: str, history: seals.History) -> bool:
-        gone = self.server.notes.known.get(self.key.path_id(path[len(self.root) + 1 :]), {})
-        return bool(history) and seals.covers(gone, history)
+        return bool(history) and seals.covers(self.server.notes.deleted(path), history)
 
     def judged(self, told: _Told) -> _Told:
         """Return what `PrivateServer` has told of the present; with a flaw if it `is_back`."""
@@ -188,7 +176,7 @@ class Store:
         found = await self.read_seal(path, state, most if there.size <= most else _HEAD)
         if state != NOW:
             return found
-        await self.read_notes()
+        await self.server.notes.read(unless_within_s=FRESH_S)
         history = Marked.parse(found.entry.etag or "").history
         # Who replaces all sides of a conflict has to know what each was made from.
         if found.entry.conflict or self._was_deleted(path, history):
@@ -242,7 +230,7 @@ class Store:
             told = (await self.server.look_up([path])).get(path)
             if not isinstance(told, FileAdded) or bare(told.etag) != bare(sealed.entry.etag):
                 raise PreconditionError(f"{path} was changed just now; try again")
-            return self.pieces_by_id(path, genuine_ids(path, told.version, told.chunk_ids))
+            return self.pieces_of(path, visible_of(told))
         try:
             found = await (self._twice(sealed) if sealed.whole is None else _held(sealed.whole))
         except ForgedError as error:
@@ -251,8 +239,9 @@ class Store:
             raise forged(path, "its pieces are not those that were written")
         return found
 
-    def pieces_by_id(self, path: str, ids: Sequence[bytes]) -> Pieces:
+    def pieces_of(self, path: str, version: Loser) -> Pieces:
         """Return the pieces of a version that the list of changes has told of."""
+        ids = parse_ids(genuine(path, version).chunk_ids)
 
         async def fetch(some: range) -> list[bytes]:
             wanted = ids[some.start : some.stop]
@@ -313,11 +302,11 @@ def flawed(path: str, flaw: str) -> AeorError:
     return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged(path, flaw)
 
 
-def genuine_ids(path: str, version: str | None, ids: bytes) -> list[bytes]:
-    """Return the pieces that `PrivateServer` has told of a version, unless that has a flaw."""
-    if flaw := Marked.parse(version or "").flaw:
+def genuine(path: str, version: Loser) -> Loser:
+    """Return a version that `PrivateServer` has told of, or raise if it has a flaw."""
+    if flaw := Marked.parse(version.version).flaw:
         raise flawed(path, flaw)
-    return parse_ids(ids)
+    return version
 
 
 def entry_of(told: FileAdded | LinkAdded, there: Entry) -> Entry:

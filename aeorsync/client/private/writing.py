@@ -15,7 +15,8 @@ from aeorsync.client.calls.uploading import Cutter, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
-from aeorsync.client.private.store import genuine_ids
+from aeorsync.client.private.server import visible_of, written_again
+from aeorsync.client.private.store import genuine
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
 from aeorsync.core.hashing import HASH_SIZE
@@ -304,26 +305,9 @@ class PrivateWrites(PrivateReads):
             elif isinstance(over, FolderAdded):
                 raise ConflictError(f"{new} is a folder; nothing was changed")
             else:
-                steps[old] = [written_as(one, new, "" if over is None else over.etag or "")]
+                version = genuine(old, visible_of(one))
+                steps[old] = [written_again(version, new, "" if over is None else over.etag or "")]
         return steps
-
-
-def written_as(one: FileAdded | LinkAdded, path: str, base: str) -> CommitFile | CommitLink:
-    """Return the change that writes a version of the present at a path."""
-    ids = one.chunk_ids if isinstance(one, FileAdded) else b""
-    genuine_ids(one.path, one.version, ids)
-    if isinstance(one, LinkAdded):
-        return CommitLink(path=path, target=one.target, base=base, mtime_ns=one.mtime_ns)
-    return CommitFile(
-        path=path,
-        chunk_ids=ids,
-        content_hash=one.content_hash,
-        size=one.size,
-        base=base,
-        mtime_ns=one.mtime_ns,
-        executable=one.executable,
-        mode=one.mode,
-    )
 
 
 def deletion(one: Told) -> CommitDelete:

@@ -60,8 +60,8 @@ async def set_aside(
     if not (shown or work.ledger.journal.forged):
         return answer
     absolute = work.scope.absolute
-    noted = await server.deleted(map(absolute, shown))
-    deleted = {path: noted[absolute(path)] for path in shown if absolute(path) in noted}
+    await server.notes.read()
+    deleted = {path: gone for path in shown if (gone := server.notes.deleted(absolute(path)))}
     excused = await bridge.run(_excused, work, shown, answer)
     forged = await bridge.run(_judge, work.ledger, shown, deleted, excused)
     await _look_closer(work, server, forged, shown, deleted)
