@@ -4,7 +4,7 @@ import asyncio
 import json
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -13,6 +13,7 @@ import httpx
 import uvicorn
 
 from aeorsync.storage.repository import Repository
+from tests.support.loops import until
 
 if TYPE_CHECKING:
     from tests.api.conftest import Running
@@ -117,13 +118,6 @@ class Served:
             ) as response,
         ):
             yield Stream(response, _blocks(response))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait until something holds that nobody tells of."""
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110  # what is waited for knows no event
-            await asyncio.sleep(0.01)
 
 
 @asynccontextmanager

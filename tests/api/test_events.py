@@ -31,8 +31,9 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import PULSE
 from tests.api.conftest import Browser, Running, Start, browsing
-from tests.api.streams import Event, Served, Stream, served, until
+from tests.api.streams import Event, Served, Stream, served
 from tests.support.clock import FakeClock
+from tests.support.loops import until
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 EVENTS = "/system/events"

@@ -17,7 +17,8 @@ from aeorsync.core.auth.codes import Code
 from aeorsync.remote.invitations import take
 from aeorsync.wire.invitations import Guest
 from tests.api.conftest import Start, client_of
-from tests.api.streams import NO_TRUST, Served, served, until
+from tests.api.streams import NO_TRUST, Served, served
+from tests.support.loops import until
 
 pytestmark = pytest.mark.parametrize("kept_in", ["shared"], indirect=True)
 LINKED = {"X-Read": "local"}

@@ -15,7 +15,8 @@ from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MAX_BODY, MIB
 from tests.api.conftest import Browser
-from tests.api.streams import NO_TRUST, Served, served, until
+from tests.api.streams import NO_TRUST, Served, served
+from tests.support.loops import until
 
 
 @pytest.fixture

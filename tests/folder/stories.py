@@ -21,6 +21,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.folder.sync_pass import LookScope
 from tests.support.clock import PassingClock
 from tests.support.hosts import Hook, Host, Wire
+from tests.support.loops import until
 from tests.support.people import Synced, tree
 
 ANY = Options(max_delete=DeleteLimit.parse("100%"))
@@ -149,15 +150,21 @@ def interrupt(who: Synced, owner: type, name: str, error: BaseException | None =
         who.sync()
 
 
-def lose_answer(who: Synced, look: LookScope | None = None, *, server: type = SyncCalls) -> None:
+def lose_answer(
+    who: Synced,
+    look: LookScope | None = None,
+    *,
+    server: type = SyncCalls,
+    error: type[Exception] = UnavailableError,
+) -> None:
     """A pass whose commit is done, but never answered."""
     commit = server.commit
 
     async def unheard(*given: object) -> None:
         await commit(*given)
-        raise UnavailableError("the answer was lost")
+        raise error("the answer was lost")
 
-    with patch.object(server, "commit", unheard), pytest.raises(UnavailableError):
+    with patch.object(server, "commit", unheard), pytest.raises(error):
         who.look(look) if look else who.sync()
 
 
@@ -172,12 +179,6 @@ def counted(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any
 
     monkeypatch.setattr(owner, name, count)
     return calls
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110  # a disk has no event
-            await asyncio.sleep(0.01)
 
 
 @asynccontextmanager

@@ -22,7 +22,8 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, counted, has, until, watched, watching
+from tests.folder.stories import Person, are_equal, counted, has, watched, watching
+from tests.support.loops import until
 
 
 class Gated(AsyncClient):

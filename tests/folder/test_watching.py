@@ -21,7 +21,8 @@ from aeorsync.folder.watch.watch import Watch
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import DiffReply
-from tests.folder.stories import BAD_KEY, Person, are_equal, arrives, has, until, watched, watching
+from tests.folder.stories import BAD_KEY, Person, are_equal, arrives, has, watched, watching
+from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 
 

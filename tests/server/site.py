@@ -16,7 +16,7 @@ from uvicorn.server import ServerState
 
 from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
-from tests.api.streams import until
+from tests.support.loops import until
 
 GET = b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n"
 LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"

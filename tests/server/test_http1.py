@@ -16,8 +16,8 @@ from aeorsync.runtime.long_body import GATHERED as MOST
 from aeorsync.server import http1
 from aeorsync.server.http1 import LONG_BODY, RequestBody
 from aeorsync.wire import limits
-from tests.api.streams import until
 from tests.server.site import GET, LAST, Site, refusal, statuses
+from tests.support.loops import until
 
 CHUNKED = b"PUT /body HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 CLOSE = b"Host: x\r\nConnection: close\r\n"

@@ -15,9 +15,9 @@ from aeorsync.server import http1, response
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.dates import print_date
 from aeorsync.wire.limits import KIB, MIB
-from tests.api.streams import until
 from tests.server.site import GET, IN_ASYNCIO, LAST, Site, statuses
 from tests.support.clock import FakeClock
+from tests.support.loops import until
 
 PIECES = (b"a" * 10, b"b" * 300_000, b"c" * 70_000, b"", b"d" * 65_535, b"e" * 2_000_000)
 PUT = b"PUT / HTTP/1.1\r\nHost: x\r\n"

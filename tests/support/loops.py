@@ -20,9 +20,12 @@ def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
 
 
 async def until(condition: Callable[[], object]) -> None:
-    """Let others work until something holds."""
-    while not condition():  # noqa: ASYNC110  # what it is about has no event
-        await asyncio.sleep(0.001)
+    """Let others work until something holds that nobody tells of; look ever less often."""
+    pause = 0.001
+    async with asyncio.timeout(45):
+        while not condition():
+            await asyncio.sleep(pause)
+            pause = min(pause * 1.1, 0.01)
 
 
 @asynccontextmanager
