@@ -193,6 +193,21 @@ async def test_a_paused_link_moves_nothing_and_stays_paused_over_a_restart(
             await member.change_peer(99, PeerTerms(enabled=True))
 
 
+async def test_a_resumed_link_pulls_at_once_though_a_person_had_stopped_its_cycle(
+    ours: Repository, peer: FakePeer, network: Network
+) -> None:
+    async with network.member(B) as member:
+        put(peer.repository, "/a", b"one")
+        peer.hang = {"/sync/diff"}
+        member.wake(2)
+        await until(lambda: member.stop_cycles(2))
+        await until(lambda: state(member).sync_status.last_error)
+        await member.change_peer(2, PeerTerms(enabled=False))
+        peer.hang = set()
+        await member.change_peer(2, PeerTerms(enabled=True))
+        await arrived(ours, "/a")
+
+
 # Links that end
 
 

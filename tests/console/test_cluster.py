@@ -252,7 +252,7 @@ def test_an_exchange_shows_how_far_it_is(page: Page) -> None:
 
 
 def test_a_long_exchange_can_be_watched_and_stopped(
-    cluster: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client, peer: str
+    cluster: Page, second: NodeProcess, client: httpx.Client, peer: str
 ) -> None:
     client.patch(peer, json={"bandwidth_limit": 50}).raise_for_status()
     with second.client() as other:
@@ -260,13 +260,12 @@ def test_a_long_exchange_can_be_watched_and_stopped(
         expect(cluster.get_by_role("progressbar", name="Taking over")).to_be_visible()
         press(cluster, "Stop the exchange with Workshop")
         says(cluster, "Stopped. It goes on by itself")
+        says(cluster, "Exchange stopped")
+        look(cluster, "cluster-stopped")
         press(cluster, "Pause it")
         expect(cluster.get_by_role("button", name="Resume Workshop")).to_be_visible()
         delete(other, "/film.mp4")
-    # The link tells of the stop until the next exchange.
     client.patch(peer, json={"enabled": True, "bandwidth_limit": 0}).raise_for_status()
-    wait_until(lambda: is_active(node) and is_active(second))
-    client.post("/sync/trigger").raise_for_status()
     expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
 
 

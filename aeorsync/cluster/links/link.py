@@ -187,6 +187,7 @@ class Link:
 
     def resume(self) -> None:
         """Mark this paused link as disconnected, so that it may be connected again."""
+        self._is_stopped = False
         self.step(LinkEvent.RESUMED, "not tried yet")
 
     # Called by the connection
