@@ -380,7 +380,8 @@ class NodeSession:
         report = await context.stats.watch(
             link, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.tell
         )
-        self._records_at = report.reached
+        if not report.is_partial:  # else the next cycle asks again for what was left out
+            self._records_at = report.reached
 
 
 class ClockOffError(AeorError):

@@ -12,9 +12,10 @@ import pytest
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.peers.records import Direction, LinkBook
+from aeorsync.cluster.peers.records import Direction, LinkBook, LinkDefaults
 from aeorsync.cluster.pull.cycle import Report, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
+from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 from tests.cluster.pairs import MIB, SORRY, arrived, linked, settled, status
@@ -202,6 +203,19 @@ async def test_a_limit_slows_chunks_down_and_probes_not_at_all(
 
 
 # What a cycle leaves out
+
+
+async def test_a_record_that_was_not_taken_is_asked_for_again_though_files_wait_for_a_request(
+    ours: Repository, peer: FakePeer
+) -> None:
+    Revocations(peer.repository).add([7])
+    whole, peer.chunk = peer.chunk, lambda _: None
+    async with linked(ours, peer, interval=0.01) as link:
+        link.context.defaults = LinkDefaults(auto_sync=False)
+        await until(lambda: peer.asked("/sync/chunks") and peer.count("/sync/diff") > 1)
+        peer.chunk = whole
+        revocations = Revocations(ours)
+        await until(lambda: 7 in revocations.all())
 
 
 async def test_a_partial_cycle_is_told_and_does_not_hold_up_what_comes_after(
