@@ -395,8 +395,8 @@ class Pass:
 
     def _scan(self) -> dict[str, Found]:
         pair = self._pair
-        if self._look.reason == "local" and self._look.paths and not pair.root.has_sure_dates:
-            # Somebody has written to these files, which their dates may not tell.
+        if self._look.paths and not pair.root.has_sure_dates:
+            # Somebody may have written to these files, which their dates may not tell.
             self._ledger.doubt(self._look.paths)
         scan, found = self._run_scan()
         is_swept = False

@@ -130,7 +130,7 @@ def visible(who: Person) -> list[str]:
 
 def edit_without_a_date(who: Person) -> None:
     """Write over a file and set its old date again, as programs do that hide what they did."""
-    time.sleep(2.2)  # until everything on the disk is old enough to be sure of
+    time.sleep(3.2)  # until everything on the disk is old enough to be sure of
     who.sync()
     vault = who.path / "vault"
     before = vault.stat()
@@ -159,11 +159,12 @@ def test_an_edit_that_left_no_date_is_not_deleted(home: Person, there: Person) -
 
 
 @pytest.mark.parametrize("habit", ["late=0"])
+@pytest.mark.parametrize("reason", ["local", "retry"])
 def test_an_edit_that_left_no_date_is_sent_while_the_disk_is_watched(
-    home: Person, there: Person
+    home: Person, there: Person, reason: str
 ) -> None:
     edit_without_a_date(there)
-    there.look(LookScope("local", frozenset({"vault"})))
+    there.look(LookScope(reason, frozenset({"vault"})))
     home.sync()
     assert home.read("vault") == "secret 2"
 

@@ -126,8 +126,8 @@ class Reasons:
 
     def failed(self, look: LookScope) -> None:
         """Have the next pass look at what a failed one was to look at."""
-        self._has_failed = True
-        self._has_news |= look.remote
+        # The server may have taken a commit whose answer was lost.
+        self._has_failed = self._has_news = True
         self.urgency.is_set = False
         if look.paths is None:
             self._is_full = True
@@ -186,7 +186,7 @@ class Reasons:
         self.urgency.begin()
         if self._is_full:
             self._is_full = False
-            self._paths.clear()
+            # `_paths` stay: only a pass that is told them reads files whose dates did not change.
             self._left.clear()
             self._read_news()
             return LookScope("retry" if is_retry else "interval", None)

@@ -100,10 +100,19 @@ def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else()
     assert reasons.next(0, has_arrived=True) == LookScope("local", frozenset(), remote=False)
 
 
-def test_after_a_failure_the_same_is_tried_again_with_all_that_waits() -> None:
+def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -> None:
+    """Only then is it read where dates do not tell of every change."""
+    reasons = Reasons()
+    reasons.local(SOME)
+    reasons.local(None)
+    assert reasons.next(0) == LookScope("interval", None)
+    assert reasons.next(0) == LookScope("local", SOME, remote=False)
+
+
+def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it_got() -> None:
     reasons = Reasons()
     reasons.failed(LookScope("local", SOME, remote=False))
-    assert reasons.next(0) == LookScope("retry", SOME, remote=False, waiting=True)
+    assert reasons.next(0) == LookScope("retry", SOME, remote=True, waiting=True)
     reasons.failed(LookScope())
     assert reasons.next(0) == LookScope("retry", None)
     assert reasons.next(0) is None
