@@ -197,6 +197,21 @@ def test_data_keys_and_records_of_aeorsync_itself_never_travel(
     assert "data.aeorsync" not in b.names
 
 
+@pytest.mark.parametrize("name", ["draft", "new"], ids=["saved over", "taken for a move"])
+def test_a_key_does_not_travel_that_is_as_long_as_a_file_that_did(
+    a: Person, b: Person, data: Path, name: str
+) -> None:
+    key = (data / "signing.key").read_text()
+    a.write("draft", "x" * len(key))
+    a.make("notes", "more")
+    a.sync()
+    a.delete("draft")
+    a.write(name, key)
+    assert [one.path for one in a.sync().problems] == [name]
+    b.sync()
+    assert key not in b.held
+
+
 def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_there(
     a: Person, b: Person, c: Person, data: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

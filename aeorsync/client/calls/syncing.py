@@ -240,8 +240,8 @@ class SyncCalls(Caller):
             consistency: For this call only; see `Consistency`.
 
         Raises:
-            AeorError: Nothing was changed. Where it is about one of the paths, the error's
-                ``path`` names it: leave that one out, and the rest may go.
+            AeorError: Where it is about one of the paths, nothing was changed, and the error's
+                ``path`` names it: leave that one out, and the rest may go. Else `committed` tells.
         """
         if not request.op:
             request = msgspec.structs.replace(request, op=randomness.token_hex(16))

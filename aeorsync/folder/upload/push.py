@@ -1,15 +1,16 @@
 """Uploads what changed in the folder, and deletes on the server what was deleted here.
 
-    read      files that the scan left unread; once, and as a whole
+    read      small files, and those that the scan left unread, as a whole; keys stay behind
     check     asks which chunks of a batch the server lacks
     read      these chunks of the other files; a file that changed since the scan waits
+    note      what is about to be committed, durably (`observe.interrupted`)
     commit    all changes of the batch at once, with the chunks of small files
     record    what is agreed now
 
 Large files travel beside the passes (`transfers`), and are committed once the server has their
 chunks. While a batch is committed, the next ones are read and the result of the one before is
 recorded. Only one commit is under way at a time, for commits have an order. A path that the server
-refuses is taken out of its batch and reported, and the rest goes on. Nothing is recorded before
+refuses is taken out of its batch and reported, and the rest goes on. Nothing is agreed before
 the server has made it durable. So an interrupted push can be repeated, and `check` finds the
 chunks that have arrived already.
 
@@ -246,7 +247,7 @@ class _Push:
     # Reading
 
     async def _prepare(self, batch: Batch) -> _Ready:
-        unread = [give for give in batch.gives if give.is_unread]
+        unread = [give for give in batch.gives if give.is_unread or _may_be_key(give, batch)]
         fresh = Fresh()
         # Threads that read small files only wait for each other, and pay for each turn.
         turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
@@ -306,9 +307,9 @@ class _Push:
             except FullError as error:
                 await bridge.run(interrupted.forget_commit, self._work, op)
                 batch, chunks = self._without_files(batch, error), []
-            except (UnauthorizedError, UnavailableError, UnconfirmedError):
-                raise  # if it was written all the same, the next pass hears of that
             except AeorError as error:
+                if not _is_refusal(error):
+                    raise  # it may be written all the same; by its note the next pass finds out
                 await bridge.run(interrupted.forget_commit, self._work, op)
                 batch = self._without_refused(batch, error)
             else:
@@ -382,6 +383,7 @@ class _Push:
     async def _record(
         self, batch: Batch, op: str, rows: list[Sent], reply: CommitReply, since: str | None
     ) -> None:
+        # `PassContext.seen` still marks as racy what was saved just before the pass.
         await bridge.run(self._work.record_commit, op, rows, reply, since, is_racy=False)
         self._tell(batch)
 
@@ -649,6 +651,18 @@ def _file_again(path: str, shown: RemoteState) -> CommitFile:
 def _print_closed(mode: int) -> str:
     """Return the mode of a file on the server, which is closed to the same users."""
     return print_mode(is_executable=False, closed=closed_by(mode))
+
+
+def _may_be_key(give: Upload, batch: Batch) -> bool:
+    """Whether a file of which only the hashes are known has to be looked into before it goes."""
+    return give.content is not None and give.here.size <= _SMALL and give.path not in batch.moves
+
+
+def _is_refusal(error: AeorError) -> bool:
+    """Whether an error says for sure that a commit was not carried out."""
+    if isinstance(error, UnauthorizedError | UnavailableError | UnconfirmedError):
+        return False
+    return error.path is not None or isinstance(error, ReadOnlyError)
 
 
 def _sent(batch: Batch) -> list[Sent]:

@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.versions import Kind
-from aeorsync.errors import NotFoundError, UnavailableError
+from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.folder.context import PassContext, agreed_by
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.download.placing import Done
@@ -241,6 +241,18 @@ def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_lin
     agreed = agreed_by([sent], reply, Scope.of("/"), is_racy=False)["f"]
     assert agreed is not None
     assert agreed.version == "ours"
+
+
+@pytest.mark.parametrize("error", [BadRequestError, OverloadedError], ids=["garbled", "put off"])
+def test_an_edit_after_an_answer_that_told_nothing_is_in_no_conflict_with_our_own(
+    a: Person, error: type[Exception]
+) -> None:
+    a.make("f")
+    a.sync()
+    a.write("f", "second")
+    lose_answer(a, error=error)
+    a.write("f", "the third")
+    assert (a.sync().conflicts, a.held) == (0, ["the third"])
 
 
 def test_an_edit_after_an_answer_that_was_lost_replaces_no_version_of_others(
