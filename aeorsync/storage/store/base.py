@@ -351,8 +351,8 @@ class Store(Protocol):
 
         Returns ids of the tree nodes that were removed. Raises `StaleError` if ``commit.before``
         is not the head; nothing was changed. Raises `UnavailableError` if the disk refused;
-        nothing was changed. After a failed fsync the store refuses all writes until the disk makes
-        data durable again.
+        the head stays. After a failed fsync of chunks the store refuses all writes until the disk
+        makes data durable again.
         """
 
     def flush(self) -> None:

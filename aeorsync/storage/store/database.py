@@ -190,7 +190,7 @@ class Database:
         """Write in one durable transaction; rolled back when the block raises.
 
         Raises `UnavailableError` if the disk refused, `CorruptError` if the file is damaged;
-        nothing was changed then.
+        readers see no change then.
         """
         with self.write_lock:
             self.require_there()
@@ -295,6 +295,10 @@ def _problem(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     if code not in _PASSING:
         return CorruptError(f"the database is damaged ({error}); {REMEDY}")
     kind = FullError if code == sqlite3.SQLITE_FULL else UnavailableError
+    if doing is None and error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
+        # The log may hold the whole transaction, and the next start would then take it.
+        text = "the change is not made, but may be there after a restart"
+        return kind(f"the disk did not confirm a write: {error}; {text}")
     if doing is None:
         return kind(f"the disk refused a write: {error}; nothing was changed")
     return kind(f"the disk does not let us {doing} now: {error}; nothing was lost")

@@ -1,11 +1,13 @@
-"""Many ids in one query."""
+"""Many ids in one query, and what is said when the disk fails."""
 
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
-from aeorsync.storage.store.database import batches
+from aeorsync.errors import UnavailableError
+from aeorsync.storage.store.database import Database, batches
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 63, 64, 65, 1000])
@@ -25,3 +27,24 @@ def test_each_id_is_asked_for_and_no_other(count: int) -> None:
 def test_there_are_few_texts_to_be_kept() -> None:
     texts = {marks for count in range(1000) for marks, _ in batches([b"x"] * count)}
     assert len(texts) == 7
+
+
+@pytest.mark.parametrize(
+    ("code", "said"),
+    [
+        (sqlite3.SQLITE_IOERR_WRITE, "nothing was changed"),
+        (sqlite3.SQLITE_IOERR_FSYNC, "may be there after a restart"),
+    ],
+    ids=["not written", "not confirmed"],
+)
+def test_a_failed_write_is_called_undone_only_where_that_is_sure(
+    tmp_path: Path, code: int, said: str
+) -> None:
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode = code
+    with (
+        closing(Database(tmp_path / "meta.sqlite3")) as database,
+        pytest.raises(UnavailableError, match=said),
+        database.transaction(),
+    ):
+        raise error
