@@ -119,7 +119,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             share.take_parsed(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _name(call, request, body)
-        await call.enter()
+        await call.stop_if_repeated()
         denied = chunks.awaited
         if denied:
             denied = denied - await node.files.chunk_access.usable(
@@ -245,7 +245,7 @@ def _name(call: Call, request: CommitRequest, body: bytes) -> None:
     """Use ``op`` as the id of the request if it has no other, and add the body to its digest."""
     if call.asked is not None:
         call.asked.name(request.op)
-        call.asked.say(body)
+        call.asked.add_to_digest(body)
 
 
 async def _first(batches: AsyncIterator[list[Frame]]) -> tuple[Frame, list[Frame]]:

@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.api.given_up import kept_now, noting
+from aeorsync.api.given_up import kept_now, with_given_up
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
@@ -263,7 +263,7 @@ def picking(
         return resolve(draft, path, pick or "winner", access), []
 
     def decide(draft: Draft) -> Decided:
-        (version, copies), kept = noting(draft, path, pick_one, access)
+        (version, copies), kept = with_given_up(draft, path, pick_one, access)
         return Decided(version, kept, _beside(copies))
 
     return decide
@@ -274,7 +274,7 @@ def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
 
     def decide(draft: Draft) -> Decided:
         _require_asked(call, draft, path)
-        version, kept = noting(
+        version, kept = with_given_up(
             draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
         )
         sight = draft.live(path)

@@ -16,8 +16,8 @@ from aeorsync.wire.conflicts import Kept
 T = TypeVar("T")
 
 
-def noting(
-    draft: Draft, path: TreePath, decide: Callable[[Draft], T], access: Access
+def with_given_up(
+    draft: Draft, path: TreePath, operation: Callable[[Draft], T], access: Access
 ) -> tuple[T, list[Kept]]:
     """Run an operation on a path in the writer thread, and find the versions that it gives up.
 
@@ -25,7 +25,7 @@ def noting(
     """
     key = to_key(path)
     before = draft.entry(key)
-    done = decide(draft)
+    done = operation(draft)
     after = draft.entry(key)
     if before is None or after is None or not access.may(path, Op.READ):
         return done, []

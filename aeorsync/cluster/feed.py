@@ -16,26 +16,21 @@ gone:
     file       -                file       file modified                file modified
     file       -                symlink    file gone, symlink added     file gone, symlink added
     file       symlink          -          file gone                    file gone, symlink gone
-
-Small files travel *inline*, inside the page, which saves a round trip. That is only so for files
-that were written on the sending node: one that it got from a peer, the receiver may get from that
-peer, too, and should get only once.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property, partial
 from typing import Final
 
 import msgspec
 
+from aeorsync.cluster.inline import MOST_INLINE
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, Phase
 from aeorsync.core.versions import (
-    HASH_SIZE,
-    REF_SIZE,
     Content,
     Entry,
     Kind,
@@ -43,13 +38,12 @@ from aeorsync.core.versions import (
     decode_entry,
     encode_entry,
 )
-from aeorsync.errors import CorruptError, FullError, StaleError
+from aeorsync.errors import StaleError
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.chunk_access import chunks_of
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import Change, Head, StoredChunk
+from aeorsync.storage.store.base import Change, Head
 from aeorsync.storage.tree.snapshot_records import (
     OF_PATHS,
     is_record_key,
@@ -58,7 +52,6 @@ from aeorsync.storage.tree.snapshot_records import (
 )
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire import framing
-from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB, MIB
 from aeorsync.wire.sync import Item, pack
 
@@ -70,13 +63,6 @@ _FRAME_BYTES: Final = 512 * KIB
 _EVERYTHING = Filter()
 MAX_SCAN = 20_000
 """Most entries of a listing, or rows of the feed, that are read for one page."""
-
-MOST_INLINE: Final = 16
-"""About how many files one page includes; for more, a further request costs little."""
-_FEW: Final = 4 * MOST_INLINE
-"""Most small files of a page that are looked up in the store, unless all of them came inline."""
-LARGEST_INLINE: Final = 4 * KIB
-"""Bytes of the largest inline file: of the same order of magnitude as its entry."""
 
 
 class ReaderFilter(msgspec.Struct, frozen=True):
@@ -387,79 +373,3 @@ def _written_here(step: Step) -> list[Content]:
 
 def _contents(step: Step) -> list[Content]:
     return [] if step.entry is None else contents_of(step.entry.versions)
-
-
-class InlineFiles(msgspec.Struct, frozen=True):
-    """The inline files of one page that were stored."""
-
-    chunks: int = 0
-    bytes: int = 0  # as they were sent
-    is_all: bool = False  # whether all files that the page needs are now here and proven
-
-
-NO_INLINE: Final = InlineFiles()
-
-
-def inline_frames(repository: Repository, contents: Iterable[Content]) -> list[bytes]:
-    """Return the CHUNK frames of the files that are small enough. Blocking."""
-    names = [content.refs[:HASH_SIZE] for content in contents if _is_small(content)]
-    return [
-        framing.encode_chunk(chunk.id, framing.Codec(chunk.codec), chunk.size, chunk.data)
-        for chunk in (repository.stored_chunks(list(dict.fromkeys(names))) if names else ())
-    ]
-
-
-def store_inline(
-    repository: Repository,
-    contents: Collection[Content],
-    chunks: Sequence[Chunk],
-    held: Collection[Content] = (),
-) -> InlineFiles:
-    """Store the inline chunks that are missing here. Blocking; readable on return.
-
-    On any error the result is `NO_INLINE`, and the chunks are requested like all others. If a page
-    needs only a few small files, those that are stored here already are read and proven at once,
-    so that no request and no survey is left to do. The files in ``held`` are in this node's tree,
-    and so are proven.
-    """
-    names = {chunk.id for chunk in chunks}
-    inline = [content for content in contents if content.refs[:HASH_SIZE] in names]
-    are_small = all(map(_is_small, contents))
-    may_be_all = are_small and (len(contents) <= _FEW or len(inline) == len(contents))
-    if not may_be_all:
-        contents = inline  # the others are looked up before they are requested
-    if not contents:
-        return NO_INLINE
-    try:
-        lacking, are_pieces = repository.touch(list(contents))
-        came = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
-        stored = [StoredChunk(*chunk) for chunk in came.values()]
-        plain = dict(zip(came, repository.receive(stored), strict=True))
-    except (CorruptError, FullError):
-        return NO_INLINE
-    is_all = (
-        may_be_all
-        and plain.keys() >= lacking.keys()
-        and all(content in held or _is_proven(repository, content, plain) for content in contents)
-    )
-    return InlineFiles(len(came), sum(len(chunk.stored) for chunk in came.values()), is_all)
-
-
-def _is_proven(
-    repository: Repository, content: Content, came: Mapping[bytes, bytes | memoryview]
-) -> bool:
-    """Return whether the chunk of a small file, sent or stored here, matches its content hash."""
-    plain = came.get(content.refs[:HASH_SIZE])
-    if plain is not None:
-        return is_content_of(content, plain)
-    try:
-        repository.check_content(content)
-    except CorruptError:
-        return False
-    return True
-
-
-def _is_small(content: Content) -> bool:
-    """Return whether a file consists of one small chunk."""
-    is_one = content.depth == 0 and len(content.refs) == REF_SIZE
-    return is_one and content.size <= LARGEST_INLINE

@@ -4,12 +4,8 @@
         outcome = await sync.run_once(report)
         await sync.watch(report)                       # until it is cancelled
 
-A single run makes passes (`sync_pass`) until nothing is left to be done. While watching, three
-things start a pass (`watch.reasons`):
-
-    a burst of local changes ends    the pass scans only the paths of the burst, and uploads them
-    the server reports changes       the pass fetches only these
-    a timer                          the pass compares everything
+A single run makes passes (`sync_pass`) until nothing is left to be done. While watching,
+`watch.reasons` says when a pass starts, and what it looks at.
 
 After a pass that changed much, new local edits are uploaded before the client reads the server's
 report of that pass. When the server cannot be reached, the client tries again, at growing

@@ -1,4 +1,4 @@
-"""The files of a node, to those that need not know what people say of folders.
+"""Opens views, stores bytes and commits operations; `Repository` adds policies and replication.
 
 What people say of folders, and what nodes say of themselves, stands in records in the tree. To
 read these, open a `view`; to write them, pass an operation to `commit`. The writer thread runs all
@@ -93,9 +93,9 @@ class PlainRepository:
 
         The future carries what the operation returned, once that is durable, or what it raised.
 
-        The operation must have no other effect than on the draft, since the writer runs it again
-        if the head has moved. With ``alone`` it gets a commit of its own, so that ``draft.view``
-        is the state it changes.
+        The operation may store chunks, and must otherwise change only the draft, since the writer
+        runs it again if the head has moved. With ``alone`` it gets a commit of its own, so that
+        ``draft.view`` is the state it changes.
         """
         return self._writer.submit(operation, by, alone=alone)
 

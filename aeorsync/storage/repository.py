@@ -249,9 +249,8 @@ class Repository(PlainRepository):
     def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[Applied]":
         """Join a peer's entries into ours, in one commit.
 
-        The caller has stored every chunk of every version that is not a deletion.
-
-        The entries are checked; ``via`` is the node id of the peer.
+        The caller has checked the entries and stored their chunks, except where a folder limits
+        its copies. The commit makes both durable. ``via`` is the node id of the peer.
         """
         return self._writer.submit(lambda draft: join_all(draft, items, via, self.shown))
 

@@ -155,13 +155,13 @@ def test_a_commit_on_an_old_head_changes_nothing(store: Store) -> None:
 
 
 def test_an_incarnation_goes_on_only_in_the_store_that_began_it(store: Store) -> None:
-    assert store.session is None
+    assert store.own_incarnation is None
     step(store)
-    assert store.session is None
+    assert store.own_incarnation is None
     began = commit_once(store, incarnation=HEAD.incarnation + 1).incarnation
-    assert store.session == began
+    assert store.own_incarnation == began
     step(store)
-    assert store.session == began
+    assert store.own_incarnation == began
 
 
 def test_the_feed_is_read_in_pages_names_roots_by_their_latest_time_and_can_be_trimmed(
@@ -261,7 +261,7 @@ def test_what_a_store_takes_over_replaces_what_it_had(store: Movable) -> None:
     answers = {b"n" * 16: b"first", b"a" * 16: b"second"}
     store.take_over(taken := Metadata(head, [(12, 1), (11, 30)], 40, [b"a", b"b"], notes, answers))
     assert (store.metadata(), list(store.metadata().answers)) == (taken, list(answers))
-    assert (store.head(), store.session) == (head, None)
+    assert (store.head(), store.own_incarnation) == (head, None)
     assert (store.changes(0, 10), store.first_seq()) == ([], 51)
     assert (store.seq_of_root(head.root), store.seq_of_root(HEAD.root)) == (50, None)
     assert store.notes("links") == {"1": b"2"}

@@ -44,7 +44,7 @@ class MemoryStore:
         self.pins = Pins()
         self._lock = threading.Lock()
         self._head = head
-        self.session: int | None = None
+        self.own_incarnation: int | None = None
         self._wall = wall or SystemClock()
         self._chunks: dict[bytes, StoredChunk] = {}
         self._touched: dict[bytes, int] = {}
@@ -222,7 +222,7 @@ class MemoryStore:
             while sum(ANSWER_COST + len(one) for one in self._answers.values()) > MAX_ANSWERS:
                 del self._answers[next(iter(self._answers))]
             if commit.after.incarnation != commit.before.incarnation:
-                self.session = commit.after.incarnation
+                self.own_incarnation = commit.after.incarnation
             self._head = commit.after
             self.pins.record(commit, removed)
             return removed
@@ -290,7 +290,7 @@ class MemoryStore:
     def take_over(self, metadata: Metadata) -> None:
         """See `Movable`."""
         with self._lock:
-            self._head, self._kept, self.session = metadata.head, metadata.kept, None
+            self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}
             self._conflicts, self._answers = set(metadata.conflicts), dict(metadata.answers)
             self._notes = {}

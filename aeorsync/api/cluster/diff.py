@@ -36,13 +36,13 @@ from aeorsync.cluster.feed import (
     chunks_in_scope,
     entry_frames,
     gone,
-    inline_frames,
     is_done,
     is_usable,
     read_page,
     start,
     walk,
 )
+from aeorsync.cluster.inline import inline_frames
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.core import etags
 from aeorsync.core.globs import Filter, read_globs, require_light

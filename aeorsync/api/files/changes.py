@@ -15,7 +15,7 @@ from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
-from aeorsync.api.given_up import noting
+from aeorsync.api.given_up import with_given_up
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import FEW
@@ -131,8 +131,8 @@ async def prepare_delete(
         )
 
     await keep_before(call, path)
-    deciding = partial(noting, path=path, decide=operation, access=call.caller.access)
-    return await run_apart(call, path, deciding)
+    whole = partial(with_given_up, path=path, operation=operation, access=call.caller.access)
+    return await run_apart(call, path, whole)
 
 
 @routes.add(

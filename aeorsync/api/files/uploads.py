@@ -18,7 +18,7 @@ from typing import Final, Protocol, TypeAlias
 from msgspec import UNSET
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.given_up import noting
+from aeorsync.api.given_up import with_given_up
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of
@@ -240,7 +240,7 @@ async def store(
     make_reply: Callable[[Written, list[Kept]], Reply],
     around: Around = _plainly,
 ) -> Reply:
-    """Receive a file, and commit it as a new version of its path.
+    """Receive a file, and commit it as a new version, unless its path has that state already.
 
     ``make_reply`` gets the new version, its entry, and the versions given up. ``around`` writes
     the version, and whatever else belongs into the same commit; it also runs before a long body is
@@ -252,12 +252,14 @@ async def store(
         # A client that sent ``Expect: 100-continue`` need not send what would be refused.
         await bridge.run(repository.store.room.require, body.size)
         await _foresee(call, statement, around)
-    head, store = await received(call, body)
-    operation = _operation(call, statement, around, store, statement.kind(head))
-    deciding = partial(noting, path=statement.path, decide=operation, access=call.caller.access)
-    await call.enter()
+    head, get_content = await received(call, body)
+    operation = _operation(call, statement, around, get_content, statement.kind(head))
+    whole = partial(
+        with_given_up, path=statement.path, operation=operation, access=call.caller.access
+    )
+    await call.stop_if_repeated()
     return await call.commit(
-        lambda by: call.node.tree.commit(deciding, by), lambda done: make_reply(*done)
+        lambda by: call.node.tree.commit(whole, by), lambda done: make_reply(*done)
     )
 
 
@@ -266,11 +268,11 @@ async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]
     repository = call.node.repository
     head = await body.head(SMALL)
     if body.is_ended and len(head) <= SMALL:
-        call.say(head)
+        call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
         return head, lambda: repository.store_small(head, is_ours=False)
     content = await _receive(repository.upload(), head, body, call.share)
-    call.say(content.hash)
+    call.add_to_digest(content.hash)
     return head, lambda: content
 
 
@@ -286,14 +288,14 @@ async def _foresee(call: Call, statement: Statement, around: Around) -> None:
 
 
 def _operation(
-    call: Call, statement: Statement, around: Around, store: Callable[[], Content], kind: str
+    call: Call, statement: Statement, around: Around, get_content: Callable[[], Content], kind: str
 ) -> Callable[[Draft], Written]:
     path = statement.path
 
     def operation(draft: Draft) -> Written:
         require_put(draft, path, call.caller.access)
-        kept = modes.close(kind, statement.closed)
-        file = FileState(store(), kept, statement.executable, statement.mtime)
+        media_type = modes.close(kind, statement.closed)
+        file = FileState(get_content(), media_type, statement.executable, statement.mtime)
         version = put_file(draft, path, file, statement.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
 

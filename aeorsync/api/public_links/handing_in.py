@@ -91,7 +91,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
         store=store,
     )
     intent = msgspec.structs.replace(call.intent, author=here.call.caller.mark)
-    await call.enter()
+    await call.stop_if_repeated()
     # Meanwhile the link may have ended, and its folder may have been moved.
     here = await visit(call)
     adding = _Adding(here, file)

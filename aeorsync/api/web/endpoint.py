@@ -118,18 +118,18 @@ class Call:
         return is_peer or FROM_HEADER in self.request.headers
 
     def headers(self) -> dict[bytes, bytes]:
-        """Return the header fields by their names in lower case, in a dict that may be changed."""
+        """Return the header fields that the endpoint declares, by their names in lower case."""
         return dict(self.request.scope["headers"])
 
-    def say(self, data: bytes | bytearray) -> None:
+    def add_to_digest(self, data: bytes | bytearray) -> None:
         """Add a part of the body, or its hash, to what identifies a repeated request."""
         if self.asked is not None:
-            self.asked.say(data)
+            self.asked.add_to_digest(data)
 
-    async def enter(self) -> None:
+    async def stop_if_repeated(self) -> None:
         """Begin the work once the whole body has arrived; `bytes` calls this itself."""
         if self.asked is not None:
-            await self.asked.enter()
+            await self.asked.stop_if_repeated()
 
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
         """Read the JSON body as ``shape``; it may have ``limit`` bytes."""
@@ -166,8 +166,8 @@ class Call:
                     raise TooLargeError(f"the body is over {limit} bytes")
         except ClientDisconnect as error:
             raise BadRequestError("the body was cut off") from error
-        self.say(data)
-        await self.enter()
+        self.add_to_digest(data)
+        await self.stop_if_repeated()
         return bytes(data)
 
     async def commit(
@@ -335,7 +335,10 @@ ID = Parameter(
     "Id of this request, best a random UUID: sent again under it, it gets its first answer.",
     "header",
 )
-"""A parameter of each endpoint that changes something; see `api.web.idempotency`."""
+"""A parameter of each endpoint that changes something; see `api.web.idempotency`.
+
+With it come the check that the node takes changes, the author, and the wait for other nodes.
+"""
 _LEVELS: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
 _PATIENCE: Final = Parameter(
     ACK_TIMEOUT, {"type": "number"}, "Seconds to wait for other nodes at most.", "header"

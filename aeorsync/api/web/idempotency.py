@@ -72,19 +72,19 @@ class IdempotentRequest:
             parts = [
                 part for part in scope["query_string"].split(b"&") if not part.startswith(_ASIDE)
             ]
-            self.say(repr((scope["raw_path"], parts, headers)).encode())
+            self.add_to_digest(repr((scope["raw_path"], parts, headers)).encode())
 
     def name(self, text: str) -> None:
         """Set the id of a request that has it elsewhere than in the header; empty for none."""
         if text and not self._id:
             self._id, self._key = text, AnswerKey.of(self._owner, text)
 
-    def say(self, data: bytes | bytearray) -> None:
+    def add_to_digest(self, data: bytes | bytearray) -> None:
         """Add a part of the request to its digest, which tells other requests from repeats."""
         if self._id and not self._digest:
             self._hasher.update(data)
 
-    async def enter(self) -> None:
+    async def stop_if_repeated(self) -> None:
         """Begin the work, once the whole request has arrived and no other with its id is running.
 
         Raises:

@@ -43,7 +43,7 @@ class LinkContext:
     rights: WriteRights = WRITES_ALL
     # Returns what to tell a peer after a cycle with it; None to acknowledge nothing. `Guarantees`
     # sets this and the next one, since they need the links themselves.
-    take: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
+    acknowledge: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
     # Takes in how far a peer has taken what was pushed to it.
     hear: Callable[[int, Taken], Awaitable[None]] | None = None
     # Returns the nodes whose changes all come straight from them; `LinkRegistry` sets it.

@@ -286,7 +286,7 @@ class Link:
                 # due, since that reads everything from the recorded cursor on.
                 ahead = None if is_due or waiters else self._ahead
                 report = await self._run(cycle, ahead)
-                if ahead is None and timer.is_doubtful(self.record, report, is_due=is_due):
+                if ahead is None and timer.note_pull(self.record, report, is_due=is_due):
                     self.repairs.doubt()
             except StoppedError as error:
                 waiters.fail(error)
@@ -401,7 +401,7 @@ class FullPullTimer:
         """Wait a whole interval from now."""
         self._last_at = self._clock()
 
-    def is_doubtful(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
+    def note_pull(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
         """Take in the report of a full pull; return whether the trees have to be compared.
 
         That is so when neither root changed for a whole interval and the peer sent everything

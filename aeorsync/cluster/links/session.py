@@ -72,7 +72,7 @@ RELAY_S: Final = 5.0
 """Seconds in which changes have to come from the nodes from which the peer has them."""
 RELAY_LOOK_S: Final = 0.5
 """Pause between two looks whether they have come."""
-STREAM_S: Final = 150.0
+EVENTS_S: Final = 150.0
 """Age at which an event stream is replaced. The peer ends it with the token that opened it, which
 would end the whole connection, whatever is being transferred."""
 
@@ -271,7 +271,7 @@ class NodeSession:
     async def _listen(self) -> None:
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(STREAM_S):
+                async with asyncio.timeout(EVENTS_S):
                     await self._hear_events()
 
     async def _hear_events(self) -> None:
@@ -359,8 +359,8 @@ class NodeSession:
             self._wants_echo = False
             if asks_knowledge:
                 self._asks_at = asyncio.get_running_loop().time() + context.knowledge_s
-        if ahead is None and context.take is not None and context.defaults.auto_sync:
-            taken = await context.take(peer.link, report)
+        if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
+            taken = await context.acknowledge(peer.link, report)
             taken = msgspec.structs.replace(taken, hears=sorted(context.heard()))
             self._notes.take(taken, is_awaited=is_awaited)
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)

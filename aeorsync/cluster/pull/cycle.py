@@ -7,8 +7,9 @@
     record     store the cursor, last, so that repeating any step is harmless
 
 An invalid entry becomes a problem in the report. Nothing of it is stored and the other entries go
-on, but the cursor is not recorded past it, so the next cycle requests it again. An error ends the
-cycle.
+on, but the cursor is not recorded past it, so the next full pull requests it again
+(`links.link.FullPullTimer`); until then nothing more is acknowledged. An error ends the cycle, and
+with it the connection.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -18,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed import NO_INLINE, InlineFiles, store_inline
+from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, LinkBook, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
@@ -121,7 +122,7 @@ class PullState:
 
     # The cursor record as last stored; None before this connection has read one.
     recorded: CursorRecord | None = None
-    cursor: str = ""  # the cursor that came with the peer's last knowledge vector
+    known_at: str = ""  # the cursor that came with the peer's last knowledge vector
     # A digest of the peer's root and knowledge vector at that time, see `wire.brief`.
     known: Mark | None = None
 
@@ -222,7 +223,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
     if end.knowledge is not None and not (context.link.leaves_out or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
         await bridge.run(context.repository.learn, dict(end.knowledge))
-        context.state.cursor = end.cursor
+        context.state.known_at = end.cursor
         context.state.known = mark(end.root_hash, end.knowledge)
 
 
@@ -232,7 +233,7 @@ async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
     # The vector may only be learned by a node that takes everything the peer has.
     asks = context.asks_knowledge and not link.leaves_out
     knowledge: bool | Mark = asks
-    if asks and context.state.known is not None and cursor == context.state.cursor:
+    if asks and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known
     head = context.repository.head
     page = await remote.diff(
@@ -292,7 +293,7 @@ async def apply(context: PeerContext, news: list[News]) -> Applied:
 
 def record(context: PeerContext, cursor: str) -> None:
     """Store the cursor up to which this node has everything. Blocking; durable on return."""
-    mark = CursorRecord(
+    recorded = CursorRecord(
         node_id=context.link.peer_id,
         database=context.database,
         sync_paths=context.link.sync_paths,
@@ -300,14 +301,14 @@ def record(context: PeerContext, cursor: str) -> None:
         cursor=cursor,
         synced_at=context.now_ms,
     )
-    LinkBook(context.repository).save_cursor(context.link, mark)
-    context.state.recorded = mark
+    LinkBook(context.repository).save_cursor(context.link, recorded)
+    context.state.recorded = recorded
 
 
 async def recorded_cursor(context: PeerContext) -> str | None:
     """Return the peer's cursor up to which this node has everything; None without one."""
-    mark = context.state.recorded
-    if mark is None:
-        mark = await bridge.run(LinkBook(context.repository).cursor, context.link)
-        context.state.recorded = mark
-    return mark.cursor if mark and mark.fits(context.link, context.database) else None
+    recorded = context.state.recorded
+    if recorded is None:
+        recorded = await bridge.run(LinkBook(context.repository).cursor, context.link)
+        context.state.recorded = recorded
+    return recorded.cursor if recorded and recorded.fits(context.link, context.database) else None

@@ -16,8 +16,9 @@ transaction, so a crash leaves the state before or after it, and a pass can be r
 folder was as agreed. As long as the listing has that digest, the scan reads no row of the folder.
 Whatever changes a row of the folder removes the digest.
 
-The ledger may be lost: where the file is missing or broken, everything is compared by content and
-nothing is deleted. Two processes never work on one pair (`lock.PairLock`).
+The ledger may be lost: where the file is missing, everything is compared by content and nothing is
+deleted. A damaged one has to be moved away. Two processes never work on one pair
+(`lock.PairLock`).
 
 Blocking; safe from any thread.
 """

@@ -173,11 +173,11 @@ class _Push:
         self._reads = asyncio.Lock()
         self._begun: deque[Batch] = deque()
         self._large = LargeUploads(work, self._progress)
-        self._since: str | None = None
+        self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
-        self._since = await bridge.run(self._known_cursor)
+        self._cursor = await bridge.run(self._known_cursor)
         waiting = _batches(self._plan, self._moves, self._large)
         ahead: deque[asyncio.Task[_Ready]] = deque()
         try:
@@ -300,7 +300,7 @@ class _Push:
             try:
                 began = self._work.line.began()
                 reply = await self._work.server.commit(
-                    _request(batch, self._work.scope, op, self._since, modes),
+                    _request(batch, self._work.scope, op, self._cursor, modes),
                     chunks,
                     partial(whole_files, self._work, whole) if whole else None,
                 )
@@ -318,7 +318,7 @@ class _Push:
                 self._work.stats.bytes_sent += size
                 self._take_cursor(reply)
                 await self._recorded()
-                recording = self._record(batch, op, rows, reply, self._since)
+                recording = self._record(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return
 
@@ -397,8 +397,8 @@ class _Push:
         """Take the cursor from the reply, if this commit is all that happened on the server."""
         work = self._work
         is_all = not any(work.scope.relative(path) for path in reply.above)
-        self._since = (reply.root_hash or None) if is_all else None
-        if self._since is None:
+        self._cursor = (reply.root_hash or None) if is_all else None
+        if self._cursor is None:
             # The cursor lies before this commit, so an older copy of the server, which lacks the
             # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
             work.rest.has_news = True

@@ -316,6 +316,7 @@ class Watch:
         self._writing: dict[str, float] = {}
         self._since: dict[str, float] = {}
         self._firm: set[str] = set()
+        """Paths that are reported although they may still be written to."""
         self._unsure: set[str] = set()
         """Paths to which something happened that may be half of a save: such as a new file that is
         about to replace another one."""

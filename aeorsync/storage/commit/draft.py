@@ -86,11 +86,15 @@ class Draft:
     """Edits on top of one view. Only the writer thread uses it."""
 
     def __init__(
-        self, view: View, now_ms: int, new_incarnation: Callable[[], int], session: int | None
+        self,
+        view: View,
+        now_ms: int,
+        new_incarnation: Callable[[], int],
+        own_incarnation: int | None,
     ) -> None:
         """Start with no edits.
 
-        ``session`` is the incarnation that this process has begun; None if it has not begun one.
+        ``own_incarnation`` is the one that this process has begun; None if it has begun none.
         """
         self._view = view
         self._live = Finder(view.head.root, view.cache.read)
@@ -99,7 +103,7 @@ class Draft:
         self._new_incarnation = new_incarnation
         self._incarnation = view.head.incarnation
         # Whether this process began the current incarnation.
-        self.owns_incarnation = self._incarnation == session
+        self.owns_incarnation = self._incarnation == own_incarnation
         self._n = view.head.n
         self._stamp = view.head.stamp
         self._node = view.head.node
@@ -111,7 +115,7 @@ class Draft:
         self._walked: set[bytes] = set()  # what is below these keys has mattered, too
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # what the edited keys had before any edit
-        self._mark = (self._incarnation, self._n, self.owns_incarnation, 0)
+        self._mark = (self._node, self._incarnation, self._n, self.owns_incarnation, 0)
         self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations in which other long operations may go on after this commit.
         self.free: list[Dot] = []
@@ -126,7 +130,7 @@ class Draft:
         self._sorted: list[bytes] = []  # keys edited so far, also by undone operations
         self._unsorted: list[bytes] = []  # further ones, since the last question about their order
         self._merged: set[bytes] = set()
-        self.told: set[bytes] = set()
+        self.told: set[bytes] = set()  # keys that the current operation merged from a peer
         self._author, self.operations = dots.NOBODY, 0  # operations that were kept
         # The commit that `commit` returned; None before that, and when nothing changed.
         self.made: Commit | None = None
@@ -137,7 +141,13 @@ class Draft:
         self._author, self._open_forgotten, self._open_free = author, set(), []
         self._asked, self._walked = set(), set()
         self.told, self._aside, self._taken = set(), [], None
-        self._mark = (self._incarnation, self._n, self.owns_incarnation, len(self.ended))
+        self._mark = (
+            self._node,
+            self._incarnation,
+            self._n,
+            self.owns_incarnation,
+            len(self.ended),
+        )
 
     def keep(self) -> None:
         """End an operation and keep its edits."""
@@ -158,8 +168,7 @@ class Draft:
     def undo(self) -> None:
         """End an operation and discard its edits and dots."""
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
-        self._node = self._view.head.node
-        self._incarnation, self._n, self.owns_incarnation, ended = self._mark
+        self._node, self._incarnation, self._n, self.owns_incarnation, ended = self._mark
         del self.ended[ended:]
 
     @property
@@ -331,7 +340,7 @@ class Draft:
         if len(merged.versions) > MAX_OPEN_VERSIONS:
             text = f"{path} has {MAX_OPEN_VERSIONS} unresolved versions; resolve them first"
             raise ConflictError(text)
-        self._keep_given_up(key, entry, merged, via=0)
+        self._replace(key, entry, merged, via=0)
         return version
 
     def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
@@ -354,7 +363,7 @@ class Draft:
         merged = theirs if ours is None else join(*self._part_equal_dots(ours, theirs))
         if merged == ours:
             return False
-        self._keep_given_up(key, ours, merged, via=via if merged == sent else 0)
+        self._replace(key, ours, merged, via=via if merged == sent else 0)
         self._merged.add(key)
         self.told.add(key)
         return True
@@ -371,7 +380,7 @@ class Draft:
         self._aside.append(place)
         self._set(place, Entry((self._mint(state, ()),)), via=0)
 
-    def _keep_given_up(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
+    def _replace(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
         """Replace an entry, after setting aside what it takes to undo this."""
         # It comes first in the feed, so that peers have it before the resolved conflict.
         if before is not None:

@@ -401,7 +401,7 @@ class Writer:
         return results
 
     def _draft(self, view: View) -> Draft:
-        return Draft(view, self._wall.now_ms(), self._new_incarnation, self._store.session)
+        return Draft(view, self._wall.now_ms(), self._new_incarnation, self._store.own_incarnation)
 
     def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
         """Return the answers that other processes may have given since each was looked for."""

@@ -4,7 +4,7 @@
     a cycle ends       `end` completes the row
     the node starts    rows that are still ``running`` become ``failed``: the node had stopped
 
-Replication never waits for this file and never fails because of it. Rows survive the end of the
+A cycle waits for its row, but never fails because of this file. Rows survive the end of the
 process, but a power cut may lose the last ones. A file that cannot be read is renamed to
 ``ledger.sqlite3.damaged``, and a new one is made; if that fails, too, rows are kept in memory, or
 dropped. The log says so once.

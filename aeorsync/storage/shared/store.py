@@ -303,7 +303,7 @@ class SharedStore(Moving, Chunks):
         return [row[0] for row in self._postgres.rows(query)]
 
     @property
-    def session(self) -> int | None:
+    def own_incarnation(self) -> int | None:
         """See the contract."""
         is_ours = self._newest.begun > self._opened
         return self._newest.head.incarnation if is_ours else None

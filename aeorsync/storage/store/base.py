@@ -202,7 +202,7 @@ class Store(Protocol):
         """
 
     @property
-    def session(self) -> int | None:
+    def own_incarnation(self) -> int | None:
         """The incarnation of the head if it began after this store was opened; else None.
 
         Then the store may be an older copy of itself, whose next dots were given out already.

@@ -86,7 +86,7 @@ class EmbeddedStore(Records):
         self._folder = folder
         self._file = folder / "meta.sqlite3"
         self.pins = Pins()
-        self.session: int | None = None
+        self.own_incarnation: int | None = None
         self._lock = FolderLock(folder)
         self.room = DiskRoom(folder, self._wall)
         try:
@@ -356,7 +356,7 @@ class EmbeddedStore(Records):
                 write_root(db, after.root, after.seq)
                 write_note(db, *HEAD.row(after))
             if commit.after.incarnation != commit.before.incarnation:
-                self.session = commit.after.incarnation
+                self.own_incarnation = commit.after.incarnation
             self._head = commit.after
             self._pending.drop(rows)
             self.pins.record(commit, removed)

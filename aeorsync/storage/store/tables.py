@@ -76,7 +76,7 @@ class Records:
     _database: Database
     _head: Head
     _kept: int
-    session: int | None
+    own_incarnation: int | None
 
     def turn(self) -> AbstractContextManager[None]:
         """See the contract; no other process commits here."""
@@ -221,7 +221,7 @@ class Records:
             write_root(db, head.root, head.seq)
             mark_conflicts(db, dict.fromkeys(metadata.conflicts, True))
             write_answers(db, metadata.answers)
-        self._head, self._kept, self.session = head, metadata.kept, None
+        self._head, self._kept, self.own_incarnation = head, metadata.kept, None
 
     def sizes(self) -> StoreSizes:
         """See the contract."""

@@ -84,7 +84,7 @@ async def test_a_link_that_breaks_begins_again_with_a_honeymoon(
 async def test_a_link_stays_up_while_its_event_stream_is_replaced(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "STREAM_S", 0.05)
+    monkeypatch.setattr(session, "EVENTS_S", 0.05)
     async with linked(ours, peer) as link:
         await until(lambda: peer.count("/sync/events") > 3)
         put(peer.repository, "/a", b"one")  # told by no event
@@ -94,7 +94,7 @@ async def test_a_link_stays_up_while_its_event_stream_is_replaced(
 
 
 def test_an_event_stream_is_replaced_before_the_token_that_opened_it_ends() -> None:
-    assert session.STREAM_S + connection.TOKEN_S < PEER_TOKEN_SECONDS
+    assert session.EVENTS_S + connection.TOKEN_S < PEER_TOKEN_SECONDS
 
 
 # Clocks

@@ -128,18 +128,18 @@ def test_a_broken_connection_is_nobodys_trouble(place: Place) -> None:
             commit(store, b"%d" % number)
         cut_all(place)
         assert len(store.changes(0, 9)) == number + 1
-    assert store.session is None
+    assert store.own_incarnation is None
 
 
 def test_an_incarnation_in_doubt_is_not_gone_on_with(place: Place) -> None:
     store = place.open()
     commit(store, b"a", incarnation=5)
-    assert store.session == 5
+    assert store.own_incarnation == 5
     with store.turn():
         cut_all(place)
         commit(store, b"b", incarnation=6)
     assert store.head().incarnation == 6
-    assert store.session is None
+    assert store.own_incarnation is None
 
 
 def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) -> None:

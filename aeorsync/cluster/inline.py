@@ -1,0 +1,107 @@
+"""Sends small files *inline*, inside a page of changes, and stores those that came so.
+
+That saves a round trip. It is only so for files that were written on the sending node: one that it
+got from a peer, the receiver may get from that peer, too, and should get only once. A node that
+pulls asks for them only with a cursor, and over a link that compresses by zstd.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from aeorsync.core.versions import (
+    HASH_SIZE,
+    REF_SIZE,
+    Content,
+)
+from aeorsync.errors import CorruptError, FullError
+from aeorsync.storage.content.files import is_content_of
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import StoredChunk
+from aeorsync.wire import framing
+from aeorsync.wire.framing import Chunk
+from aeorsync.wire.limits import KIB
+
+MOST_INLINE: Final = 16
+"""About how many files one page includes; for more, a further request costs little."""
+_FEW: Final = 4 * MOST_INLINE
+"""Most small files of a page that are looked up in the store, unless all of them came inline."""
+LARGEST_INLINE: Final = 4 * KIB
+"""Bytes of the largest inline file: of the same order of magnitude as its entry."""
+
+
+class InlineFiles(msgspec.Struct, frozen=True):
+    """The inline files of one page that were stored."""
+
+    chunks: int = 0
+    bytes: int = 0  # as they were sent
+    is_all: bool = False  # whether all files that the page needs are now here and proven
+
+
+NO_INLINE: Final = InlineFiles()
+
+
+def inline_frames(repository: Repository, contents: Iterable[Content]) -> list[bytes]:
+    """Return the CHUNK frames of the files that are small enough. Blocking."""
+    names = [content.refs[:HASH_SIZE] for content in contents if is_small(content)]
+    return [
+        framing.encode_chunk(chunk.id, framing.Codec(chunk.codec), chunk.size, chunk.data)
+        for chunk in (repository.stored_chunks(list(dict.fromkeys(names))) if names else ())
+    ]
+
+
+def store_inline(
+    repository: Repository,
+    contents: Collection[Content],
+    chunks: Sequence[Chunk],
+    held: Collection[Content] = (),
+) -> InlineFiles:
+    """Store the inline chunks that are missing here. Blocking; readable on return.
+
+    On any error the result is `NO_INLINE`, and the chunks are requested like all others. If a page
+    needs only a few small files, those that are stored here already are read and proven at once,
+    so that no request and no survey is left to do. The files in ``held`` are in this node's tree,
+    and so are proven.
+    """
+    names = {chunk.id for chunk in chunks}
+    inline = [content for content in contents if content.refs[:HASH_SIZE] in names]
+    are_small = all(map(is_small, contents))
+    may_be_all = are_small and (len(contents) <= _FEW or len(inline) == len(contents))
+    if not may_be_all:
+        contents = inline  # the others are looked up before they are requested
+    if not contents:
+        return NO_INLINE
+    try:
+        lacking, are_pieces = repository.touch(list(contents))
+        came = {} if are_pieces else {chunk.id: chunk for chunk in chunks if chunk.id in lacking}
+        stored = [StoredChunk(*chunk) for chunk in came.values()]
+        plain = dict(zip(came, repository.receive(stored), strict=True))
+    except (CorruptError, FullError):
+        return NO_INLINE
+    is_all = (
+        may_be_all
+        and plain.keys() >= lacking.keys()
+        and all(content in held or _is_proven(repository, content, plain) for content in contents)
+    )
+    return InlineFiles(len(came), sum(len(chunk.stored) for chunk in came.values()), is_all)
+
+
+def _is_proven(
+    repository: Repository, content: Content, came: Mapping[bytes, bytes | memoryview]
+) -> bool:
+    """Return whether the chunk of a small file, sent or stored here, matches its content hash."""
+    plain = came.get(content.refs[:HASH_SIZE])
+    if plain is not None:
+        return is_content_of(content, plain)
+    try:
+        repository.check_content(content)
+    except CorruptError:
+        return False
+    return True
+
+
+def is_small(content: Content) -> bool:
+    """Return whether a file consists of one small chunk."""
+    is_one = content.depth == 0 and len(content.refs) == REF_SIZE
+    return is_one and content.size <= LARGEST_INLINE

@@ -1,0 +1,135 @@
+"""The small files that come with the news of them."""
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.api.cluster import diff
+from aeorsync.cluster.feed import (
+    ReaderFilter,
+)
+from aeorsync.cluster.inline import LARGEST_INLINE, MOST_INLINE, inline_frames, store_inline
+from aeorsync.core.hashing import chunk_id
+from aeorsync.core.replication.cursors import Cursor
+from aeorsync.core.versions import Kind
+from aeorsync.storage.repository import Repository
+from aeorsync.wire import framing
+from aeorsync.wire.framing import Chunk, Codec, Decoder, encode_chunk, parse_chunk
+from tests.support.cycles import cycle, noise
+from tests.support.peer import FakePeer
+from tests.support.repositories import get, put
+
+FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
+
+
+def send_along(peer: FakePeer, *chunks: bytes) -> None:
+    """Have some frames come with each page."""
+    peer.frames = lambda name, told: [*told[:-1], *chunks, told[-1]] if name == "diff" else told
+
+
+def chunks_in(frames: bytes) -> list[Chunk]:
+    found = Decoder().feed(frames)
+    return [parse_chunk(frame.payload) for frame in found if frame.kind is framing.Kind.CHUNK]
+
+
+def along(repository: Repository, root: str | None, since: int | None = 0) -> list[Chunk]:
+    """What comes along with the news after a place in the feed, to who has a tree of this root."""
+    place = None if since is None else Cursor(repository.epoch, since)
+    sieve = ReaderFilter(shows_system=True, shows_graves=True)
+    return chunks_in(diff._frames(repository, place, sieve, diff.DiffOptions(along=root))[0])
+
+
+@pytest.fixture
+def known(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
+    """A peer that we have followed up to now."""
+    put(theirs, "/before", b"before")
+    cycle(ours, peer)
+    assert "along" not in peer.requests[0].query, "a listing brings nothing along"
+    peer.requests.clear()
+    return peer
+
+
+def test_a_small_file_is_here_after_one_exchange_and_is_not_stored_twice(
+    ours: Repository, theirs: Repository, known: FakePeer
+) -> None:
+    root = ours.head.root.hex()
+    send_along(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
+    report = cycle(ours, known)
+    assert (report.chunks, report.bytes, report.changed) == (1, 5, 1)
+    put(theirs, "/copy", b"small")
+    assert cycle(ours, known).chunks == 0
+    assert get(ours, "/f") == get(ours, "/copy") == b"small"
+    assert [request.path for request in known.requests] == ["/sync/diff"] * 2
+    assert (known.requests[0].query, ours.head.root) == (f"along={root[:16]}", theirs.head.root)
+
+
+def test_what_did_not_come_along_is_asked_for(
+    ours: Repository, theirs: Repository, known: FakePeer
+) -> None:
+    send_along(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
+    put(theirs, "/g", noise(10_000))
+    assert (cycle(ours, known).chunks, known.count("/sync/chunks")) == (2, 1)
+    assert (get(ours, "/f"), get(ours, "/g")) == (b"small", noise(10_000))
+
+
+def test_a_wrong_byte_that_comes_along_is_never_stored(
+    ours: Repository, theirs: Repository, known: FakePeer
+) -> None:
+    put(theirs, "/f", b"small")
+    send_along(known, encode_chunk(chunk_id(b"small"), Codec.RAW, 5, b"smalk"))
+    cycle(ours, known)
+    assert (get(ours, "/f"), known.count("/sync/chunks")) == (b"small", 1)
+
+
+def test_a_chunk_that_is_right_and_no_file_of_that_hash_is_not_believed(
+    ours: Repository, theirs: Repository, known: FakePeer
+) -> None:
+    put(theirs, "/f", b"small")
+    before, known.withheld = ours.head.root, {chunk_id(b"small")}
+    send_along(known, encode_chunk(chunk_id(b"other"), Codec.RAW, 5, b"other"))
+    assert (cycle(ours, known).problem_count, ours.head.root) == (1, before)
+    assert ours.missing([chunk_id(b"other")]), "nobody needs it, so it is not kept"
+
+
+def test_of_small_files_that_are_here_nothing_is_left_to_do(
+    ours: Repository, theirs: Repository
+) -> None:
+    here, large = ours.store_small(b"the same"), ours.store_small(noise(LARGEST_INLINE + 1))
+    assert store_inline(ours, [here], []).is_all
+    for other in (large, theirs.store_small(b"not here"), replace(here, hash=bytes(32))):
+        assert not store_inline(ours, [here, other], []).is_all
+    # Of many it is looked for all of what they lack at once.
+    assert not store_inline(ours, [here] * 1000, []).is_all
+
+
+def test_all_that_came_along_is_proven_however_many_there_are(
+    ours: Repository, theirs: Repository
+) -> None:
+    contents = [theirs.store_small(b"%d" % number) for number in range(8 * MOST_INLINE)]
+    assert store_inline(
+        ours, contents, chunks_in(b"".join(inline_frames(theirs, contents)))
+    ).is_all
+
+
+def test_only_what_was_written_here_a_moment_ago_goes_along(
+    ours: Repository, theirs: Repository, known: FakePeer
+) -> None:
+    seq = theirs.head.seq
+    put(theirs, "/f", b"small")
+    assert [chunk.id for chunk in along(theirs, "", seq)] == [chunk_id(b"small")]
+    assert along(theirs, None, seq) == [], "who did not ask is sent nothing"
+    assert along(theirs, theirs.head.root.hex()[:16], seq) == [], "who has the tree has the file"
+    assert along(theirs, "0" * 16, theirs.head.seq) == []
+    cycle(ours, known)
+    assert along(ours, "0" * 16) == [], "what came from a peer is asked for"
+    assert along(theirs, "0" * 16, None) == [], "nor a listing"
+
+
+def test_what_is_large_and_what_is_many_stays_behind(theirs: Repository) -> None:
+    seq = theirs.head.seq
+    put(theirs, "/large", noise(LARGEST_INLINE + 1))
+    assert along(theirs, "", seq) == []
+    put(theirs, "/largest", noise(LARGEST_INLINE, 2))
+    assert len(along(theirs, "", seq)) == 1
+    for number in range(2 * MOST_INLINE):
+        put(theirs, f"/many{number}", b"%d" % number)
+    assert len(along(theirs, "", seq)) < 2 * MOST_INLINE
