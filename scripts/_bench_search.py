@@ -13,7 +13,7 @@ from itertools import accumulate
 from pathlib import Path
 
 from _bench_ours import Line
-from _measure import Figures, NodeProcess, process_seconds, scaled
+from _measure import Figures, NodeProcess, WrongError, process_seconds, scaled
 
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.hashing import content_hash
@@ -59,6 +59,7 @@ class Words:
 def make_index(path: Path, names: int, texts: int) -> None:
     """Fill an index without a node."""
     index, words, every = Index(path), Words(), names // texts
+    index.put((), (), (b"", None), b"")  # a new index takes nothing before the first path
     for start in range(0, names, GROUP):
         rows = []
         for number in range(start, min(start + GROUP, names)):
@@ -69,7 +70,10 @@ def make_index(path: Path, names: int, texts: int) -> None:
         for one in wanted:
             index.take(one.text, words.draw(750).encode())
             index.read(one.text, "text")
+    held = index.counts().entries
     index.close()
+    if held != names:
+        raise WrongError(f"the index has {held} of {names} names")
 
 
 def asked_ms(path: Path, looks: Looks, words: str, glob: str | None = None) -> float:
