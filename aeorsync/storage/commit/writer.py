@@ -213,7 +213,7 @@ class Writer:
         pins = self._store.pins
         head = pins.take(self._store.head)
         with View(head, self._cache, pins.release) as view:
-            draft = Draft(view, self._wall.now_ms(), self._new_incarnation, session=None)
+            draft = Draft(view, self._wall.now_ms(), self._new_incarnation, own_incarnation=None)
             draft.begin_apart(by.author, last)
             try:
                 value = run(draft)
