@@ -24,11 +24,12 @@ from aeorsync.storage.content.files import FileReader, Peeking
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.store.notes import Note, packed
-from aeorsync.storage.tree.views import View
+from aeorsync.storage.tree.views import NodeCache, View
 
 STEP: Final = 5000
 """Paths that are looked at in one step."""
-_NAMES: Final = frozenset({b"signing.key", b"root.key", b"join.json"})
+_NAMES: Final = (b"signing.key", b"root.key", b"join.json")
+_CACHED_BYTES: Final = 1 << 20
 _MOST_BYTES: Final = 4096
 _MOST_NAMES: Final = 1000
 _SEED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
@@ -106,6 +107,8 @@ class ExposedKeys:
 
     def _walk(self, view: View, position: _Position, after: bytes) -> bool:
         """Take in the next paths of the tree, and at its end those that were deleted."""
+        # With a cache of its own: the whole tree would push out of the node's what others read.
+        view = View(view.head, NodeCache(self._repository.store, _CACHED_BYTES), lambda _: None)
         items = [key for key, _ in islice(view.walk(after=after), STEP)]
         position.keys.update(filter(_is_named, items))
         if len(items) == STEP:
@@ -163,7 +166,7 @@ class ExposedKeys:
 
 
 def _is_named(key: bytes) -> bool:
-    return key.rpartition(b"\0")[2] in _NAMES
+    return key.endswith(_NAMES) and key.rpartition(b"\0")[2] in _NAMES
 
 
 def _is_key(path: TreePath, text: bytes) -> bool:
