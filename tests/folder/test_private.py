@@ -198,15 +198,15 @@ def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, mo
     in_step(a, b)
     (a.path / "old").unlink()
     a.sync()
-    deleted, asked = PrivateServer.deleted, []
+    deleted, asked = notes.DeletionNotes.deleted, []
 
-    async def late(self, paths):
-        asked.append(paths)
-        return await deleted(self, paths) if len(asked) > 1 else {}
+    def late(self, path):
+        asked.append(path)
+        return deleted(self, path) if asked.count(path) > 1 else {}
 
-    monkeypatch.setattr(PrivateServer, "deleted", late)
+    monkeypatch.setattr(notes.DeletionNotes, "deleted", late)
     assert not b.sync().problems
-    assert b.names == []
+    assert (b.names, len(asked) > 1) == ([], True)
 
 
 def test_notes_that_were_joined_still_vouch_for_a_home_that_was_away(diary, monkeypatch):

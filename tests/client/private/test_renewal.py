@@ -98,8 +98,8 @@ def test_writes_that_come_meanwhile_go_along(node, client, diary, folder, monkey
         diary.put(f"{folder}/{name}", b"old")
     moves = count()
 
-    async def unchecked(self):
-        return self.known
+    async def unchecked(_self, **_how):
+        pass
 
     async def meanwhile(name, *_):
         if name != "move":
