@@ -6,7 +6,7 @@
 Each node counts for itself and writes only its own records, so none is ever changed on two nodes.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from functools import cached_property
 from typing import Final, Self
@@ -109,22 +109,15 @@ class PublicLinks:
         is_file = sight is not None and sight.winner.kind == Kind.FILE
         aside = SetAside(path, client, draft.now_ms) if client and is_file else None
         keys = self._keys.edit(draft)
-        for known in self._known.now().values():
-            old = known.public_link
-            if old is None or not paths.is_inside(TreePath(old.path), path):
-                continue
-            record = keys.get(str(known.key_id))
-            if record is None or record.public_link != old or not record.usable(draft.now_ms):
-                continue
+        for record, old in self._inside(keys, path):
             new = TreePath(to + old.path[len(path) :])
             # What the mover may not see stays behind, and its link with it.
-            if not is_there(old, draft.live(new)):
+            if not record.usable(draft.now_ms) or not is_there(old, draft.live(new)):
                 continue
             try:
-                record = record.linking(msgspec.structs.replace(old, path=new, set_aside=aside))
+                _change(keys, record, old, path=new, set_aside=aside)
             except BadRequestError:
                 continue  # the path is too long for a rule: the link rests
-            keys.put(str(record.key_id), record)
             moved += 1
         return moved
 
@@ -139,14 +132,9 @@ class PublicLinks:
         if not before.winner.kind == sight.winner.kind == Kind.FILE:
             return
         keys = self._keys.edit(draft)
-        for known in self._known.now().values():
-            link = known.public_link
-            if link is None or link.path != path or not is_there(link, before):
-                continue
-            record = keys.get(str(known.key_id))
-            if record is not None and record.public_link == link:
-                new = msgspec.structs.replace(link, thing_created=sight.winner.created)
-                keys.put(str(record.key_id), record.linking(new))
+        for record, link in self._inside(keys, path):
+            if link.path == path and is_there(link, before):
+                _change(keys, record, link, thing_created=sight.winner.created)
 
     def go_back(self, draft: Draft, path: TreePath, client: str) -> None:
         """Have links show the file that a WebDAV program has saved in place of a shared one.
@@ -157,25 +145,26 @@ class PublicLinks:
         In the draft ``path`` was just deleted: the old file, or a folder that it was in.
         """
         keys = self._keys.edit(draft)
-        for known in self._known.now().values():
-            link = known.public_link
-            if link is None or (aside := link.set_aside) is None or aside.client != client:
+        for record, link in self._inside(keys, path):
+            if (aside := link.set_aside) is None or aside.client != client:
                 continue
-            is_fresh = 0 <= draft.now_ms - aside.at <= _SAVING_MS
-            if not is_fresh or not paths.is_inside(TreePath(link.path), path):
+            if not 0 <= draft.now_ms - aside.at <= _SAVING_MS:
                 continue
             sight = draft.live(TreePath(aside.path))
-            if sight is None or (sight.winner.kind, sight.winner.author) != (
-                Kind.FILE,
-                draft.author,
-            ):
-                continue
-            record = keys.get(str(known.key_id))
-            if record is not None and record.public_link == link:
-                new = msgspec.structs.replace(
-                    link, path=aside.path, thing_created=sight.winner.created, set_aside=None
-                )
-                keys.put(str(record.key_id), record.linking(new))
+            if sight and sight.winner.kind == Kind.FILE and sight.winner.author == draft.author:
+                created = sight.winner.created
+                _change(keys, record, link, path=aside.path, thing_created=created, set_aside=None)
+
+    def _inside(
+        self, keys: Edit[KeyRecord], path: TreePath
+    ) -> Iterator[tuple[KeyRecord, PublicLink]]:
+        """Yield the links to a path and to what is in it, unless the draft has changed them."""
+        for known in self._known.now().values():
+            link = known.public_link
+            if link is not None and paths.is_inside(TreePath(link.path), path):
+                record = keys.get(str(known.key_id))
+                if record is not None and record.public_link == link:
+                    yield record, link
 
     def use(self, key_id: UUID) -> LinkUse:
         """Return how a link was used on all nodes, as far as they have told."""
@@ -208,6 +197,10 @@ class PublicLinks:
         for name in uses.names():
             if name.rpartition("-")[0] in gone:
                 uses.remove(name)
+
+
+def _change(keys: Edit[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object) -> None:
+    keys.put(str(record.key_id), record.linking(msgspec.structs.replace(link, **fields)))
 
 
 def require_room(link: PublicLink, use: LinkUse) -> None:
