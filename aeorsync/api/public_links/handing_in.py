@@ -22,6 +22,7 @@ from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core import paths
+from aeorsync.core.auth.access import missing
 from aeorsync.core.copy_names import numbered
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Content, Kind
@@ -38,7 +39,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, require_room
+from aeorsync.storage.records.public_links import LinkUse, is_there, require_room
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
@@ -139,6 +140,8 @@ class _Adding:
     def __call__(self, draft: Draft) -> int:
         """Return the size of the file."""
         here, path = self._here, TreePath(self._here.link.path)
+        if not is_there(here.link, draft.live(path)):
+            raise missing(path)  # else the file would make the folder again
         _refuse_private(draft.view, here)
         names = here.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)
@@ -146,7 +149,8 @@ class _Adding:
         for folder in folders:
             path = _free(draft, path, folder, is_folder=True)
             made += draft.live(path) is None
-        path = self.path = _free(draft, path, name)
+        # Without its dots, or with a number, a name may be one that no path may have.
+        path = self.path = paths.parse(_free(draft, path, name))
         require_new(draft, path, here.call.caller.access)
         content = self._file.store()
         put_file(draft, path, FileState(content, self._file.kind, mtime=self._file.mtime))

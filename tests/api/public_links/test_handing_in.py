@@ -5,6 +5,8 @@ from typing import Any
 
 import pytest
 
+from aeorsync.core.paths import TreePath
+from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUse
 from tests.api.asking import put
 from tests.api.conftest import Browser
@@ -159,3 +161,26 @@ def test_a_link_to_look_takes_nothing_and_the_history_names_one_that_did(
     hand_in(call, share(INBOX, hand_in=True, title="Yearbook")["url"], "a")
     told = call.json("GET", f"/versions/history{INBOX}/a")["history"][0]
     assert told["author"]["label"] == "Yearbook"
+
+
+def test_a_name_that_no_path_may_have_once_its_dots_are_dropped_is_refused(
+    call: Browser, share: Make
+) -> None:
+    url = share(INBOX, hand_in=True)["url"]
+    statuses = [hand_in(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
+    assert (statuses, stored(call)) == ([400, 400], {})
+
+
+def test_a_folder_that_goes_at_the_last_moment_is_not_made_again(
+    call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, commit = share(INBOX, hand_in=True)["url"], call.repository.commit
+
+    def behind_a_deletion(*args: Any) -> Any:
+        commit(lambda draft: delete(draft, TreePath(INBOX)))
+        return commit(*args)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(call.repository, "commit", behind_a_deletion)
+        assert hand_in(call, url, "a").status_code == 403
+    assert call.status("GET", f"/files{INBOX}") == 404
