@@ -145,6 +145,8 @@ def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
 
 
 def _is_paid(here: Visit) -> bool:
+    if here.call.request.method == "POST":
+        return False  # it begins a download; else one pass would get the next for ever
     node = here.call.node
     text = Query.of(here.call).texts("pass")
     return bool(text) and is_good(

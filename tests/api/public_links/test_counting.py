@@ -145,3 +145,10 @@ def test_counts_that_cannot_be_written_are_logged_once_until_one_is() -> None:
     with capture_logs() as logged:
         run(story())
     assert [one["reason"] for one in logged] == ["the disk is full"] * 2
+
+
+def test_the_address_of_a_download_does_not_get_another_day(call: Browser, share: Make) -> None:
+    put(call, "/a")
+    paid = ask(call, share("/a", downloads=1)["url"], PAGE, method="POST").json()["url"]
+    assert ask(call, paid, PAGE, method="POST").status_code == 410
+    assert ask(call, paid, PAGE).status_code == 200
