@@ -31,6 +31,8 @@ USUAL_SPACE: Final = 10 * 10**9
 """Most bytes that are handed in by one link, if its maker said nothing else."""
 _FEWEST_NAMES: Final = 10_000
 _SPACE_FOR_A_NAME: Final = 10**6
+GONE: Final = -1
+"""A time at which nothing came to be, so that a link with it shows nothing."""
 UNTITLED: Final = "Shared files"
 MAX_TITLE: Final = 128  # characters
 _SIZE: Final = 16  # bytes
@@ -57,7 +59,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     secret_hash: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
     path: str  # what it shows, or the folder that takes what is handed in
     # When what is at the path came to be, in ms since the Unix epoch; 0 for a folder without an
-    # entry of its own, such as the root.
+    # entry of its own, such as the root. Or `GONE`.
     thing_created: int
     title: str
     hand_in: bool = False  # whether people hand in files, and see none

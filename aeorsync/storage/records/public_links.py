@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.public_links import PublicLink, SetAside, digest
+from aeorsync.core.auth.public_links import GONE, PublicLink, SetAside, digest
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
@@ -124,17 +124,20 @@ class PublicLinks:
     def stay(self, draft: Draft, path: TreePath, before: Visible | None) -> None:
         """Have links to a file show the one that was just moved over it: so programs save.
 
-        The draft has the new file; ``before`` is what was there.
+        The draft has the move to ``path``; ``before`` is what was there. Whatever else it has put
+        at the path of a link was never shared, even if it came to be in the same millisecond, as
+        all files of one commit do.
         """
-        sight = draft.live(path)
-        if before is None or sight is None:
-            return
-        if not before.winner.kind == sight.winner.kind == Kind.FILE:
-            return
         keys = self._keys.edit(draft)
         for record, link in self._inside(keys, path):
-            if link.path == path and is_there(link, before):
+            sight = draft.live(TreePath(link.path))
+            if sight is None or not draft.is_edited(paths.to_key(TreePath(link.path))):
+                continue
+            was_shared = link.path == path and is_there(link, before)
+            if was_shared and before and before.winner.kind == sight.winner.kind == Kind.FILE:
                 _change(keys, record, link, thing_created=sight.winner.created)
+            elif is_there(link, sight):
+                _change(keys, record, link, thing_created=GONE)
 
     def go_back(self, draft: Draft, path: TreePath, client: str) -> None:
         """Have links show the file that a WebDAV program has saved in place of a shared one.

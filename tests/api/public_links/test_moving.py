@@ -5,6 +5,7 @@ import pytest
 from tests.api.asking import later, put
 from tests.api.conftest import Browser
 from tests.api.public_links.conftest import Make, ask, newest
+from tests.support.repositories import put_many
 
 
 def move(call: Browser, path: str, to: str, **fields: str) -> int:
@@ -127,3 +128,17 @@ def test_a_move_in_a_fork_moves_no_link_and_what_is_restored_is_shown_again(
     assert ask(call, url).status_code == 404
     call.json("POST", "/files/restore", json={"path": "/a"})
     assert ask(call, url).content == b"1"
+
+
+@pytest.mark.parametrize(
+    ("shared", "path", "to"),
+    [("/one/a", "/two/a", "/one/a"), ("/one", "/two", "/one"), ("/one/a", "/two", "/one")],
+)
+def test_what_came_in_the_same_commit_does_not_pass_for_what_was_shared(
+    call: Browser, share: Make, shared: str, path: str, to: str
+) -> None:
+    put_many(call.repository, ["/one/a", "/two/a"])
+    url = share(shared)["url"]
+    assert call.status("DELETE", f"/files{to}?recursive=true") == 200
+    move(call, path, to)
+    assert ask(call, url).status_code == 404
