@@ -16,9 +16,10 @@ times, permission bits, empty folders and symlinks.
 *Nothing is unpacked outside the target folder*: names come from tree paths, which have no ``..``
 and no empty component. A backslash and the colon of a drive letter become ``_``, because some
 systems give them a meaning. No entry lies below a symlink, not even on systems that ignore case or
-how letters are composed.
+how letters are composed; and symlinks come last, so no file is written through one of its name.
 """
 
+import posixpath
 import re
 import stat
 import struct
@@ -56,7 +57,6 @@ from aeorsync.core.paths import ROOT, TreePath, fold, name
 from aeorsync.core.versions import Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime import bridge
-from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import print_attachment
@@ -108,7 +108,7 @@ class _Member:
 
     name: str
     data: bytes | None
-    is_link: bool = False
+    target: str | None = None  # of a symlink
 
 
 @dataclass(slots=True)
@@ -118,6 +118,7 @@ class _Plan:
     view: View
     caller: Caller
     share: Share
+    shared: TreePath | None  # see `archive`
     members: list[_Member] = field(default_factory=list)
 
     def add(self, path: TreePath, top: str) -> None:
@@ -127,7 +128,7 @@ class _Plan:
             raise missing(path)
         data = None if found.entry is None else encode_entry(found.entry)
         if found.sight is not None and found.kind != Kind.DIRECTORY:
-            self._take(top, data, is_link=found.kind == Kind.SYMLINK)
+            self._take_entry(top, path, data, found.sight.winner)
             return
         if top:
             self._take(top + "/", data)
@@ -147,15 +148,23 @@ class _Plan:
             if _is_hidden(path) or not self._shows(path, is_folder=is_folder):
                 continue
             inner = safe(f"{top}{path[cut:]}".lstrip("/"))
-            self._take(inner + "/" * is_folder, data, is_link=version.kind == Kind.SYMLINK)
+            self._take_entry(inner + "/" * is_folder, path, data, version)
 
     def _shows(self, path: TreePath, *, is_folder: bool) -> bool:
         access = self.caller.access
         return access.may_enter(path) if is_folder else access.may(path, Op.READ)
 
-    def _take(self, name: str, data: bytes | None, *, is_link: bool = False) -> None:
-        self.share.take(_MEMBER_COST + 2 * len(name) + len(data or b""))
-        self.members.append(_Member(name, data, is_link))
+    def _take_entry(self, name: str, path: TreePath, data: bytes | None, version: Version) -> None:
+        if version.kind != Kind.SYMLINK:
+            self._take(name, data)
+        elif self.shared is None:
+            self._take(name, data, version.target)
+        elif (to := paths.resolve_link(path, version.target)) and paths.is_inside(to, self.shared):
+            self._take(name, data, posixpath.relpath(to, paths.parent(path)))
+
+    def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
+        self.share.take(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
+        self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; ask for fewer"
             raise TooLargeError(text)
@@ -203,11 +212,15 @@ async def download_by_url(call: Call) -> Response:
     return await archive(call, Query.of(call).texts("path"))
 
 
-async def archive(call: Call, texts: Sequence[str]) -> Response:
-    """Return the answer that sends files and folders, by their paths."""
+async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = None) -> Response:
+    """Return the answer that sends files and folders, by their paths.
+
+    ``shared`` is the folder of a public link, whose visitors learn no path above or beside it:
+    symlinks that lead out of it are left out, and the others take the shortest way.
+    """
     chosen = await bridge.run(_distinct, texts)
     call.share.take(_STREAM_COST)
-    members = await bridge.run(_plan, call.node.tree, call.caller, chosen, call.share)
+    members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, GeneratedBody(call.node))
     fields = {
         "Content-Disposition": print_attachment(f"{_title(chosen)}.zip"),
@@ -219,7 +232,7 @@ async def archive(call: Call, texts: Sequence[str]) -> Response:
 async def checked(call: Call, texts: Sequence[str]) -> list[TreePath]:
     """Return the paths of an archive; raise what `archive` would raise for them now."""
     chosen = await bridge.run(_distinct, texts)
-    await bridge.run(_plan, call.node.tree, call.caller, chosen, call.share)
+    await bridge.run(_plan, call, chosen)
     return chosen
 
 
@@ -234,16 +247,17 @@ def _title(chosen: list[TreePath]) -> str:
     return safe(paths.name(one)) or "files"
 
 
-def _plan(tree: Revision, caller: Caller, chosen: list[TreePath], share: Share) -> list[_Member]:
+def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_Member]:
     """Return every entry of the archive. Blocking."""
     names = Names()
-    with tree.view() as view:
-        plan = _Plan(view, caller, share)
+    with call.node.tree.view() as view:
+        plan = _Plan(view, call.caller, call.share, shared)
         for path in chosen:
             plan.add(path, names.top(path))
     # A symlink with the name of a folder is left out, or files would be unpacked through it.
     taken = folders(member.name for member in plan.members)
-    return [m for m in plan.members if not (m.is_link and fold(m.name) in taken)]
+    symlinks = [m for m in plan.members if m.target is not None and fold(m.name) not in taken]
+    return [m for m in plan.members if m.target is None] + symlinks
 
 
 class _Unsent:
@@ -287,17 +301,16 @@ def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None
 def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[bytes]]:
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else visible_versions(decode_entry(member.data)).winner
-    kind = Kind.DIRECTORY if version is None else Kind(version.kind)
     time = _time(0 if version is None else version.mtime)
     info = ZipInfo(member.name, time.timetuple()[:6])
     info.extra = _UNIX_TIME.pack(b"UT", 5, 1, int(time.timestamp()))
     info.external_attr = _mode(version) << 16
     info.compress_type = ZIP_DEFLATED
-    if version is None or kind == Kind.DIRECTORY:
+    if version is None or version.kind == Kind.DIRECTORY:
         info.external_attr |= _IS_FOLDER
         return info, ()
-    if kind == Kind.SYMLINK:
-        return info, (version.target.encode(),)
+    if member.target is not None:
+        return info, (member.target.encode(),)
     # `zipfile` only decides by this whether to use Zip64; the true size follows the bytes.
     info.file_size = version.content.size
     pieces = reader.read(version.content)

@@ -279,7 +279,7 @@ async def _archived(here: Visit, found: Found, *, is_head: bool) -> Response:
         del response.headers["content-length"]
     else:
         try:
-            response = await archive(here.call, [found.path])
+            response = await archive(here.call, [found.path], shared=TreePath(here.link.path))
         except NotFoundError as error:
             raise nothing_here() from error
     response.headers["Content-Disposition"] = print_attachment(name)

@@ -212,3 +212,9 @@ def test_no_name_leaves_the_folder_it_is_unpacked_into(parts: list[str]) -> None
         assert not kind(name).is_absolute()
         assert ".." not in kind(name).parts
     assert not PureWindowsPath(name).drive
+
+
+def test_no_file_is_unpacked_after_a_symlink_that_may_go_by_its_name(call: Browser) -> None:
+    link(call, "/d/A", "../outside")
+    put(call, "/d/a")
+    assert unpacked(download(call, "/d")).namelist() == ["d/", "d/a", "d/A"]

@@ -299,3 +299,15 @@ def test_a_folder_is_listed_page_by_page_for_who_asks_so(call: Browser, share: M
     found = [[(one["name"], one["files"]) for one in page["items"]] for page in told]
     assert found == [[("a", None), ("b", 2)], [("b.txt", None), ("c", 1)], [("d", None)]]
     assert names(ask(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
+
+
+def test_the_symlinks_in_an_archive_tell_no_path_beside_what_was_shared(
+    call: Browser, share: Make
+) -> None:
+    put(call, "/home/d/a")
+    targets = {"near": "../a", "far": "/home/d/a", "out": "../../letter", "off": "/home/letter"}
+    for name, target in targets.items():
+        link(call, f"/home/d/l/{name}", target)
+    whole = zipfile.ZipFile(io.BytesIO(ask(call, share("/home/d")["url"]).content))
+    told = {name: whole.read(name) for name in whole.namelist() if name.startswith("d/l/")}
+    assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
