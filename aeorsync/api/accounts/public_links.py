@@ -146,7 +146,8 @@ def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
         sight = view.sight(path)
         is_folder = view.is_folder(path) if sight is None else sight.winner.kind == Kind.DIRECTORY
     if hand_in:
-        if not is_folder or not access.may_near(path, Op.CREATE):
+        is_known = access.may_enter(path) or access.may(path, Op.CREATE)
+        if not (is_folder and is_known and access.may_near(path, Op.CREATE)):
             raise missing(path)
     elif not (access.may_enter(path) if is_folder else sight and access.may(path, Op.READ)):
         raise missing(path)

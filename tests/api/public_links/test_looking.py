@@ -311,3 +311,12 @@ def test_the_symlinks_in_an_archive_tell_no_path_beside_what_was_shared(
     whole = zipfile.ZipFile(io.BytesIO(ask(call, share("/home/d")["url"]).content))
     told = {name: whole.read(name) for name in whole.namelist() if name.startswith("d/l/")}
     assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
+
+
+def test_asking_for_a_link_does_not_tell_whether_a_hidden_folder_is_there(call: Browser) -> None:
+    fill(call, "/docs/closed/a", "/docs/open/a")
+    rules = [{"/docs/closed*": "--------"}, {"/docs/closed*/**": "--------"}, {"**": "crudl---"}]
+    key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
+    for name, status in (("closed", 404), ("closed too", 404), ("open", 201)):
+        body = {"public_link": {"path": f"/docs/{name}", "hand_in": True}}
+        assert call.status("POST", "/auth/keys", json=body, token=key) == status, name
