@@ -219,6 +219,7 @@ class _Run:
             replaced_since=self.terms.replaced_since,
             placement=self.repository.placement,
             released=self.terms.released,
+            is_fine=not self.terms.garbage,
         )
 
     @property

@@ -13,6 +13,8 @@ import struct
 from collections.abc import Callable
 from typing import Final
 
+from blake3 import blake3
+
 from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import EMPTY, Node, child_id, decode_node
@@ -30,6 +32,7 @@ ALL: Final = KeepsAll()
 _BITS_EACH = 16
 _MIN_BITS = 1 << 16
 _words = struct.Struct(">4Q").unpack
+_sixteen = struct.Struct(">16Q").unpack
 
 
 class Marking:
@@ -45,12 +48,14 @@ class Marking:
         replaced_since: int = 0,
         placement: Keeping = ALL,
         released: Released = NOTHING,
+        is_fine: bool = False,
     ) -> None:
         """Start without marks.
 
         The chunks of files that were deleted before ``deleted_since`` (milliseconds since the Unix
         epoch) are not marked, nor those of versions that were replaced before ``replaced_since``.
-        ``check`` is called regularly; an error that it raises ends the marking.
+        ``check`` is called regularly; an error that it raises ends the marking. For ``is_fine``
+        see `BloomFilter`.
         """
         self._check = check
         self._deleted_since = deleted_since
@@ -62,7 +67,8 @@ class Marking:
         self._pieces: set[tuple[int, bytes, int]] = set()
         self.nodes: set[bytes] = set()
         held = store.sizes().chunks
-        self.chunks = BloomFilter(held, salt)  # ids of marked chunks, manifest pieces included
+        # Ids of marked chunks, manifest pieces included.
+        self.chunks = BloomFilter(held, salt, is_fine=is_fine)
         # Chunks of released files; a marked file may need them, too.
         self.released = BloomFilter(held if released else 0, salt)
         self.versions = 0  # number of versions read
@@ -137,15 +143,17 @@ class Marking:
 
     def _add_content(self, content: Content) -> None:
         waiting = [(content.depth, content.refs)]
+        read: set[tuple[int, bytes, int]] = set()
         while waiting:
             depth, refs = waiting.pop()
             for name, size in check_references(refs):
                 self.chunks.add(name)
-                if not depth or (depth, name, size) in self._pieces:
+                if not depth or (piece := (depth, name, size)) in self._pieces or piece in read:
                     continue
-                below = check_piece(self._reader.piece(name), size)
-                self._pieces.add((depth, name, size))
-                waiting.append((depth - 1, below))
+                waiting.append((depth - 1, check_piece(self._reader.piece(name), size)))
+                read.add(piece)
+        # Not before: a missing piece ends the loop while chunks below the others are unmarked.
+        self._pieces |= read
 
     def _add_elsewhere(self, key: bytes, content: Content) -> None:
         """Mark the manifest of a file of other nodes, and those of its chunks that are here."""
@@ -178,29 +186,34 @@ class BloomFilter:
     such a chunk stays until the next run, which has another salt and so other false positives.
     """
 
-    def __init__(self, expected: int, salt: int) -> None:
+    def __init__(self, expected: int, salt: int, *, is_fine: bool = False) -> None:
         """Start empty.
 
         More ids than ``expected`` cause more false positives; ``salt`` (0 to 2**64 - 1) decides
-        which.
+        which. One that ``is_fine`` takes four times the memory, and has one in 30 billion.
         """
+        self._words = _more_words if is_fine else _words
         # With an odd size, the salt changes every remainder.
-        self._size = max(_MIN_BITS, expected * _BITS_EACH) | 1
+        self._size = max(_MIN_BITS, expected * _BITS_EACH) * (4 if is_fine else 1) | 1
         self._bits = bytearray(self._size // 8 + 1)
         self._salt = salt
 
     def add(self, name: bytes) -> None:
         """Add an id."""
         bits, size, salt = self._bits, self._size, self._salt
-        for word in _words(name):
+        for word in self._words(name):
             at = (word ^ salt) % size
             bits[at >> 3] |= 1 << (at & 7)
 
     def __contains__(self, name: bytes) -> bool:
         """Whether an id was added, or is a false positive."""
         bits, size, salt = self._bits, self._size, self._salt
-        for word in _words(name):
+        for word in self._words(name):
             at = (word ^ salt) % size
             if not bits[at >> 3] & 1 << (at & 7):
                 return False
         return True
+
+
+def _more_words(name: bytes) -> tuple[int, ...]:
+    return _sixteen(blake3(name).digest(128))

@@ -4,19 +4,21 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from itertools import count
 from pathlib import Path
 from random import Random
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
+from aeorsync.core.chunks import manifest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import join
 from aeorsync.errors import BusyError, CorruptError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, restore
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.maintenance import collector
+from aeorsync.storage.maintenance import collector, marking
 from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, Collected, Collector
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import ForkRevision
@@ -110,6 +112,37 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
     report = collect(node, clock)
     assert (report.chunks, "damaged" in report.held_back) == (0, True)
     assert chunk_id(OLD) in held(node)
+
+
+def test_a_deleted_file_that_is_only_partly_here_costs_no_other_file_its_chunks(
+    node: Repository, clock: FakeClock
+) -> None:
+    data = noise(1_000_000)
+    with closing(memory_repository()) as other:
+        with patch.multiple(manifest, INLINE=5, _PIECE_MAX=3):
+            put_large(node, "/big", data)
+            put_large(other, "/a longer one", data + b"more")
+        ours, theirs = winner(node, "/big").content, winner(other, "/a longer one").content
+        assert (ours.depth, ours.refs[:32]) == (1, theirs.refs[:32])
+        remove(other, "/a longer one")
+        pull(node, other)
+    take_snapshot(node, "s")
+    remove(node, "/big")
+    assert collect(node, clock).chunks == 0
+    assert b"".join(node.read(ours)) == data
+
+
+def test_a_purge_leaves_no_chunk_that_only_looks_marked(
+    node: Repository, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(marking, "_MIN_BITS", 0)  # as in a store with thousands of chunks
+    monkeypatch.setattr(collector, "randomness", Mock(bits=lambda _: 1))
+    put(node, "/a", NEW)
+    marks = marking.BloomFilter(2, 1)
+    marks.add(chunk_id(NEW))
+    leave(node, next(data for n in count() if chunk_id(data := b"secret %d" % n) in marks))
+    collect(node, clock, at_once=True)
+    assert held(node) == {chunk_id(NEW)}
 
 
 def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: FakeClock) -> None:
