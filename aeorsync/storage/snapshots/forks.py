@@ -15,7 +15,7 @@ Every write to a fork also writes its record again, unchanged. So if one client 
 while another writes to it on another node, the record is in conflict, and the fork stays.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from heapq import merge
 from itertools import groupby
@@ -39,6 +39,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import randomness
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.given_up import Tombstone
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.tree.private_folders import spared
 from aeorsync.storage.tree.snapshot_records import Fork
@@ -127,7 +128,7 @@ class ForkDraft(Draft):
         """
         if draft.live(fork.path) is None:
             raise NotFoundError(f"there is no fork {fork.name}")
-        self.now_ms = draft.now_ms
+        self.now_ms, self._author = draft.now_ms, draft.author
         self._view = ForkView(draft.view, fork)
         self._draft = draft
         self._base = draft.view.at(*fork.trees)
@@ -181,6 +182,9 @@ class ForkDraft(Draft):
         version = self._draft.write(target, state, context, again)
         seen = _as_seen(Entry((version,)))
         return version if seen is None else seen.versions[0]
+
+    def bury(self, tombstones: Iterable[Tombstone]) -> None:
+        """Do nothing: a fork keeps no former names of versions, so it deletes none by them."""
 
     def may_collide(self, path: TreePath) -> None:
         """Do nothing: a fork keeps no conflicts between a file and a folder of one name."""

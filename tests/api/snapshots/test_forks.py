@@ -137,6 +137,25 @@ def test_conditions_hold_in_a_fork_by_its_own_tags(call: Browser) -> None:
     assert call.json("GET", "/sync/conflicts")["items"] == []
 
 
+def test_a_deletion_in_a_fork_removes_only_what_its_author_had_seen(call: Browser) -> None:
+    url = "/files/c.txt?fork=f"
+    first = {"X-AeorSync-Base": call("HEAD", url).headers["etag"]}
+    mine = {"X-AeorSync-Base": call("PUT", url, content=b"mine", headers=first).headers["etag"]}
+    assert call.status("DELETE", url, headers=first) == 200
+    assert call.read("/c.txt?fork=f") == b"mine"
+    call("PUT", url, content=b"theirs", headers=first)
+    assert call.status("DELETE", url, headers=mine) == 200
+    assert call.read("/c.txt?fork=f") == b"theirs"
+
+
+def test_a_folder_is_moved_in_a_fork_as_the_fork_has_it(call: Browser) -> None:
+    put(call, "/d/new.txt?fork=f", b"new")
+    call("DELETE", "/files/d/a.txt?fork=f")
+    assert call.status("DELETE", "/files/d?fork=f") == 400
+    call.json("PATCH", "/files/d?fork=f", json={"to": "/e"})
+    assert sorted(listed(call, depth=-1, fork="f")) == ["/c.txt", "/e/b.txt", "/e/new.txt"]
+
+
 def test_a_promoted_fork_is_the_tree_and_is_gone(call: Browser) -> None:
     put(call, "/c.txt?fork=f", b"new c")
     call("DELETE", "/files/d/a.txt?fork=f")
@@ -191,6 +210,14 @@ def test_a_folder_in_place_of_a_file_is_kept_beside_it(call: Browser) -> None:
     hrefs = [version["href"] for version in conflict["versions"] if version["href"]]
     assert [call("GET", href).text for href in hrefs] == ["file"]
     assert call.read("/x/y") == b"inside"
+
+
+def test_a_file_in_place_of_a_folder_is_kept_beside_what_a_fork_wrote_there(call: Browser) -> None:
+    put(call, "/d/a.txt?fork=f", b"inside")
+    call("DELETE", "/files/d?recursive=true")
+    put(call, "/d", b"file")
+    call.json("POST", "/versions/forks/f/promote")
+    assert files(call.repository) == {"/c.txt": b"c", "/d": b"file", "/d/a.txt": b"inside"}
 
 
 def test_an_abandoned_fork_leaves_nothing(call: Browser) -> None:
