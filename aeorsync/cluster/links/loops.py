@@ -196,9 +196,11 @@ class PushLoop:
             raise
         else:
             self._note(peer, pushed, is_whole=ahead is None)
-            if pushed.taken is not None and self._context.hear is not None:
-                await self._context.hear(peer.link.peer_id, pushed.taken)
-            waiters.tell(pushed)
+            try:
+                if pushed.taken is not None and self._context.hear is not None:
+                    await self._context.hear(peer.link.peer_id, pushed.taken)
+            finally:
+                waiters.tell(pushed)
 
     def _mark(self, peer: PeerContext) -> str | None:
         """Return the cursor a partial cycle reached; None if the link's record changed since."""

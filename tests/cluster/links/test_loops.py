@@ -13,11 +13,12 @@ from aeorsync.cluster.links import loops
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.loops import RepairLoop
 from aeorsync.cluster.peers.records import Direction
-from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.push import Pushed, PushPolicy
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
+from aeorsync.wire.peers import Taken
 from tests.cluster.pairs import arrived, linked, settled, status
 from tests.support.cycles import context
 from tests.support.loops import beside, until
@@ -129,6 +130,27 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
             await link.pusher.pushed()
         await asyncio.sleep(0.1)
         assert peer.asked("/sync/offer") == []
+
+
+async def test_who_waits_for_a_push_is_answered_though_the_link_ends_right_after_it(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pushed, heard = Pushed(taken=Taken(None)), asyncio.Event()
+
+    async def push(*_: object, is_asked_for: bool) -> Pushed:
+        return pushed if is_asked_for else Pushed()
+
+    async def hear(*_: object) -> None:
+        heard.set()
+        await asyncio.Future()
+
+    monkeypatch.setattr(loops, "run_push", push)
+    async with pushing(ours, peer) as link:
+        link.context.hear = hear
+        waiting = asyncio.create_task(link.pusher.pushed())
+        await heard.wait()
+    await until(waiting.done)
+    assert waiting.result() == pushed
 
 
 async def test_who_waits_for_a_push_gets_a_whole_one_or_the_reason(
