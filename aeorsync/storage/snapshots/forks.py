@@ -126,7 +126,8 @@ class ForkDraft(Draft):
 
         Raises `NotFoundError` if the fork was deleted.
         """
-        if draft.live(fork.path) is None:
+        record = draft.live(fork.path)
+        if record is None:
             raise NotFoundError(f"there is no fork {fork.name}")
         self.now_ms, self._author = draft.now_ms, draft.author
         self._view = ForkView(draft.view, fork)
@@ -134,7 +135,7 @@ class ForkDraft(Draft):
         self._base = draft.view.at(*fork.trees)
         self._fork = fork
         self._folder = to_key(fork.folder)
-        self._is_noted = False
+        self._unwritten: Version | None = record.winner
 
     def entry(self, key: bytes) -> Entry | None:
         """See `Draft`."""
@@ -176,7 +177,10 @@ class ForkDraft(Draft):
         if len(to_key(path)) >= room:
             text = f"{path[:100]}... is too long for a fork, where a path has up to {room} bytes"
             raise BadRequestError(text)
-        self._note()
+        if self._unwritten is not None:
+            # The record again, so that deleting the fork elsewhere is a conflict.
+            self._draft.write(self._fork.path, state_of(self._unwritten))
+            self._unwritten = None
         if state.deleted:
             state = _gone(state)
         version = self._draft.write(target, state, context, again)
@@ -188,15 +192,6 @@ class ForkDraft(Draft):
 
     def may_collide(self, path: TreePath) -> None:
         """Do nothing: a fork keeps no conflicts between a file and a folder of one name."""
-
-    def _note(self) -> None:
-        """Write the fork's record again, so that deleting the fork elsewhere is a conflict."""
-        sight = self._draft.live(self._fork.path)
-        if sight is None:
-            raise NotFoundError(f"there is no fork {self._fork.name}")
-        if not self._is_noted:
-            self._draft.write(self._fork.path, state_of(sight.winner))
-            self._is_noted = True
 
     def _changed_inside(self, path: TreePath) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a path that the fork has changed, and whether each is live."""
@@ -236,7 +231,7 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
         if path not in left and _promote_one(draft, base, path, entry)
     ]
     for path in entries.keys() - left if private else ():
-        _delete(draft, _path(fork, path))
+        delete_if_live(draft, _path(fork, path))
     sights = [sight for path in changed if (sight := draft.live(path)) is not None]
     return Promoted(len(changed), sum(1 for sight in sights if sight.losers), private)
 
@@ -244,8 +239,8 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
 def discard(draft: Draft, fork: Fork) -> None:
     """Delete all changes of a fork, and its record."""
     for key in reversed(draft.inside(fork.folder)):
-        _delete(draft, from_key(key))
-    _delete(draft, fork.path)
+        delete_if_live(draft, from_key(key))
+    delete_if_live(draft, fork.path)
 
 
 def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool:
@@ -274,7 +269,8 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
     return True
 
 
-def _delete(draft: Draft, path: TreePath) -> None:
+def delete_if_live(draft: Draft, path: TreePath) -> None:
+    """Delete all versions of a record, or of a change in a fork."""
     sight = draft.live(path)
     if sight is not None:
         draft.write(path, state_of(sight.winner, deleted=True, base=b""))

@@ -24,7 +24,6 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import find_past
-from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import Promoted, new_fork_id
@@ -210,7 +209,7 @@ def change_trees(
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
     """Delete a snapshot on all nodes; garbage collection removes the files that only it had."""
     chosen = choose(read_snapshots(draft.view, repository.read), text, "snapshot")
-    _forget(draft, chosen)
+    forking.delete_if_live(draft, chosen.path)
     return chosen
 
 
@@ -359,12 +358,6 @@ def _save(repository: Repository, draft: Draft, record: Snapshot | Fork) -> None
     put_file(draft, record.path, FileState(content, "application/json"))
 
 
-def _forget(draft: Draft, record: Snapshot) -> None:
-    sight = draft.live(record.path)
-    if sight is not None:
-        draft.write(record.path, state_of(sight.winner, deleted=True, base=b""))
-
-
 def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
     """Make a scheduled snapshot; None when nothing has changed since the latest one.
 
@@ -395,12 +388,8 @@ def prune_snapshots(repository: Repository, now_ms: int) -> int:
     found = outlived(repository, now_ms)
     for snapshot in found:
         with suppress(NotFoundError):  # deleted meanwhile
-            commit(repository, partial(_prune, repository, snapshot.id)).result()
+            commit(repository, partial(delete_snapshot, repository, text=snapshot.id)).result()
     return len(found)
-
-
-def _prune(repository: Repository, name: str, draft: Draft) -> None:
-    delete_snapshot(repository, draft, name)
 
 
 class KeptTree(NamedTuple):
