@@ -12,15 +12,16 @@ Whatever else removes or replaces a file leaves it where it can be had again. A 
 
 `storage.maintenance.purging` does all but the first. It knows what is meant by the vector that
 `purge` returns: all versions that were seen there. What is written later, or elsewhere by somebody
-who does not know of the purge yet, is new, and stays.
+who does not know of the purge yet, is new, and stays. But what such a one only deletes is not new,
+and the deletion holds it (`late_deletions`).
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.knowledge import Knowledge
+from aeorsync.core.replication.knowledge import Knowledge, is_within
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Reader
 from aeorsync.core.versions import NO_BYTES, Dot, Entry, Kind, Version, decode_entry
@@ -43,13 +44,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     The draft needs a commit of its own (`PlainRepository.commit`). ``seen`` has the versions that
     were seen in the past of the path; all that were seen are returned.
     """
-    nothing = State(
-        kind=Kind.DIRECTORY,
-        deleted=True,
-        base=NO_BYTES,
-        mtime=draft.now_ms * _NS_PER_MS,
-        created=draft.now_ms,
-    )
+    nothing = _nothing(draft)
     found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
     known = dict(seen)
     for key, entry in found:
@@ -57,6 +52,35 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
         if not key.startswith(OF_PATHS) and any(map(is_content, entry.versions)):
             draft.write(from_key(key), nothing)
     return known
+
+
+def late_deletions(entry: Entry) -> list[Version]:
+    """Return the deletions that hold what a purge beside them has replaced."""
+    purges = [dict(one.vector) for one in entry.versions if one.is_purge]
+    return [one for one in entry.versions if any(_deletes(one, seen) for seen in purges)]
+
+
+def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
+    """Replace the `late_deletions` at some keys by deletions without content.
+
+    Only a node that has purged or deleted there does so. What each other one wrote would be in
+    conflict with a later file, and for ever on a node that gives no files.
+    """
+    for key in keys:
+        entry = draft.entry(key) or Entry(())
+        late = late_deletions(entry)
+        if late and any(one.deleted and one.node == draft.node for one in entry.versions):
+            draft.write(from_key(key), _nothing(draft), Entry(tuple(late)).context)
+
+
+def _nothing(draft: Draft) -> State:
+    return State(
+        kind=Kind.DIRECTORY,
+        deleted=True,
+        base=NO_BYTES,
+        mtime=draft.now_ms * _NS_PER_MS,
+        created=draft.now_ms,
+    )
 
 
 def see(seen: dict[int, int], trace: Trace) -> None:
@@ -118,7 +142,13 @@ def has_any(trace: Trace, seen: Mapping[int, int]) -> bool:
 def is_seen(key: bytes, version: Version, seen: Mapping[int, int]) -> bool:
     """Whether a vector covers the version whose state an entry holds."""
     incarnation, n = dot_of(key, version)
-    return n <= seen.get(incarnation, 0)
+    return n <= seen.get(incarnation, 0) or _deletes(version, seen)
+
+
+def _deletes(version: Version, seen: Mapping[int, int]) -> bool:
+    """Whether a version is the deletion of a file or symlink that a vector covers."""
+    is_deletion = version.deleted and is_content(version) and bool(version.vector)
+    return is_deletion and is_within(dict(version.vector), seen)
 
 
 def _folders(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:

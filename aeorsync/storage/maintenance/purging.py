@@ -1,6 +1,6 @@
 """Does a node's part of each purge; see `storage.changes.purge`.
 
-    forget    what is kept of the past of the path
+    forget    what is kept of the past of the path, and what deletions hold that came later
     rewrite   the snapshots and forks that have it. The node where it was purged does that; another
               one only if it has not happened after `HELP_MS`
     collect   all garbage at once, and leave nothing of it in any file
@@ -13,11 +13,18 @@ its data folder is an older copy (`storage.records.purges`), or has imported an 
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.changes.purge import Trace, has_any, traces_in
+from aeorsync.storage.changes.purge import (
+    Trace,
+    has_any,
+    late_deletions,
+    purge_late_deletions,
+    traces_in,
+)
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, Members
@@ -42,6 +49,7 @@ class _Found(NamedTuple):
     """What is still here of something that was purged."""
 
     past: Sequence[Trace]  # what is kept of its past
+    deleted: Sequence[bytes]  # keys at which somebody deleted it who had not heard of the purge
     records: Sequence[Record]  # snapshots and forks that have it
     awaited: str  # what this node has to wait for; empty for nothing
 
@@ -91,7 +99,7 @@ class Purging:
         for purge in purges:
             found = self._look(purge, records)
             was_done = purge.left.get(self._node) == ""
-            if found.past or found.records or has_missed:
+            if found.past or found.deleted or found.records or has_missed:
                 self._remove(purge, found)
                 is_done = False
             elif found.awaited:
@@ -112,6 +120,7 @@ class Purging:
 
     def _look(self, purge: Purge, records: Sequence[Record]) -> _Found:
         past: list[Trace] = []
+        deleted: list[bytes] = []
         stale: list[Record] = []
         awaited = ""
         # The deletions were written before the record. Once this node knows that, what is live is
@@ -124,6 +133,8 @@ class Purging:
                     continue
                 if key.startswith(OF_PATHS):
                     past.append((key, entry))
+                elif late_deletions(entry):
+                    deleted.append(key)
                 elif not (has_deletions or any(one.is_purge for one in entry.versions)):
                     awaited = _DELETIONS
             for record in records:
@@ -136,7 +147,7 @@ class Purging:
                     stale.append(record)
                 else:
                     self._clean.add((purge.id, record.trees))
-        return _Found(past, stale, awaited)
+        return _Found(past, deleted, stale, awaited)
 
     def _remove(self, purge: Purge, found: _Found) -> None:
         age_ms = self._wall.now_ms() - purge.written.updated
@@ -145,6 +156,9 @@ class Purging:
         self._say(purge, _REWRITING if found.records else _FORGETTING)
         for at in range(0, len(found.past), _BATCH):
             self._repository.forget(found.past[at : at + _BATCH]).result()
+        for at in range(0, len(found.deleted), _BATCH):
+            keys = found.deleted[at : at + _BATCH]
+            self._repository.commit(partial(purge_late_deletions, keys=keys)).result()
         for record in found.records if rewrites else ():
             take_out(self._repository, record, purge.path, purge.seen)
 

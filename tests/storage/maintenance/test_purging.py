@@ -247,6 +247,33 @@ def test_who_edits_it_elsewhere_meanwhile_keeps_the_edit_but_not_what_it_replace
         assert (get(node, PATH), past_of(node, PATH)) == (b"edited", [])
 
 
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_who_deletes_it_elsewhere_meanwhile_can_bring_back_only_an_edit(
+    here: Repository, there: Repository, clock: FakeClock, *, is_edited: bool
+) -> None:
+    Members(here).write([1, 2])
+    exchange(here, there)
+    purge(here)
+    assert carry_out(here, clock)
+    clock.now += 5000
+    if is_edited:
+        put(there, PATH, b"edited")
+    remove(there, PATH)
+    snapshot(there, "deleted")
+    share(here, there)
+    third = memory_repository(3, clock)
+    pull(third, here)
+    before = entry_at(third, PATH)
+    assert not carry_out(third, clock)
+    assert entry_at(third, PATH) == before
+    clock.now += HELP_MS
+    for node in (there, here):
+        assert carry_out(node, clock)
+        assert past_of(node, PATH) == ["deleted"] * is_edited
+        assert chunk_id(SECRET) not in held(node)
+        assert node.conflict(PATH) is None
+
+
 def test_a_conflict_is_purged_with_all_its_sides(
     node: Repository, other: Repository, clock: FakeClock
 ) -> None:
