@@ -155,6 +155,10 @@ def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) 
             look.was_empty &= last.deleted
             continue
         state = _state(key, entry, past.get(key), ended.get(key, 0), when_ms, trees)
+        first = look.firsts.get(key)
+        if state.was is None and key not in past and first and first.version.created <= when_ms:
+            # The file that is there now came later, but it took the place of one that was older.
+            state = state._replace(is_known=False)
         look.states[key] = state
         if state.was is None:
             own = PastVersion(last, last.updated, "deleted", ended.get(key, 0))

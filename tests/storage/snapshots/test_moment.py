@@ -160,6 +160,20 @@ def test_a_path_that_was_deleted_and_made_again_is_not_new_once_it_is_thinned_ou
         assert files(node) == {}
 
 
+def test_a_file_that_was_saved_by_a_rename_is_not_new_once_its_old_text_is_gone(
+    node, clock
+) -> None:
+    put(node, "/f", b"first")
+    then = later(clock)
+    put(node, "/f", b"second")
+    clock.now += 31 * DAY_MS
+    put(node, "/f.tmp", b"third")
+    do(node, rename, "/f.tmp", parse("/f"), replaces=True)
+    assert thin(node) == 1
+    go_back(node, then)
+    assert files(node) == {"/f": b"third"}
+
+
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_a_snapshot_of_that_time_knows_what_is_not_kept_any_more(node, clock, is_deleted) -> None:
     put(node, "/f", b"kept")
