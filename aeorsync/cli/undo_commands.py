@@ -17,7 +17,10 @@ def undo_command(node: Target, path: str, version: str) -> str:
 
 def undo_moment_command(node: Target, path: str, before_ms: int) -> str:
     """Return the command that makes a path, and all below it, what they were at a moment."""
-    moment = datetime.fromtimestamp(before_ms / 1000, UTC).astimezone().replace(tzinfo=None)
+    moment = datetime.fromtimestamp(before_ms / 1000, UTC).astimezone()
+    # When clocks are put back, a time without its offset means the first of two.
+    if moment.replace(tzinfo=None).astimezone() == moment:
+        moment = moment.replace(tzinfo=None)
     return _restore_command(node, path, "--at", moment.isoformat(" ", "milliseconds"))
 
 

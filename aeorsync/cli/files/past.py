@@ -5,6 +5,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import quote
 
@@ -154,8 +155,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
 
     found = msgspec.convert(reply, History)
     versions = versions_of(found.history, found.kept)
-    older = [*versions[1:], None]
-    rows = [_row(one, before) for one, before in zip(versions, older, strict=True)][:limit]
+    rows = [_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
     heading, *lines = listed(("WRITTEN", "WHAT BECAME OF IT", "SIZE", "CHANGE", "BY"), rows)
     yield heading
     for line, one in zip(lines, versions, strict=False):
@@ -325,9 +325,10 @@ def _restore_moment(
 ) -> None:
     """Make a file, or a folder with all below it, what it was; ask before if it is a folder."""
     then = on_paths([where], lambda client: _look(client, where.path, moment))
-    changed = {one.path for one in then.changes}
-    if not is_dry and changed:
-        if not (is_agreed or changed == {where.path}) and sys.stdin.isatty():
+    is_due = then.changed > 0 and not is_dry
+    if is_due:
+        is_alone = then.changed == 1 and [one.path for one in then.changes] == [where.path]
+        if not (is_agreed or is_alone) and sys.stdin.isatty():
             say(*_preview(where, moment, then), err=True)
             question = f"Make {printable(where.path)} what it was {name_moment(moment)}?"
             confirm(question, is_agreed=False)
@@ -336,10 +337,8 @@ def _restore_moment(
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
         say_json({**to_json(then), "path": where.path, "dry_run": is_dry})
-    elif is_dry or not changed:
-        say(*_preview(where, moment, then))
     else:
-        say(*_result(where, moment, then))
+        say(*(_result if is_due else _preview)(where, moment, then))
 
 
 async def _look(client: "AsyncClient", path: str, moment: int) -> "Restored":
