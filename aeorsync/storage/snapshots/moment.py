@@ -161,10 +161,9 @@ def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) 
             state = state._replace(is_known=False)
         look.states[key] = state
         if state.was is None:
-            own = PastVersion(last, last.updated, "deleted", ended.get(key, 0))
-            if not last.deleted:
-                own = PastVersion(last, last.updated, "replaced")
-            look.firsts.setdefault(key, own)
+            look.firsts[key] = first or PastVersion(
+                last, last.updated, "deleted" if last.deleted else "replaced", ended.get(key, 0)
+            )
         else:
             look.firsts.pop(key, None)
             if last.deleted and key not in past:
