@@ -5,13 +5,18 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-_PLACES: Final = ("AEORSYNC_CONFIG", "XDG_CONFIG_HOME", "XDG_STATE_HOME")
+from aeorsync.config.folders import CONFIG_VARIABLE, find
+
+_HOMES: Final = ("XDG_CONFIG_HOME", "XDG_STATE_HOME")
 _BUS: Final = "XDG_RUNTIME_DIR"
 
 
 def places(environment: Mapping[str, str] = os.environ) -> list[str]:
     """Return what was said about where settings and state are, each as ``NAME=value``."""
-    return [f"{name}={environment[name]}" for name in _PLACES if environment.get(name)]
+    told = [f"{name}={environment[name]}" for name in _HOMES if environment.get(name)]
+    if environment.get(CONFIG_VARIABLE):  # a service begins in another folder
+        told.insert(0, f"{CONFIG_VARIABLE}={find(None, environment).absolute()}")
+    return told
 
 
 def with_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:

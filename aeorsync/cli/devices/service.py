@@ -27,6 +27,7 @@ from aeorsync.config.xdg import home
 from aeorsync.runtime.disk import durable
 
 _DEADLINE_S: Final = 60
+_NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
 
 
 class Stays(Enum):
@@ -125,7 +126,10 @@ def _cron(_: Service, command: list[str]) -> bool:
     # In a crontab, a percent sign ends the command.
     line = f"@reboot {shlex.join(command)} > /dev/null 2>&1".replace("%", "\\%")
     listed = _run("crontab", "-l")
-    before = listed.stdout if listed is not None and not listed.returncode else ""
+    # The table is written as a whole: one that could not be read would be lost.
+    if listed is None or (listed.returncode and not _NO_CRONTAB.search(listed.stderr)):
+        return False
+    before = listed.stdout
     if line not in before.splitlines():
         text = f"{before.rstrip()}\n{line}\n".lstrip()
         done = _run("crontab", "-", given=text)
@@ -157,7 +161,7 @@ def _run(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | No
             [program, *words[1:]],
             input=given,
             capture_output=True,
-            text=True,
+            errors="surrogateescape",
             env=services.with_bus(),
             timeout=_DEADLINE_S,
             check=False,

@@ -1,0 +1,49 @@
+"""A service finds its settings, and takes nothing from what else the user has set up."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from aeorsync.cli.devices import service
+from aeorsync.cli.devices.service import KEEPER, Stays
+
+
+@pytest.mark.parametrize(
+    ("listing", "stays", "kept"),
+    [
+        ("echo 'no crontab for ada' >&2; exit 1", Stays.CRON, b"@reboot "),
+        (r"printf '# caf\351\n'", Stays.CRON, b"# caf\xe9\n@reboot "),
+        ("echo 'Input/output error' >&2; exit 1", Stays.NO, b"as it was"),
+    ],
+)
+def test_no_line_of_a_crontab_is_lost(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, listing: str, stays: Stays, kept: bytes
+) -> None:
+    table, program = tmp_path / "table", tmp_path / "crontab"
+    table.write_bytes(b"as it was")
+    writing = f"{shutil.which('cat')} > '{table}'"
+    program.write_text(f'#!/bin/sh\nif [ "$1" = -l ]; then {listing}; else {writing}; fi\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(service, "_launchd", lambda *_: False)
+    monkeypatch.setattr(service, "command_of", lambda _: ["/bin/sh", "-c", ":"])
+    begun, popen = [], subprocess.Popen
+
+    def begin(*words, **options):
+        begun.append(popen(*words, **options))
+        return begun[-1]
+
+    monkeypatch.setattr(subprocess, "Popen", begin)
+    assert service.install(KEEPER) is stays
+    assert all(process.wait() is not None for process in begun)
+    assert table.read_bytes().startswith(kept)
+
+
+def test_a_service_finds_the_list_of_folders_from_anywhere(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("AEORSYNC_CONFIG", "mine.toml")
+    assert f"AEORSYNC_CONFIG={tmp_path}/mine.toml" in service.command_of(KEEPER)
