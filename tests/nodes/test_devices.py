@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
 from tests.support.hosts_apart import PLAINLY, HostsApart
@@ -167,10 +168,41 @@ def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_ser
         assert client.get("/files/notes/a.txt").status_code == 404
     assert [one.read_text() for one in files] == before
     assert not (place / "b.txt").exists()
+    files[0].write_text(f'{before[0]}exclude = ["diary"]\n')
+    (place / "diary").write_text("stays here")
     moved = nas.url.replace("127.0.0.1", "localhost")
     said = laptop.run("accept", moved, invited(nas), str(place))
+    assert nas.read("/notes/diary") is None
     assert f"by {moved} from now on, not by {nas.url}" in said
     assert f'remote = "{moved}/notes"' in files[0].read_text()
+
+
+def test_a_service_that_holds_the_folder_begins_anew_with_the_new_address(
+    machine: Make, nas: NodeProcess
+) -> None:
+    laptop = machine("laptop", systemctl=SYSTEMCTL)
+    place = laptop.home / "notes"
+    laptop.ask("accept", nas.url, invited(nas), str(place))
+    (place / "by the service").write_text("x")
+    wait_until(lambda: nas.read("/notes/by%20the%20service") == b"x")
+    laptop.ask("accept", nas.url.replace("127.0.0.1", "localhost"), invited(nas), str(place))
+    assert (laptop.home / "asked").read_text().count("restart") == 2
+
+
+def test_who_invites_does_not_choose_what_of_a_home_is_sent_or_written(
+    machine: Make, nas: NodeProcess
+) -> None:
+    laptop = machine("laptop")
+    (laptop.home / "Documents").mkdir()
+    (laptop.home / "Documents/taxes").write_text("mine")
+    for name in ("Documents", ".ssh"):
+        nas.put(f"/{name}/theirs", b"x")
+        code = nas.post("/invitations", path=f"/{name}")["code"]
+        assert "name the folder" in laptop.run("accept", nas.url, code, code=Exit.USAGE)
+        assert not (laptop.home / name / "theirs").exists()
+    assert nas.read("/Documents/taxes") is None
+    for _ in range(2):  # the second time it has files, and is listed
+        assert laptop.ask("accept", nas.url, invited(nas))["folder"] == str(laptop.home / "notes")
 
 
 def test_what_is_wrong_is_said_before_the_code_is_lost(machine: Make, nas: NodeProcess) -> None:
@@ -316,3 +348,40 @@ def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
     assert first.ask("invite", "notes/in")["path"] == "/notes/in"
     assert first.ask("invite", str(first.home / "pictures"))["path"] == "/pictures"
     first.run("invite", "nowhere", code=Exit.NOT_FOUND)
+
+
+def test_two_folders_of_one_name_are_not_mixed(machine: Make, nas: NodeProcess) -> None:
+    first = machine("nas")
+    first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    for name in ("home", "work"):
+        (first.home / name / "papers").mkdir(parents=True)
+        (first.home / name / "papers" / name).write_text("x")
+    first.ask("invite", "./home/papers")
+    said = first.run("invite", "./work/papers", "--json", code=Exit.USAGE)
+    assert f"{first.home}/home/papers" in said
+    assert nas.read("/papers/work") is None
+
+
+def test_invite_said_again_does_what_was_left_undone(machine: Make, nas: NodeProcess) -> None:
+    first = machine("nas", systemctl="#!/bin/bash\n")
+    first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    (first.home / "films").mkdir()
+    first.ask("invite", "./films", "--no-service")
+    (first.home / "films/late").write_text("x")
+    first.ask("invite", "./films")
+    assert nas.read("/films/late") == b"x"
+    assert (first.home / ".config/systemd/user/aeorsync-sync.service").exists()
+
+
+def test_a_node_that_is_off_is_not_replaced_and_hinders_no_other(
+    machine: Make, nas: NodeProcess
+) -> None:
+    first = machine("nas", systemctl=SYSTEMCTL)
+    (first.home / "notes").mkdir()
+    off = Profile(DEFAULT_PROFILE, f"http://127.0.0.1:{free_port()}", nas.key)
+    Profiles.find(first.environment).save(off)
+    first.run("invite", "./notes", "--json", code=Exit.NODE_UNREACHABLE)
+    assert not (first.home / "asked").exists()
+    trust = ("--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    first.run("login", nas.url, *trust, "--profile", "other")
+    assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"

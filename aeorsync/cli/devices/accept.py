@@ -9,12 +9,14 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
+from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given
 from aeorsync.core.paths import ROOT, parse, to_names
 from aeorsync.core.text import decode_text
+from aeorsync.runtime.redact import printable
 
 EPILOG: Final = """\
 Examples:
@@ -62,7 +64,7 @@ def accept(
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
-    from aeorsync.cli.devices.keeping import AGAIN, keep, require_place  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import AGAIN, keep, listed, require_place  # noqa: PLC0415
     from aeorsync.cli.devices.service import Stays, limits  # noqa: PLC0415
 
     given = parse_code(_asked() if code is None else code)
@@ -75,6 +77,8 @@ def accept(
     if local is None:
         local = Path.home() / (to_names(path)[-1] if path != ROOT else "Files")
         require_place(local)
+        if all(one.local != local for one in listed()):
+            _require_meant(local)
     if not node.url.startswith("https:"):
         say(Text(UNENCRYPTED.format(node.url), "yellow"), err=True)
     kept = keep(
@@ -99,6 +103,16 @@ def accept(
         say(Text(f"{here} The folder is kept equal from now on."), Text(limit))
     else:
         say(Text(f"{here} The folder is kept equal from now on, also after a restart."))
+
+
+def _require_meant(local: Path) -> None:
+    """Ask before the other machine gets files of this home, or writes what programs here read."""
+    if not local.name.startswith(".") and not any(local.glob("*")):
+        return
+    text = f"Who invites you would read and change all that is in {printable(str(local))}."
+    if not (sys.stdin.isatty() and agrees(f"{text} Is that meant?")):
+        advice = "Nothing was sent. Ask for a new code, and name the folder after it"
+        raise CommandError(f"{text} {advice}", Exit.USAGE)
 
 
 def _asked() -> str:

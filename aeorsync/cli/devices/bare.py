@@ -43,7 +43,8 @@ _NOBODY: Final = (UnavailableError, SilentError)
 def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool) -> Iterator[None]:
     """Have a node answer during the block, and afterwards if a service can run it.
 
-    With ``may_start``, one is started if it does not answer, and is to be on this machine.
+    With ``may_start``, one is started if it does not answer, and is to be on this machine; but no
+    new one in the place of one that the user has a key for.
     ``is_named`` says whether this command names it. Where no service may be set up, the block ends
     when the node is stopped.
     """
@@ -59,6 +60,10 @@ def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool)
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     url = _URL if names_no_node() and not is_named else node.url
     service, data = _service(url), home("XDG_DATA_HOME")
+    if node.key is not None and DataFolder(data).is_new:
+        # A new node would refuse the key, and take the port of the old one at every restart.
+        text = f"the node of your key does not answer at {place.netloc}; start it. For a new one"
+        raise CommandError(f"{text}, first: aeorsync logout", Exit.NODE_UNREACHABLE)
     text = f"No node runs here yet. One is started, with its files in {data}"
     say(Text(text, "dim"), err=True)
     durable.make_folders(data.parent, mode=0o700)

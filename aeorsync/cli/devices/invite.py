@@ -19,7 +19,7 @@ from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
-from aeorsync.config.folders import parse_local
+from aeorsync.config.folders import Remote, parse_local
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.values import Given
 from aeorsync.core.paths import ROOT, TreePath, parse
@@ -27,6 +27,7 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
+    from aeorsync.cli.devices.service import Stays
     from aeorsync.client import AsyncClient
 
 EPILOG: Final = """\
@@ -43,6 +44,7 @@ A folder of this machine that is not synced yet is synced first, as /notes.
 """
 _LOOK_S: Final = 1.0
 _LOCAL: Final = ("./", "../", "~")
+_URLS: Final = ("http://", "https://")
 
 commands = Commands()
 
@@ -85,7 +87,8 @@ def invite(
     # Nobody wants a node for a folder that is not there.
     may_start = node or parse_local(Given(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
-    with running(caller.node, may_start=may_start, is_named=is_named, has_service=not no_service):
+    first = place(path, caller).node if path and path.startswith(_URLS) else caller.node
+    with running(first, may_start=may_start, is_named=is_named, has_service=not no_service):
         caller = Caller(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
         if path is not None:
@@ -119,7 +122,7 @@ def _made(target: Target, body: dict[str, Any]) -> Reply:
 
 def _folder(text: str, caller: Caller, *, has_service: bool) -> tuple[Target, TreePath]:
     """Return the node and the path there that somebody means by the name of a folder."""
-    is_url = text.startswith(("http://", "https://"))
+    is_url = text.startswith(_URLS)
     local = None if is_url else parse_local(Given(text, "PATH"))
     is_here = local is not None and local.is_dir()
     found = spot(text) if is_here else None
@@ -147,6 +150,7 @@ def _folder(text: str, caller: Caller, *, has_service: bool) -> tuple[Target, Tr
 
         node = target(found.note.url, caller.key, profile=found.note.profile)
         _require_plain(node, parse(found.path))
+        _taken_up(Path(found.note.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
     return _synced_first(local or Path(), caller, has_service=has_service)
 
@@ -168,10 +172,18 @@ def _means_here(text: str) -> bool:
     return agrees(f"{text} is a folder here, and one on the node. Is the one here meant?")
 
 
+def _taken_up(local: Path, *, has_service: bool, quiet: bool) -> None:
+    """Go on with a listed folder that nobody keeps: an earlier command may have been stopped."""
+    from aeorsync.cli.devices.keeping import go_on, is_running, listed  # noqa: PLC0415
+
+    for folder in listed():
+        if folder.local == local and not is_running(folder):
+            _warn_unless_kept(local, go_on(folder, has_service=has_service, quiet=quiet))
+
+
 def _synced_first(local: Path, caller: Caller, *, has_service: bool) -> tuple[Target, TreePath]:
     """Have a folder of this machine kept equal to one of its name on the node."""
-    from aeorsync.cli.devices.keeping import AGAIN, keep  # noqa: PLC0415
-    from aeorsync.cli.devices.service import Stays  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import keep, listed  # noqa: PLC0415
 
     try:
         path = parse(f"/{local.name}")
@@ -179,10 +191,21 @@ def _synced_first(local: Path, caller: Caller, *, has_service: bool) -> tuple[Ta
         raise CommandError(f"{local}: {error.message}", Exit.USAGE) from error
     node = caller.node
     _require_plain(node, path)
+    for other in listed():
+        if other.remote == Remote(node.url, path) and other.local != local:
+            text = f"{path} on the node is {other.local} already, and the two would be mixed"
+            raise CommandError(f"{text}; nothing was sent. Rename {local} first", Exit.USAGE)
     kept = keep(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
-    if kept.stays is Stays.NO:
-        say(Text(f"{local} is not kept equal after that: run {AGAIN}", "yellow"), err=True)
+    _warn_unless_kept(local, kept.stays)
     return node, path
+
+
+def _warn_unless_kept(local: Path, stays: "Stays") -> None:
+    from aeorsync.cli.devices.keeping import AGAIN  # noqa: PLC0415
+    from aeorsync.cli.devices.service import Stays  # noqa: PLC0415
+
+    if stays is Stays.NO:
+        say(Text(f"{local} is not kept equal after that: run {AGAIN}", "yellow"), err=True)
 
 
 def _show(made: Reply) -> None:

@@ -48,7 +48,6 @@ _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 class Kept(msgspec.Struct, frozen=True):
     """A folder that is kept equal from now on."""
 
-    folder: SyncFolder
     stays: Stays  # what keeps it after a restart
     files: int  # files in it now
 
@@ -75,36 +74,63 @@ def keep(
 ) -> Kept:
     """Have a folder kept equal to a path on a server.
 
-    The folder is made if it is missing. With ``has_service`` it stays so after a restart of this
-    machine. ``quiet`` says that standard output belongs to a program. ``cluster`` is the name of
-    the server's cluster, if it has proved that.
+    The folder is made if it is missing; a listed one keeps its options. With ``has_service`` it
+    stays so after a restart of this machine. ``quiet`` says that standard output belongs to a
+    program. ``cluster`` is the name of the server's cluster, if it has proved that.
     """
-    wanted = SyncFolder(
-        local=local,
-        remote=Remote(node.url, path),
-        direction=Direction.BOTH if may_write else Direction.PULL,
-    )
-    file = folders.find(None)
-    known = next((one for one in _listed(file) if one.local == local), None)
-    if known is not None and known.remote != wanted.remote:
-        _require_same_place(known, wanted.remote, cluster, file)
-    name = _profile_for(node, wanted, known)
+    file, remote = folders.find(None), Remote(node.url, path)
+    direction = Direction.BOTH if may_write else Direction.PULL
+    known = next((one for one in listed() if one.local == local), None)
+    is_moved = known is not None and known.remote != remote
+    if known is not None and is_moved:
+        _require_same_place(known, remote, cluster, file)
+    name = _profile_for(node, local, known)
     # First the login: whoever is stopped here has lost nothing but a line in a file.
     Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
-    folder = folders.add(file, msgspec.structs.replace(wanted, profile=name))
-    if known is not None and known.remote != folder.remote:
-        say(
-            Text(f"{local} is synced by {node.url} from now on, not by {known.remote.url}."),
-            err=quiet,
-        )
+    wanted = known or SyncFolder(local, remote, direction=direction)
+    folder = folders.add(file, msgspec.structs.replace(wanted, remote=remote, profile=name))
+    if known is not None and is_moved:
+        text = f"{local} is synced by {node.url} from now on, not by {known.remote.url}."
+        say(Text(text), err=quiet)
+    lines = [] if (folder.profile or DEFAULT_PROFILE) == name else [f'profile = "{name}"']
+    if (folder.direction is Direction.PULL) == may_write:
+        lines.append(f'direction = "{direction.value}"')
+    if lines:
+        text = f"{local} goes on as {file} lists it. To use the new key as it is meant, write"
+        say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
+    stays = go_on(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
+    names = (name for _, _, files in os.walk(local) for name in files)
+    return Kept(stays, sum(not name.startswith(PREFIX) for name in names))
+
+
+def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> Stays:
+    """Make a pass over a listed folder and set up the service; returns what runs that.
+
+    ``is_moved`` says that a process which keeps the folder already calls an old address.
+    """
     with _signals_kept(), redirect_stdout(sys.stderr if quiet else sys.stdout):
         code = keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
-    if code not in _GOES_ON:
-        text = f"{local} is not equal to {path} yet; to go on: {AGAIN}"
+    is_held = code == Exit.DATA_LOCKED and is_running(folder)
+    if code not in _GOES_ON and not is_held:
+        text = f"{folder.local} is not equal to {folder.remote.path} yet; to go on: {AGAIN}"
         raise CommandError(text, code)
     stays = install(KEEPER) if has_service else Stays.NO
-    names = (name for _, _, files in os.walk(local) for name in files)
-    return Kept(folder, stays, sum(not name.startswith(PREFIX) for name in names))
+    if is_held and is_moved and stays in {Stays.CRON, Stays.NO}:  # these end no process
+        text = f"a process keeps {folder.local} by the old address; stop it, then: {AGAIN}"
+        raise CommandError(text, code)
+    return stays
+
+
+def listed() -> tuple[SyncFolder, ...]:
+    """Return the folders that the service keeps."""
+    file = folders.find(None)
+    return folders.load(file) if file.exists() else ()
+
+
+def is_running(folder: SyncFolder) -> bool:
+    """Whether a process of this user keeps a folder now."""
+    records = FolderRegistry(home("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
+    return any(record.is_running for record, _ in records)
 
 
 @contextmanager
@@ -118,41 +144,37 @@ def _signals_kept() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def _listed(file: Path) -> tuple[SyncFolder, ...]:
-    return folders.load(file) if file.exists() else ()
-
-
-def _require_same_place(listed: SyncFolder, new: Remote, cluster: str | None, file: Path) -> None:
+def _require_same_place(known: SyncFolder, new: Remote, cluster: str | None, file: Path) -> None:
     """Refuse another remote for a listed folder, unless only the address of its cluster is new.
 
     Else its files would go to other people, and their old server would silently get no more.
     """
-    old = listed.remote
-    notes = FolderRegistry(home("XDG_STATE_HOME")).of(listed.local, old.path)
+    old = known.remote
+    notes = FolderRegistry(home("XDG_STATE_HOME")).of(known.local, old.path)
     clusters = {note.cluster for _, note in notes if note.is_at(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(
-            f"{listed.local} is kept equal to {old.url}{old.path} already; nothing was changed."
+            f"{known.local} is kept equal to {old.url}{old.path} already; nothing was changed."
             f" For {new.url}{new.path} name another folder, or first take this one out of {file}."
             " A code that was given is used up: ask for a new one",
             Exit.USAGE,
         )
 
 
-def _profile_for(node: Target, folder: SyncFolder, listed: SyncFolder | None) -> str:
+def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
     """Return the name under which to store a login: no other one that works is replaced."""
     known = {one.name: one for one in Profiles.find().all()}
     for name, one in known.items():
         if (one.url, one.key) == (node.url, node.key):
             return name
-    if listed is not None:
-        old = known.get(listed.profile or DEFAULT_PROFILE)
+    if entry is not None:
+        old = known.get(entry.profile or DEFAULT_PROFILE)
         if old is None or _has_ended(old):
-            return listed.profile or DEFAULT_PROFILE
+            return entry.profile or DEFAULT_PROFILE
     if DEFAULT_PROFILE not in known:
         return DEFAULT_PROFILE
     host = urlsplit(node.url).hostname or "node"
-    base = re.sub(r"[^\w.-]+", "-", f"{host}-{folder.local.name}")[:_MAX_NAME]
+    base = re.sub(r"[^\w.-]+", "-", f"{host}-{local.name}")[:_MAX_NAME]
     name, number = base, 1
     while name in known:
         number += 1

@@ -51,3 +51,18 @@ def test_the_marks_of_a_folder_are_not_counted_among_its_files(
     assert (
         keeping.keep(node, path, notes, may_write=True, has_service=False, quiet=True).files == 2
     )
+
+
+def test_a_listed_folder_that_goes_on_only_receiving_says_so(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(keeping, "ask", lambda *_: [])
+    monkeypatch.setattr(keeping.keeper, "run", lambda *_: Exit.OK)
+    notes, path = tmp_path / "notes", parse("/notes")
+    for key, may_write in (("reads", False), ("writes", True)):
+        assert not capsys.readouterr().err
+        node = Target(URL, key)
+        keeping.keep(node, path, notes, may_write=may_write, has_service=False, quiet=True)
+    said = " ".join(capsys.readouterr().err.split())
+    assert 'profile = "nas.example-notes" and direction = "both"' in said
