@@ -8,6 +8,8 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.core.paths import ROOT, TreePath, to_names
+
 
 class HelloRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The beginning of an exchange.
@@ -87,3 +89,8 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str
     authority: str
     addresses: tuple[str, ...] = ()
+
+
+def local_name(path: TreePath) -> str:
+    """Return what a folder of the server is called on other machines."""
+    return to_names(path)[-1] if path != ROOT else "Files"

@@ -30,7 +30,6 @@ from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.authorities import authority_of
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.paths import TreePath
 from aeorsync.errors import (
     ConflictError,
     DeniedError,
@@ -49,6 +48,7 @@ from aeorsync.wire.invitations import (
     TakeReply,
     TakeRequest,
     Welcome,
+    local_name,
 )
 
 _READS: Final = "-r--l---"
@@ -353,8 +353,3 @@ def _command(url: str, made: Invitation) -> str:
         tls = " --tls auto" if url.startswith("https:") else ""
         return f"aeorsync start{tls} --join {url} --join-token {made.code}"
     return f"aeorsync accept {brief(url)} {made.code} ~/{shlex.quote(local_name(made.terms.path))}"
-
-
-def local_name(path: TreePath) -> str:
-    """Return what a folder of the server is called on other machines."""
-    return paths.to_names(path)[-1] if path != paths.ROOT else "Files"

@@ -14,9 +14,10 @@ from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given
-from aeorsync.core.paths import ROOT, parse, to_names
+from aeorsync.core.paths import parse
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.redact import printable
+from aeorsync.wire.invitations import local_name
 
 EPILOG: Final = """\
 Examples:
@@ -75,7 +76,7 @@ def accept(
     node, welcome = arrival.node, arrival.welcome
     path = parse(welcome.path)
     if local is None:
-        local = Path.home() / (to_names(path)[-1] if path != ROOT else "Files")
+        local = Path.home() / local_name(path)
         require_place(local)
         if all(one.local != local for one in listed()):
             _require_meant(local)
