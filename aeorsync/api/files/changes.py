@@ -331,9 +331,11 @@ async def run_apart(
 
 async def keep_before(call: Call, path: TreePath) -> None:
     """Make a snapshot before a delete, if the settings for automatic snapshots say so."""
-    repository = call.node.repository
+    repository, access = call.node.repository, call.caller.access
     if not call.node.is_present:
         return  # in a fork nothing is lost
+    if not (access.may(path, Op.DELETE) or access.may(path, Op.UPDATE)):
+        return  # it is about to be refused
     if not await bridge.run(_wants_snapshot, repository, path, call.node.wall.now_ms()):
         return
     with suppress(DeniedError):  # the settings were changed a moment ago

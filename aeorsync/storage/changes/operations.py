@@ -6,7 +6,7 @@ operation at the path itself; functions that go through a folder check everythin
 (`storage.changes.permissions`).
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import zip_longest
 from typing import Final, TypeAlias
 
@@ -194,11 +194,19 @@ def delete(
     recursive: bool = False,
     conditions: Conditions = NO_CONDITIONS,
     access: Access = EVERYTHING,
+    bases: Mapping[TreePath, Vector] | None = None,
+    means_folder: bool = False,
 ) -> Kind:
-    """Delete a file, a symlink, or a folder, which must be empty unless ``recursive``."""
+    """Delete a file, a symlink, or a folder, which must be empty unless ``recursive``.
+
+    ``bases`` is what the client had seen of paths in the folder; the others go as they are. Of a
+    path that is both, the file goes, or the folder if the client ``means_folder``.
+    """
     check(draft, path, conditions)
     sight = draft.live(path)
     is_leaf = sight is not None and sight.winner.kind != Kind.DIRECTORY
+    if is_leaf and means_folder and has_known(draft, path, access):
+        sight, is_leaf = None, False
     if not (is_leaf or recursive) and has_known(draft, path, access):
         text = "is not empty; to delete all that is in it, too: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
@@ -207,7 +215,8 @@ def delete(
     if sight is None and not inside:
         raise missing(path)
     for one in reversed(inside):
-        delete_one(draft, one, None)
+        base = known_by_now(draft, one, bases.get(one), deletes=True) if bases else None
+        delete_one(draft, one, base)
     if sight is not None:
         delete_one(draft, path, known_by_now(draft, path, conditions.base, deletes=True))
     return Kind(sight.winner.kind) if sight is not None else Kind.DIRECTORY
@@ -242,6 +251,9 @@ def rename(
     kind = Kind(sight.winner.kind) if sight is not None else Kind.DIRECTORY
     _give_way(draft, to, kind, access, replaces=replaces)
     has_hidden = draft.has_inside(to_key(to))
+    for source in inside if has_hidden else ():
+        if draft.live(moved[source]) is not None:
+            raise ConflictError(f"{moved[source]} exists already")
     _make_parents(draft, to)
     for source, following in zip_longest(moved, inside, fillvalue=ROOT):
         _move_one(draft, source, moved[source], seen if source == path else None)
@@ -340,15 +352,16 @@ def _copy_all(
     conditions: Conditions = NO_CONDITIONS,
 ) -> list[TreePath]:
     """Copy an entry and some of those inside it; return the new paths."""
-    made = []
-    if draft.live(path) is None:
+    # All are read first: a copy into a folder above may write over some of them.
+    sources = {one: sight.winner for one in (path, *inside) if (sight := draft.live(one))}
+    if path not in sources:
         require_put(draft, to, access)
         make_folder(draft, to)
-    sources = [path] if draft.live(path) is not None else []
-    for source in [*sources, *inside]:
+    made = []
+    for source, version in sources.items():
         target = TreePath(to + source[len(path) :])
         require_copy(draft, source, target, access)
-        _copy_one(draft, source, target, conditions if source == path else NO_CONDITIONS)
+        _copy_one(draft, version, target, conditions if source == path else NO_CONDITIONS)
         made.append(target)
     return made
 
@@ -432,13 +445,7 @@ def _move_one(
     delete_one(draft, source, None)
 
 
-def _copy_one(
-    draft: Draft, source: TreePath, target: TreePath, conditions: Conditions = NO_CONDITIONS
-) -> None:
-    sight = draft.live(source)
-    if sight is None:
-        return
-    version = sight.winner
+def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Conditions) -> None:
     if version.kind == Kind.DIRECTORY:
         make_folder(draft, target, closed=version.closed)
     elif version.kind == Kind.SYMLINK:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.asking import fill, later, link, listed, put
+from tests.api.asking import fill, later, link, listed, put, unchanged
 from tests.api.conftest import Browser
 
 
@@ -169,3 +169,29 @@ def test_what_makes_no_sense_changes_nothing(
 
 def test_the_body_of_a_move_is_limited(still: Browser) -> None:
     assert still.status("PATCH", "/files/a", content=b'{"to": "/x"}' + b" " * 65_536) == 413
+
+
+def test_a_copy_into_a_folder_above_it_has_what_was_there_before(call: Browser) -> None:
+    fill(call, "/a/a/x", "/a/a/a/x")
+    assert call.status("POST", "/files/copy", json={"paths": ["/a/a"], "destination": "/"}) == 200
+    assert (call.read("/a/x"), call.read("/a/a/x")) == (b"/a/a/x", b"/a/a/a/x")
+
+
+@pytest.mark.parametrize("replace", [False, True])
+def test_a_moved_folder_replaces_no_hidden_file(call: Browser, *, replace: bool) -> None:
+    fill(call, "/mine/a", "/box/a")
+    key = call.here.key(("/box/a", "c-------"), ("/**", "crudl---"))
+    if not replace:
+        assert call.status("DELETE", "/files/box?recursive=true", token=key) == 200
+    wish = {"to": "/box", "replace": replace}
+    assert call.status("PATCH", "/files/mine", json=wish, token=key) == 409
+    assert (call.read("/box/a"), call.read("/mine/a")) == (b"/box/a", b"/mine/a")
+
+
+def test_a_key_that_may_replace_nothing_causes_no_snapshot(call: Browser) -> None:
+    fill(call, "/mine/a", "/secret")
+    call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
+    key = call.here.key(("/mine/**", "crudl---"))
+    wish = {"paths": ["/mine/a"], "destination": "/secret", "exact": True, "replace": True}
+    with unchanged(call):
+        assert call.status("POST", "/files/copy", json=wish, token=key) == 404
