@@ -40,6 +40,10 @@ class Lock(msgspec.Struct, frozen=True):
         """Whether it protects what is at a path."""
         return path == self.path or (self.is_deep and is_inside(path, self.path))
 
+    def meets(self, other: "Lock") -> bool:
+        """Whether something is protected by both."""
+        return self.covers(other.path) or other.covers(self.path)
+
 
 _RECORDS: Final = Notes("webdav locks", packed(Lock))
 
@@ -94,14 +98,11 @@ class Locks:
     def add(self, lock: Lock) -> None:
         """Grant a lock, if no other contradicts it; durable on return."""
         for other in self._valid():
-            is_met = other.covers(lock.path) or (lock.is_deep and is_inside(other.path, lock.path))
-            if is_met and not (lock.is_shared and other.is_shared):
+            if other.meets(lock) and not (lock.is_shared and other.is_shared):
                 raise _locked(other, lock.path)
         old = [one for one in self.all.values() if one.until_ms <= self._now_ms]
         self.remove(
-            one
-            for one in old
-            if one.covers(lock.path) or one.until_ms + FORGOTTEN_MS < self._now_ms
+            one for one in old if one.meets(lock) or one.until_ms + FORGOTTEN_MS < self._now_ms
         )
         if len(self.all) >= MAX_LOCKS:
             first = min(self.all.values(), key=lambda one: one.until_ms)

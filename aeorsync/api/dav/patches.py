@@ -168,7 +168,16 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
     def operation(draft: Draft) -> tuple[Version, Version] | None:
         require_put(draft, path, call.caller.access)
         sight = draft.live(path)
-        return None if sight is None else (sight.winner, _write(draft, path, mtime, runs))
+        if sight is None:
+            return None
+        # Versions in conflict with it stay.
+        old = sight.winner
+        date = old.mtime if mtime is None else mtime
+        if old.kind != Kind.FILE:
+            seen = old.context if sight.losers else None
+            return old, draft.write(path, state_of(old, mtime=date), seen)
+        file = FileState(old.content, old.media_type, runs, date)
+        return old, operations.put_file(draft, path, file, Conditions(base=old.context))
 
     done = await await_result(call.node.tree.commit(operation, call.intent))
     client, last_read = client_of(call), call.node.files.last_read
@@ -192,15 +201,3 @@ def _keep_dead(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
         else:
             kept[one.name] = documents.print_element(one.element)
     dead.write(path, there.created, kept)
-
-
-def _write(draft: Draft, path: TreePath, mtime: int | None, executable: bool | None) -> Version:  # noqa: FBT001
-    """Give what is at a path another date or permission bit; versions in conflict with it stay."""
-    sight = draft.live(path)
-    if sight is None:
-        raise missing(path)
-    version = sight.winner
-    if version.kind != Kind.FILE:
-        return draft.write(path, state_of(version, mtime=mtime or version.mtime))
-    file = FileState(version.content, version.media_type, executable, mtime or version.mtime)
-    return operations.put_file(draft, path, file, Conditions(base=version.context))

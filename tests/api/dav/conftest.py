@@ -8,6 +8,10 @@ from xml.etree import ElementTree as ET
 import httpx
 import pytest
 
+from aeorsync.core.paths import TreePath
+from aeorsync.core.versions import Kind
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.path_state import State
 from tests.api.conftest import Browser
 
 DAV = "{DAV:}"
@@ -31,6 +35,18 @@ def rows(reply: httpx.Response, status: str = "200") -> Rows:
 
 def conflicts(call: Browser) -> list[str]:
     return [one["path"] for one in call.json("GET", "/sync/conflicts")["items"]]
+
+
+def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
+    """Make a file or a folder as another node would that knows nothing of the path."""
+
+    def operation(draft: Draft) -> None:
+        state = State(kind=kind)
+        if kind == Kind.FILE:
+            state = State(kind=kind, content=call.repository.store_small(b"file", is_ours=False))
+        draft.write(TreePath(path), state, ())
+
+    call.repository.commit(operation).result()
 
 
 Dav = Callable[..., httpx.Response]

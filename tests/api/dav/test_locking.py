@@ -134,3 +134,12 @@ def test_a_malformed_lock_is_refused(dav: Dav) -> None:
     assert dav("UNLOCK", "/a").status_code == 400
     for text in ("(", "()", "(<a>", "<a>", "Not (<a>)", "(Not)", "x", "([a])"):
         assert dav("PUT", "/a", b"1", **{"if": text}).status_code == 400
+
+
+def test_an_ended_lock_is_void_once_the_folder_above_is_locked(call: Browser, dav: Dav) -> None:
+    dav("MKCOL", "/d")
+    ended = dav("LOCK", "/d/a", LOCK).headers["lock-token"]
+    later(call, 3601)
+    token = dav("LOCK", "/d", LOCK).headers["lock-token"]
+    assert dav("LOCK", "/d/a", holds=ended).status_code == 412
+    assert dav("PUT", "/d/a", b"1", holds=token).status_code == 204

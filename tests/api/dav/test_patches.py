@@ -3,9 +3,10 @@
 import pytest
 
 from aeorsync.api.dav import properties
+from aeorsync.core.versions import Kind
 from tests.api.asking import put
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, Dav, rows
+from tests.api.dav.conftest import DAV, Dav, conflicts, made_elsewhere, rows
 
 ASK = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
 COLOR = "{urn:x}color"
@@ -102,3 +103,17 @@ def test_a_folder_is_made_with_its_properties(dav: Dav) -> None:
         <color xmlns="urn:x">red</color></prop></set></mkcol>"""
     assert dav("MKCOL", "/d", body).status_code == 201
     assert color(dav, "/d/") == "red"
+
+
+def test_a_new_date_of_a_folder_resolves_no_conflict(call: Browser, dav: Dav) -> None:
+    put(call, "/x", b"Ada's")
+    made_elsewhere(call, "/x", Kind.DIRECTORY)
+    assert conflicts(call) == ["/x"]
+    assert dav("PROPPATCH", "/x/", update("<lastmodified>1</lastmodified>")).status_code == 207
+    assert conflicts(call) == ["/x"]
+
+
+def test_the_first_second_of_1970_is_a_date(dav: Dav) -> None:
+    dav("PUT", "/a", b"1")
+    dav("PROPPATCH", "/a", update("<lastmodified>0</lastmodified>"))
+    assert dav("HEAD", "/a").headers["last-modified"] == "Thu, 01 Jan 1970 00:00:00 GMT"
