@@ -41,7 +41,8 @@ from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, ID, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError
 from aeorsync.core.auth.access import Op, missing
-from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.merge import Visible
+from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.versions import Entry, Kind, Vector, Version, nearest_time
 from aeorsync.errors import (
     BadRequestError,
@@ -81,8 +82,8 @@ routes = Routes()
 class _Writing:
     """Writes a file that a client sends."""
 
+    call: Call
     path: TreePath
-    headers: Headers
     # The new version, once it is written.
     version: Version | None = field(default=None, init=False)
     is_new: bool = field(default=True, init=False)  # whether nothing was there
@@ -94,7 +95,7 @@ class _Writing:
         if (sight and sight.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
             raise MethodError("PUT", _ON_FOLDERS)
         require_folder_above(draft, self.path)
-        check_conditions(self.headers, sight.winner if sight else None)
+        _check_conditions(self.call, self.path, sight)
         written = write(draft)
         if before is not None and not written[0].content.size:
             _keep(draft, key, before)
@@ -108,12 +109,19 @@ def _keep(draft: Draft, key: bytes, entry: Entry) -> None:
             past.keep(draft, key, version)
 
 
-def check_conditions(headers: Headers, version: Version | None) -> None:
-    """Refuse a change whose conditions do not hold for what is there."""
-    if version is None:
+def _check_conditions(call: Call, path: TreePath, sight: Visible | None) -> None:
+    """Refuse a change whose conditions do not hold for what is there.
+
+    None holds for what is hidden from the key: an ETag would confirm a guess at the bytes.
+    """
+    headers = fields_of(call)
+    if sight is None:
         if b"if-match" in headers:
             raise PreconditionError("nothing is there; nothing was changed")
-    elif resources.validators(version).judge(headers) is not None:
+    elif not call.caller.access.may_know(path):
+        if any(one.name.lower().encode() in headers for one in _CONDITIONS):
+            raise PreconditionError("this key may not ask what is there; nothing was changed")
+    elif resources.validators(sight.winner).judge(headers) is not None:
         raise PreconditionError("something is there already; nothing was changed")
 
 
@@ -144,7 +152,7 @@ async def put(call: Call) -> Response:
         closed=0,
         mtime=mtime,
     )
-    writing = _Writing(path, headers)
+    writing = _Writing(call, path)
 
     def make_reply(written: Written, _: object) -> Response:
         told = [("ETag", resources.tag(written[0]))]
@@ -170,8 +178,8 @@ def _pass(
         path = gate.path if is_deep else gate.home(gate.path)
         gate.require(path, *ops, is_deep=is_deep)
         names_etag = headers.get(b"if-match", b"*").strip() != b"*"
-        there = view.sight(path) if names_etag else None
-    if there is not None:
+        there = view.sight(path) if names_etag or gate.tags else None
+    if there is not None and (names_etag or resources.tag(there.winner) in gate.tags):
         return path, there.winner.context
     return path, call.node.files.last_read.get(client_of(call), path)
 
@@ -234,12 +242,19 @@ async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all that is in it."""
     headers, access = fields_of(call), call.caller.access
     path, base = await run(partial(_pass, call, headers, Op.DELETE, is_deep=True))
-    seen = Conditions(base=base)
+    read = call.node.files.last_read.inside(client_of(call), path)
 
     def operation(draft: Draft) -> None:
-        sight = draft.live(path)
-        check_conditions(headers, sight.winner if sight else None)
-        operations.delete(draft, path, recursive=True, conditions=seen, access=access)
+        _check_conditions(call, path, draft.live(path))
+        operations.delete(
+            draft,
+            path,
+            recursive=True,
+            conditions=Conditions(base=base),
+            access=access,
+            bases=read,
+            means_folder=True,
+        )
         call.node.accounts.public_links.go_back(draft, path, client_of(call).hex())
 
     await keep_before(call, path)
@@ -281,8 +296,10 @@ class _Way:
     """Where something goes."""
 
     path: TreePath
+    home: TreePath  # where its content is; see `Gate.home`
     to: TreePath
     replaces: bool  # whether it may take the place of something else
+    is_move: bool
 
     @classmethod
     def find(cls, call: Call, *, is_move: bool) -> "_Way":
@@ -293,15 +310,19 @@ class _Way:
         asked = parse_address(headers["destination"])
         with call.node.tree.view() as view:
             gate = Gate(call, view)
-            path, to = gate.path, gate.find(asked)
+            home, to = gate.home(gate.path), gate.find(asked)
+            # Clients know of no symlinks: who edits the copy of one would change the original.
+            path = gate.path if is_move else home
             if is_move:
                 gate.require(path, Op.UPDATE, is_deep=True)
             elif not (access.may(path, Op.READ) or access.may_enter(path)):
                 raise missing(path)
+            if home != gate.path and is_inside(home, to):
+                raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             if to == path:
                 to = asked  # it may only get another spelling
             gate.require(to, Op.CREATE, Op.UPDATE, is_deep=True)
-        return cls(path, to, headers.get("overwrite", "T").strip().upper() != "F")
+        return cls(path, home, to, headers.get("overwrite", "T").strip().upper() != "F", is_move)
 
 
 @routes.add(
@@ -311,26 +332,18 @@ class _Way:
     status=201,
     also=(204,),
     errors=_ERRORS,
-    parameters=(_TO, _OVERWRITE, DEPTH, IF, AGENT, ID),
+    parameters=(*_CONDITIONS, _TO, _OVERWRITE, DEPTH, IF, AGENT, ID),
 )
 async def move(call: Call) -> Response:
     """Move something to a new path, in place of what is there."""
     way = await run(partial(_Way.find, call, is_move=True))
-    client, last_read = client_of(call), call.node.files.last_read
-    seen, access = last_read.get(client, way.to), call.caller.access
-    read = last_read.inside(client, way.path)
-    moved: dict[TreePath, Vector] = {}
 
-    def operation(draft: Draft) -> None:
-        current = {path: known for path, known in read.items() if known == _shown(draft, path)}
+    def operation(draft: Draft, seen: Vector | None) -> None:
         links, before = call.node.accounts.public_links, draft.live(way.to)
+        access = call.caller.access
         operations.rename(draft, way.path, way.to, access=access, replaces=True, seen=seen)
         links.stay(draft, way.to, before)
-        links.move(draft, way.path, way.to, client.hex())
-        # What the client had read is what it now finds there; an edit that it had not seen is not.
-        for path, known in read.items():
-            to = TreePath(way.to + path[len(way.path) :])
-            moved[to] = (_shown(draft, to) or known) if path in current else known
+        links.move(draft, way.path, way.to, client_of(call).hex())
 
     await run(lambda: DeadProperties(call.node.repository).carry(way.path, way.to))
     try:
@@ -338,10 +351,6 @@ async def move(call: Call) -> Response:
         await run(_clear, call, way.path)
     finally:
         await run(_tidy, call, way.to)
-    for path in (way.to, way.path):
-        last_read.forget(client, path)
-    for path, known in moved.items():
-        last_read.note(client, path, known)
     return reply
 
 
@@ -358,15 +367,14 @@ def _shown(draft: Draft, path: TreePath) -> Vector | None:
     status=201,
     also=(204,),
     errors=_ERRORS,
-    parameters=(_TO, _OVERWRITE, DEPTH, IF, AGENT, ID),
+    parameters=(*_CONDITIONS, _TO, _OVERWRITE, DEPTH, IF, AGENT, ID),
 )
 async def copy(call: Call) -> Response:
     """Copy something to a new path, in place of what is there."""
     has_contents = read_depth(call) is None
     way = await run(partial(_Way.find, call, is_move=False))
-    seen = call.node.files.last_read.get(client_of(call), way.to)
 
-    def operation(draft: Draft) -> None:
+    def operation(draft: Draft, seen: Vector | None) -> None:
         operations.copy_as(
             draft,
             way.path,
@@ -382,24 +390,47 @@ async def copy(call: Call) -> Response:
     return reply
 
 
-async def _go(call: Call, way: _Way, operation: Callable[[Draft], None]) -> Response:
-    """Commit a move or a copy."""
+async def _go(
+    call: Call, way: _Way, operation: Callable[[Draft, Vector | None], None]
+) -> Response:
+    """Commit a move or a copy, which is told what its client has seen of what it replaces."""
+    client, last_read = client_of(call), call.node.files.last_read
+    seen, read = last_read.get(client, way.to), last_read.inside(client, way.path)
+    arrived: dict[TreePath, Vector] = {}
 
     def changing(draft: Draft) -> bool:
-        source = draft.live(way.path)
+        source, content = draft.live(way.path), draft.live(way.home)
         kind = Kind.DIRECTORY if source is None else source.winner.kind
         is_there = is_taken(draft, way.to, call.caller.access, kind)
         if is_there and not way.replaces:
             raise PreconditionError(f"{way.to} exists already; nothing was changed")
         require_folder_above(draft, way.to)
-        _denying(call, way.path, operation, draft)
+        current = {path for path, known in read.items() if known == _shown(draft, path)}
+        _denying(call, way.path, lambda draft: operation(draft, seen), draft)
+        _check_conditions(call, way.home, content)  # only now: what is hidden has to be missing
+        # What the client had read is what it now finds there; an edit that it had not seen is not.
+        arrived.clear()
+        for path, known in read.items():
+            to = TreePath(way.to + path[len(way.path) :])
+            if path in current:
+                arrived[to] = _shown(draft, to) or known
+            elif way.is_move:
+                arrived[to] = known
         return is_there
 
+    if way.replaces:
+        await keep_before(call, way.to)
     ready = await run_apart(call, way.path, changing)
-    return await call.commit(
+    reply = await call.commit(
         lambda by: call.node.tree.commit(ready, by),
         lambda replaced: answer(204 if replaced else 201),
     )
+    last_read.forget(client, way.to)
+    if way.is_move:
+        last_read.forget(client, way.path)
+    for path, known in arrived.items():
+        last_read.note(client, path, known)
+    return reply
 
 
 def _copy_properties(call: Call, way: _Way) -> None:

@@ -130,6 +130,7 @@ class Gate:
         text = call.request.headers.get("if")
         lists = () if text is None else parse_if(text)
         self.tokens = shown_tokens(lists)  # those that the client has shown
+        self.tags = {one.tag for part in lists for one in part.conditions if not one.is_negated}
         if not holds(lists, self._is_true):
             raise PreconditionError("what the If header says does not hold; nothing was changed")
 

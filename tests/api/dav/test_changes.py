@@ -5,9 +5,10 @@ import hashlib
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.asking import link, put
+from aeorsync.core.versions import Kind
+from tests.api.asking import fill, link, listed, put
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, conflicts, rows
+from tests.api.dav.conftest import LOCK, Dav, conflicts, made_elsewhere, rows
 
 
 def test_a_file_is_new_or_replaced_also_by_who_read_nothing(call: Browser, dav: Dav) -> None:
@@ -170,15 +171,17 @@ def test_who_writes_or_locks_a_symlink_means_what_it_leads_to(call: Browser, dav
     assert call.json("GET", "/links/l")["target"] == "a"
 
 
-@pytest.mark.parametrize("names_it", [True, False])
+@pytest.mark.parametrize(
+    ("field", "text"), [("if_match", "{}"), ("holds", "[{}]"), ("if_match", "*")]
+)
 def test_who_names_an_etag_has_seen_its_file_and_who_names_a_star_has_not(
-    call: Browser, dav: Dav, *, names_it: bool
+    call: Browser, dav: Dav, field: str, text: str
 ) -> None:
     dav("PUT", "/a", b"1")
     put(call, "/a", b"Ada's")
-    tag = dav("HEAD", "/a").headers["etag"] if names_it else "*"
-    assert dav("PUT", "/a", b"2", if_match=tag).status_code == 204
-    assert conflicts(call) == ([] if names_it else ["/a"])
+    named = text.format(dav("HEAD", "/a").headers["etag"])
+    assert dav("PUT", "/a", b"2", **{field: named}).status_code == 204
+    assert conflicts(call) == (["/a"] if text == "*" else [])
 
 
 def test_a_name_that_no_file_can_have_is_not_permitted(dav: Dav) -> None:
@@ -196,3 +199,86 @@ def test_a_limited_key_is_told_what_it_may_not(call: Browser, dav: Dav) -> None:
         assert dav(method, f"/read/{name}", body, token=key).status_code == 403
         assert dav(method, f"/secret/{name}", body, token=key).status_code == 404
     assert call.read("/read/a") == call.read("/secret/a") == b"1"
+
+
+@pytest.mark.parametrize("method", ["MOVE", "COPY"])
+def test_nothing_goes_anywhere_against_its_condition(call: Browser, dav: Dav, method: str) -> None:
+    old = dav("PUT", "/a", b"1").headers["etag"]
+    new = dav("PUT", "/a", b"2").headers["etag"]
+    assert dav(method, "/a", destination="/b", if_match=old).status_code == 412
+    assert listed(call) == ["/a"]
+    assert dav(method, "/a", destination="/b", if_match=new).status_code == 201
+
+
+@pytest.mark.parametrize("may", ["c-------", "c-ud----"])
+def test_no_condition_confirms_a_guess_at_a_hidden_file(call: Browser, dav: Dav, may: str) -> None:
+    fill(call, "/box/other")
+    wrong, right = (dav("PUT", "/box/vote", text).headers["etag"] for text in (b"no", b"yes"))
+    key = call.here.key(("/box/**", may))
+    for method in ("PUT", "DELETE", "MOVE", "COPY"):
+        for field in ("if_match", "if_none_match"):
+            one, other = (
+                dav(method, "/box/vote", token=key, destination="/box/to", **{field: tag}).text
+                for tag in (wrong, right)
+            )
+            assert one == other, (method, field)
+
+
+def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: Browser, dav: Dav) -> None:
+    dav("PUT", "/doc.bak", b"1")
+    dav("PUT", "/doc", b"2")
+    assert dav("COPY", "/doc.bak", destination="/doc").status_code == 204
+    dav("PUT", "/doc", b"3")
+    assert conflicts(call) == []
+    dav("COPY", "/doc.bak", destination="/doc")
+    put(call, "/doc", b"Ada's")
+    dav("PUT", "/doc", b"4")
+    assert conflicts(call) == ["/doc"]
+
+
+def test_who_edits_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: Dav) -> None:
+    dav("PUT", "/a", b"1")
+    link(call, "/l", "a")
+    assert dav("COPY", "/l", destination="/copy").status_code == 201
+    dav("PUT", "/copy", b"2")
+    assert (call.read("/a"), call.read("/copy")) == (b"1", b"2")
+
+
+@pytest.mark.parametrize("method", ["MOVE", "COPY"])
+def test_a_symlink_does_not_replace_what_it_leads_to(call: Browser, dav: Dav, method: str) -> None:
+    fill(call, "/d/a")
+    link(call, "/l", "/d/a")
+    for to in ("/d/a", "/d"):
+        assert dav(method, "/l", destination=to).status_code == 403
+    assert call.read("/d/a") == b"/d/a"
+
+
+def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: Dav) -> None:
+    """Programs of macOS save so: the old file goes into a folder, which they delete."""
+    dav("PUT", "/doc", b"base")
+    put(call, "/doc", b"Ada's")
+    dav("MKCOL", "/doc.sb")
+    dav("PUT", "/doc.sb/read", b"1")
+    put(call, "/doc.sb/unread")
+    dav("MOVE", "/doc", destination="/doc.sb/old")
+    assert dav("DELETE", "/doc.sb").status_code == 204
+    assert call.read("/doc.sb/old") == b"Ada's"
+    assert list(rows(dav("PROPFIND", "/doc.sb"))) == ["/dav/doc.sb/", "/dav/doc.sb/old"]
+    assert dav("DELETE", "/doc.sb").status_code == 204
+    assert listed(call) == []
+
+
+def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -> None:
+    """Of the two, clients are shown only the folder."""
+    fill(call, "/x/a")
+    made_elsewhere(call, "/x", Kind.FILE)
+    assert dav("DELETE", "/x/").status_code == 204
+    assert (call.read("/x/a"), call.read("/x")) == (None, b"file")
+
+
+def test_a_move_keeps_what_it_replaces_in_a_snapshot_if_wanted(call: Browser, dav: Dav) -> None:
+    fill(call, "/a", "/b")
+    call("PUT", "/system/lifecycle", json={"snapshot_before_delete": True})
+    dav("MOVE", "/a", destination="/b")
+    [kept] = call.json("GET", "/versions/snapshots")["items"]
+    assert call.read(f"/b?snapshot={kept['name']}") == b"/b"
