@@ -43,7 +43,7 @@ from aeorsync.api.web.problems import MediaTypeError, MethodError
 from aeorsync.core.auth.access import Op, missing
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import TreePath, is_inside, to_key
-from aeorsync.core.versions import Entry, Kind, Vector, Version, nearest_time
+from aeorsync.core.versions import Kind, Vector, Version, nearest_time
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -98,15 +98,11 @@ class _Writing:
         _check_conditions(self.call, self.path, sight)
         written = write(draft)
         if before is not None and not written[0].content.size:
-            _keep(draft, key, before)
+            for version in before.versions:
+                if version.content.size and not version.deleted:
+                    past.keep(draft, key, version)
         self.version, self.is_new = written[0], sight is None
         return written
-
-
-def _keep(draft: Draft, key: bytes, entry: Entry) -> None:
-    for version in entry.versions:
-        if version.content.size and not version.deleted:
-            past.keep(draft, key, version)
 
 
 def _check_conditions(call: Call, path: TreePath, sight: Visible | None) -> None:
@@ -285,10 +281,10 @@ def _clear(call: Call, path: TreePath) -> None:
     _tidy(call, path)
 
 
-def _tidy(call: Call, *paths: TreePath) -> None:
+def _tidy(call: Call, path: TreePath) -> None:
     """Remove the properties of what is not there, or not any more."""
     with call.node.tree.view() as view:
-        DeadProperties(call.node.repository).tidy(view, *paths)
+        DeadProperties(call.node.repository).tidy(view, path)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser, tostring
 from xml.parsers import expat
-from xml.sax.saxutils import escape, quoteattr
+from xml.sax.saxutils import quoteattr
 
 from aeorsync.errors import UNREADABLE, BadRequestError
 
@@ -93,8 +93,3 @@ def print_status(properties: Iterable[str], status: str, more: str = "") -> str:
         return ""
     line = f"<D:status>HTTP/1.1 {status}</D:status>"
     return f"<D:propstat><D:prop>{told}</D:prop>{line}{more}</D:propstat>"
-
-
-def print_text(text: str) -> str:
-    """Return a text as the content of an element."""
-    return escape(text)

@@ -10,7 +10,7 @@ says, the tokens in it show which locks the client has.
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from aeorsync.api.dav import resources
@@ -65,7 +65,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
     for part in _parts(text):
         kind, value = part.lastgroup, part[part.lastgroup or 0]
         if open_list is None:
-            if kind == "uri" and not is_negated:
+            if kind == "uri":
                 address = value
             elif kind == "open":
                 open_list = []
@@ -98,22 +98,6 @@ def _parts(text: str) -> Iterator[re.Match[str]]:
         at = found.end()
 
 
-def shown_tokens(lists: tuple[ConditionList, ...]) -> frozenset[str]:
-    """Return the tokens that a client shows."""
-    return frozenset(one.token for part in lists for one in part.conditions if one.token)
-
-
-def holds(lists: tuple[ConditionList, ...], is_true: Callable[[str, Condition], bool]) -> bool:
-    """Whether a header is true; without any lists it is.
-
-    ``is_true`` tells of an address and a condition whether that is so, without the negation.
-    """
-    return not lists or any(
-        all(is_true(part.address, one) != one.is_negated for one in part.conditions)
-        for part in lists
-    )
-
-
 # What may be changed
 
 
@@ -129,9 +113,13 @@ class Gate:
         self.locks = Locks(call.node.repository, call.node.wall.now_ms())
         text = call.request.headers.get("if")
         lists = () if text is None else parse_if(text)
-        self.tokens = shown_tokens(lists)  # those that the client has shown
-        self.tags = {one.tag for part in lists for one in part.conditions if not one.is_negated}
-        if not holds(lists, self._is_true):
+        named = [one for part in lists for one in part.conditions]
+        self.tokens = {one.token for one in named if one.token}  # those that the client has shown
+        self.tags = {one.tag for one in named if one.tag and not one.is_negated}
+        if lists and not any(
+            all(self._is_true(part.address, one) != one.is_negated for one in part.conditions)
+            for part in lists
+        ):
             raise PreconditionError("what the If header says does not hold; nothing was changed")
 
     def find(self, asked: TreePath) -> TreePath:

@@ -18,13 +18,9 @@ from datetime import UTC, datetime
 from functools import cached_property, lru_cache
 from typing import Final, TypeAlias
 from xml.etree.ElementTree import Element
+from xml.sax.saxutils import escape
 
-from aeorsync.api.dav.documents import (
-    DAV,
-    print_name,
-    print_status,
-    print_text,
-)
+from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.locks import Lock, Locks
 from aeorsync.api.dav.resources import NS_PER_S, Resource, print_address, tag
 from aeorsync.api.state.node import Node
@@ -110,12 +106,11 @@ class DeadProperties:
                     room -= _size(properties)
                     _RECORDS.at(_name(new, made)).write(self._store, properties)
 
-    def tidy(self, view: View, *folders: TreePath) -> None:
-        """Remove those of what is no longer there, in some folders."""
+    def tidy(self, view: View, folder: TreePath) -> None:
+        """Remove those of what is no longer there, at a path and inside it."""
         for name in list(self._all):
             created, path = _split(name)
-            is_asked = any(is_inside(path, folder) for folder in folders)
-            if is_asked and _created(view, path) != created:
+            if is_inside(path, folder) and _created(view, path) != created:
                 _RECORDS.at(name).remove(self._store)
                 del self._all[name]
 
@@ -258,7 +253,7 @@ def print_lock(lock: Lock, now_ms: int) -> str:
         f"<D:lockscope><D:{scope}/></D:lockscope>"
         f"<D:depth>{'infinity' if lock.is_deep else 0}</D:depth>{lock.owner}"
         f"<D:timeout>Second-{max(0, -((now_ms - lock.until_ms) // 1000))}</D:timeout>"
-        f"<D:locktoken><D:href>{print_text(lock.token)}</D:href></D:locktoken>"
+        f"<D:locktoken><D:href>{escape(lock.token)}</D:href></D:locktoken>"
         f"<D:lockroot><D:href>{root}</D:href></D:lockroot></D:activelock>"
     )
 
@@ -315,7 +310,7 @@ def _length(resource: Resource) -> str | None:
 def _media_type(resource: Resource) -> str | None:
     if resource.version is None or resource.is_folder:
         return None
-    return print_text(resource.version.media_type) or None
+    return escape(resource.version.media_type) or None
 
 
 def _modified(resource: Resource) -> str | None:

@@ -100,10 +100,7 @@ def put_file(
         return create_file(draft, key, file, conditions.base, has_folder=has_folder)
     entry = check(draft, path, conditions)
     old = sight_of(entry)
-    if old is not None and old.winner.kind == Kind.DIRECTORY:
-        raise ConflictError(f"{path} is a folder")
-    if old is None and draft.has_inside(to_key(path)):
-        raise ConflictError(f"{path} is a folder")
+    _refuse_folder(draft, path, old)
     base = known_by_now(draft, path, conditions.base)
     again = stated(entry, old, base, file.is_stated_by)
     if again is not None and not conditions.states_again:
@@ -148,10 +145,7 @@ def put_link(
     """Create or replace a symlink; if it already has this state, change nothing."""
     entry = check(draft, path, conditions)
     old = sight_of(entry)
-    if (old is not None and old.winner.kind == Kind.DIRECTORY) or (
-        old is None and draft.has_inside(to_key(path))
-    ):
-        raise ConflictError(f"{path} is a folder")
+    _refuse_folder(draft, path, old)
     base = known_by_now(draft, path, conditions.base)
     again = stated(entry, old, base, link.is_stated_by)
     if again is not None and not conditions.states_again:
@@ -169,6 +163,11 @@ def put_link(
     return draft.write(path, state, base)
 
 
+def _refuse_folder(draft: Draft, path: TreePath, old: Visible | None) -> None:
+    if draft.has_inside(to_key(path)) if old is None else old.winner.kind == Kind.DIRECTORY:
+        raise ConflictError(f"{path} is a folder")
+
+
 def make_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: int = 0) -> bool:
     """Make a folder and its missing parents; return whether the folder is new.
 
@@ -180,11 +179,10 @@ def make_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: 
     old = draft.live(path)
     if old is not None and old.winner.kind != Kind.DIRECTORY:
         raise ConflictError(f"{path} is a file")
-    existed = old is not None
     _make_parents(draft, path)
     if old is None:
         _write_folder(draft, path, mtime, closed)
-    return not existed
+    return old is None
 
 
 def delete(
@@ -390,7 +388,7 @@ def nothing_deleted(path: TreePath) -> NotFoundError:
 
 def _make_parents(draft: Draft, path: TreePath) -> None:
     """Make the missing folders above a path."""
-    missing = []
+    lacking = []
     for folder in ancestors(path):
         sight = draft.live(folder)
         if sight is not None:
@@ -398,8 +396,8 @@ def _make_parents(draft: Draft, path: TreePath) -> None:
                 kind = "symlink" if sight.winner.kind == Kind.SYMLINK else "file"
                 raise ConflictError(f"{folder} is a {kind}, not a folder")
             break
-        missing.append(folder)
-    for folder in reversed(missing):
+        lacking.append(folder)
+    for folder in reversed(lacking):
         _write_folder(draft, folder)
 
 
