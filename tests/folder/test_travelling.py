@@ -14,7 +14,15 @@ from aeorsync import AsyncClient
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.disk.directory import Directory, Staged
-from aeorsync.folder.model.events import Event, Outcome, PassEnded, PassStarted, Uploaded, Waiting
+from aeorsync.folder.model.events import (
+    Event,
+    Outcome,
+    PassEnded,
+    PassStarted,
+    Uploaded,
+    Waiting,
+    Why,
+)
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import EVERY_S, ProgressMeter
 from aeorsync.folder.watch.reasons import Reasons
@@ -22,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
-from tests.folder.stories import Person, are_equal, counted, has, watched, watching
+from tests.folder.stories import Person, are_equal, counted, has, share, told, watched, watching
 from tests.support.loops import until
 
 
@@ -84,6 +92,17 @@ async def test_what_came_damaged_is_fetched_again_once_the_server_has_checked_it
     async with b.opened(Damaged(b.node.url, b.key())) as folder:
         assert (await folder.run_once()).failures == ()
     assert are_equal(a, b)
+
+
+def test_a_large_file_that_has_no_folder_here_is_listed_and_the_rest_goes_on(
+    a: Person, b: Person, big: bytes
+) -> None:
+    share(a, b, "d/x")
+    a.delete("d")
+    a.make("d")
+    b.write("d/film", big[:300_000])
+    b.sync()
+    assert ("d/film", Why.CLASH) in told(a.sync().problems)
 
 
 async def test_who_is_stopped_as_a_large_file_begins_to_come_leaves_none_open(

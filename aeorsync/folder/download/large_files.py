@@ -18,10 +18,10 @@ from blake3 import blake3
 
 from aeorsync.core.chunks.chunking import Chunker, Chunking
 from aeorsync.core.hashing import Buffer, chunk_id, hasher
-from aeorsync.errors import AeorError, CorruptError, StaleError
+from aeorsync.errors import AeorError, CorruptError, ForgedError, StaleError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.directory import Directory, Staged
-from aeorsync.folder.disk.root import disk_errors
+from aeorsync.folder.disk.directory import Directory, NameTakenError, Staged
+from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
 from aeorsync.folder.download.chunks import (
     ChunkLocations,
     ChunkSources,
@@ -32,7 +32,7 @@ from aeorsync.folder.download.chunks import (
     fetch_with_deltas,
     find_sources,
 )
-from aeorsync.folder.download.placing import Folders, Placer, finish
+from aeorsync.folder.download.placing import Folders, NoFolderError, Placer, finish
 from aeorsync.folder.ledger.ledger import Part
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Agreed
@@ -47,6 +47,16 @@ from aeorsync.wire.limits import KIB, MIB
 
 AHEAD: Final = 4
 """Pieces that are in memory at most, when one of them takes longer than the others."""
+OF_ONE_FILE: Final = (
+    BadNameError,
+    CorruptError,
+    DiskError,
+    ForgedError,
+    NameTakenError,
+    NoFolderError,
+    StaleError,
+)
+"""Errors of a download that concern its file alone; others, such as a lost server, end a pass."""
 _CHUNK: Final = 128 * KIB
 """Average size of a chunk."""
 _PIECE: Final = 4 * MIB

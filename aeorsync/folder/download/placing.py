@@ -344,17 +344,22 @@ class Placer:
         """Run ``act`` for one path; report an error, and let the rest go on."""
         try:
             act(step)
-        except StaleError as error:
+        except AeorError as error:
+            self.failed(path, error)
+
+    def failed(self, path: str, error: AeorError) -> None:
+        """Report why a path stays as it is; if it has changed, have it looked at again."""
+        if isinstance(error, StaleError):
             self._work.rest.again.add(path)
             if isinstance(error, ReplacedError):
                 self.replaced.add(path)
-        except CorruptError as error:
+        elif isinstance(error, CorruptError):
             self._work.trouble(path, Why.MISSING_CONTENT, error.message)
-        except (NameTakenError, NoFolderError) as error:
+        elif isinstance(error, NameTakenError | NoFolderError):
             self._work.trouble(path, Why.CLASH, error.message)
-        except BadNameError as error:
+        elif isinstance(error, BadNameError):
             self._work.trouble(path, Why.NAME, error.message)
-        except AeorError as error:
+        else:
             self._work.trouble(path, Why.DISK, error.message)
 
     def make_room(self, folder: Directory, take: Download) -> Fingerprint | None:

@@ -22,7 +22,6 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.core.versions import Kind
-from aeorsync.errors import CorruptError, StaleError
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
@@ -35,7 +34,7 @@ from aeorsync.folder.download.chunks import (
     fetch_with_deltas,
     find_sources,
 )
-from aeorsync.folder.download.large_files import LargeDownload
+from aeorsync.folder.download.large_files import OF_ONE_FILE, LargeDownload
 from aeorsync.folder.download.placing import MAX_HELD, Done, Move, Placer, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side, Why
@@ -212,12 +211,8 @@ class _Pull:
         self._progress.leave_out(take.told.size)
         try:
             done: LargeDownload | None = lane.claim(take.path)
-        except StaleError:
-            work.rest.again.add(take.path)
-            return
-        except (CorruptError, DiskError) as error:
-            why = Why.DISK if isinstance(error, DiskError) else Why.MISSING_CONTENT
-            work.trouble(take.path, why, error.message)
+        except OF_ONE_FILE as error:
+            self._placer.failed(take.path, error)
             return
         if done is not None:
             work.stats.bytes_received += done.work.stats.bytes_received
