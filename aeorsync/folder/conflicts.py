@@ -44,8 +44,8 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import modes_of
 from aeorsync.folder.disk.root import LostError, disk_errors
-from aeorsync.folder.download.chunks import chunk_ids, fetch
-from aeorsync.folder.download.placing import Done, Placer, write
+from aeorsync.folder.download.large_files import fetch_file
+from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, Why
@@ -57,7 +57,6 @@ from aeorsync.folder.upload.push import commit_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
-from aeorsync.wire.framing import Chunk
 
 _ANY: Final = -1
 """In the place of an inode."""
@@ -283,24 +282,20 @@ class _Showing:
             loser.version,
             closed=loser.closed,
         )
-        take = Download(path, shown, None, None)
-        chunks = await fetch(self._work.server, chunk_ids(loser.chunks))
-        self._work.stats.bytes_received += sum(len(chunk.stored) for chunk in chunks)
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
         announced = _copy(self._path, loser, NOWHERE)
         await bridge.run(self._work.ledger.add_copy, path, announced)
-        done = await bridge.run(self._place, take, chunks)
-        if (placed := done.settled.get(path)) is not None:
+        if (placed := await self._place(Download(path, shown, None, None))) is not None:
             copy = _copy(self._path, loser, placed.fingerprint)
             await bridge.run(self._work.ledger.add_copy, path, copy)
             return path
         await bridge.run(self._work.ledger.drop_copy, path)
         return None
 
-    def _place(self, take: Download, chunks: list[Chunk]) -> Done:
+    async def _place(self, take: Download) -> Agreed | None:
         if take.told.kind == Kind.SYMLINK:
-            return self._placer.make_links([take])
-        return write(self._work, self._placer, [take], chunks, {})
+            return (await bridge.run(self._placer.make_links, [take])).settled.get(take.path)
+        return await fetch_file(self._work, self._placer, take)
 
     def _taken(self) -> set[str] | None:
         try:

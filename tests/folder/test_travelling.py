@@ -94,6 +94,19 @@ async def test_what_came_damaged_is_fetched_again_once_the_server_has_checked_it
     assert are_equal(a, b)
 
 
+async def test_a_conflict_copy_comes_in_pieces_and_again_if_they_were_damaged(
+    a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a.write("film", big[:1_500_000])
+    await a.synced()
+    b.write("film", "another one")
+    asked = counted(monkeypatch, Damaged, "chunks")
+    async with b.opened(Damaged(b.node.url, b.key())) as folder:
+        assert (await folder.run_once()).failures == ()
+    assert [(b.path / copy).read_bytes() for copy in b.copies] == [big[:1_500_000]]
+    assert max(map(len, asked)) <= 4
+
+
 def test_a_large_file_that_has_no_folder_here_is_listed_and_the_rest_goes_on(
     a: Person, b: Person, big: bytes
 ) -> None:

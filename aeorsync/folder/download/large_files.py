@@ -101,7 +101,9 @@ class LargeDownload:
         work: The context of this transfer alone: its stats counts the bytes received.
     """
 
-    def __init__(self, work: PassContext, take: Download) -> None:
+    def __init__(self, work: PassContext, take: Download, *, resumes: bool = True) -> None:
+        """Prepare. Unless it ``resumes``, it neither takes up a partial file nor leaves one."""
+        self._resumes = resumes
         self.take = take
         self.done = 0
         self.work = work
@@ -234,7 +236,8 @@ class LargeDownload:
         self._on_disk = find_sources(work.ledger, take)
         folder = self._folders.of(take.path)
         with disk_errors(take.path):
-            found = next((part for part in work.ledger.parts() if part.path == take.path), None)
+            parts = work.ledger.parts() if self._resumes else []
+            found = next((part for part in parts if part.path == take.path), None)
             if found is not None:
                 resumed = self._resume(folder, found)
                 if resumed is not None:
@@ -243,7 +246,8 @@ class LargeDownload:
             work.root.require_room(take.path, self.size)
             file = folder.stage()
             try:
-                work.ledger.begin_part(Part(take.path, file.name, take.told.content, b""))
+                if self._resumes:
+                    work.ledger.begin_part(Part(take.path, file.name, take.told.content, b""))
             except BaseException:
                 file.close()
                 raise
@@ -293,7 +297,9 @@ class LargeDownload:
         writing, self._writing = self._writing, None
         if writing is not None:
             file = writing.file
-            if file.name and file.handle >= 0 and file.size and self._is_awaited():
+            if not self._resumes:
+                file.close()
+            elif file.name and file.handle >= 0 and file.size and self._is_awaited():
                 os.close(file.handle)
                 file.handle = -1
             else:
@@ -307,6 +313,22 @@ class LargeDownload:
         row = self.work.ledger.change_of(self.path)
         shown = None if row is None else decode(row)
         return shown is not None and shown.content == self.take.told.content
+
+
+async def fetch_file(work: PassContext, placer: Placer, take: Download) -> Agreed | None:
+    """Download a file of any size within a pass, and put it in its place; None if that failed."""
+    # A partial file at this path would be that of a transfer beside the passes.
+    download = LargeDownload(work, take, resumes=False)
+    try:
+        while await download.piece():
+            pass
+        await download.finish()
+        return await bridge.run(download.place, placer, take)
+    except OF_ONE_FILE as error:
+        placer.failed(take.path, error)
+        return None
+    finally:
+        await download.close()
 
 
 def _recognise(writing: _Writing, ids: list[bytes], chunking: Chunking) -> None:

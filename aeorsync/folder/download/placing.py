@@ -439,26 +439,6 @@ class Ready(msgspec.Struct):
     chunks: bytes
 
 
-def write(
-    work: PassContext,
-    placer: Placer,
-    takes: Sequence[Download],
-    chunks: Sequence[Chunk],
-    on_disk: ChunkLocations,
-) -> Done:
-    """Write files from chunks that are at hand, and put them in their places, durably."""
-    writing = Writing(work, placer, takes)
-    try:
-        writing.stage(chunks, on_disk)
-        if not writing.are_few:
-            work.root.sync()
-        writing.place()
-        writing.sync_names()
-    finally:
-        writing.close()
-    return writing.done
-
-
 class Writing:
     """A batch of files on its way into the folder. For one thread at a time.
 
