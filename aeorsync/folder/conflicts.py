@@ -34,9 +34,9 @@ from aeorsync.errors import (
     BadRequestError,
     ConflictError,
     DeniedError,
+    FullError,
     NotFoundError,
     PreconditionError,
-    ReadOnlyError,
     StaleError,
 )
 from aeorsync.folder.context import PassContext
@@ -52,7 +52,7 @@ from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, Why
 from aeorsync.folder.model.local import NOWHERE, Agreed, Copy, Fingerprint, Found, places
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
-from aeorsync.folder.upload.large_files import send_file
+from aeorsync.folder.upload.large_files import send_file, tell_refused
 from aeorsync.folder.upload.push import commit_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
@@ -64,10 +64,11 @@ _ANY: Final = -1
 
 _REFUSALS: Final = (
     BadRequestError,
-    NotFoundError,
     ConflictError,
+    DeniedError,
+    FullError,
+    NotFoundError,
     PreconditionError,
-    ReadOnlyError,
 )
 
 
@@ -109,7 +110,7 @@ async def _merge(work: PassContext, path: str, told: RemoteState) -> bool:
         await work.server.resolve(work.scope.absolute(path), runs[0] if runs else told.version)
     except NotFoundError:
         pass  # somebody else was quicker
-    except (BadRequestError, DeniedError, ReadOnlyError):
+    except (BadRequestError, DeniedError):
         return False
     work.rest.has_news = True
     return True
@@ -401,8 +402,7 @@ async def push_edits(
         except StaleError:
             work.rest.again.add(edit.found.path)
         except _REFUSALS as error:
-            text = f"the server refused this edit of a version: {error.told or error.message}"
-            work.trouble(edit.found.path, Why.REFUSED, text)
+            tell_refused(work, edit.found.path, error)
 
 
 async def _give_up(work: PassContext, edit: EditCopy) -> None:

@@ -5,6 +5,7 @@ import pytest
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import Why
 from tests.folder.stories import PULL, Person, are_equal, share, sync, told
+from tests.folder.test_conflicts import contend
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -72,6 +73,17 @@ def test_who_may_only_read_takes_all_and_hears_of_each_own_file_whatever_its_siz
     b.make("small")
     b.write("large", big)
     assert told(b.sync().failures) == [("large", Why.REFUSED), ("small", Why.REFUSED)]
+
+
+def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
+    a: Person, b: Person
+) -> None:
+    contend(a, b)
+    limit(b, READING)
+    (copy,) = b.copies
+    b.write(copy, "not allowed")
+    assert told(b.sync().failures) == [(copy, Why.REFUSED)]
+    assert b.read(copy) == "not allowed"
 
 
 def test_what_a_key_may_not_delete_comes_back_and_is_not_deleted_once_it_may(
