@@ -416,20 +416,22 @@ async def _give_up(work: PassContext, edit: EditCopy) -> None:
     elif agreed.version != edit.copy.version:
         # If both are equal, the user has moved the copy over the file, and so has chosen this
         # version: the server may have recognised it by its content.
-        await _drop(work, path, edit.copy)
+        await _drop(work, path, edit)
         work.stats.deleted_remote += 1
     await bridge.run(work.ledger.drop_copy, edit.found.path)
     work.rest.has_news = True
 
 
-async def _drop(work: PassContext, path: str, copy: Copy) -> None:
+async def _drop(work: PassContext, path: str, edit: EditCopy) -> None:
     try:
-        # If the version is gone, another client has given it up.
-        with suppress(NotFoundError):
-            await work.server.give_up(path, copy.version)
+        await work.server.give_up(path, edit.copy.version)
+    except NotFoundError:
+        # Another client has given it up, or this key may not: then the copy has to come again.
+        if edit.path not in work.shows and not edit.copy.is_announced:
+            await bridge.run(setattr, work.ledger.journal, "cursor", None)
     except ConflictError:
         # The version that readers saw is gone, so they see this one by now.
-        await _delete(work, path, copy)
+        await _delete(work, path, edit.copy)
 
 
 async def _delete(work: PassContext, path: str, copy: Copy) -> None:

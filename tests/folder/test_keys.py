@@ -86,6 +86,15 @@ def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
     assert b.read(copy) == "not allowed"
 
 
+def test_a_conflict_copy_that_a_key_may_not_give_up_comes_back(a: Person, b: Person) -> None:
+    contend(a, b)
+    limit(b, READING)
+    b.sync()
+    b.delete(*b.copies)
+    sync_well(b)
+    assert b.held == ["by a", "by b"]
+
+
 def test_what_a_key_may_not_delete_comes_back_and_is_not_deleted_once_it_may(
     a: Person, b: Person
 ) -> None:
