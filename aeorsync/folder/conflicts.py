@@ -243,6 +243,8 @@ class _Showing:
                     here = folder.look(name)
                     if path in taken or here is None or not _may_be(here, loser):
                         continue
+                    if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
+                        continue  # the server has it as a file of its own
                     if _content(folder, name, here) == loser.content:
                         ledger.add_copy(path, _copy(self._path, loser, here))
                         ledger.forget([path])

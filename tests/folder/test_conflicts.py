@@ -363,6 +363,18 @@ def test_copies_stay_copies_when_the_records_are_forgotten(a: Person, b: Person)
     assert [len(conflict.copies) for conflict in a.status().conflicts] == [1, 1]
 
 
+def test_a_file_of_the_server_that_looks_like_a_copy_does_not_go_with_the_conflict(
+    a: Person, b: Person, c: Person
+) -> None:
+    contend(a, b)
+    (name,) = a.copies
+    a.ask("PUT", f"/files{a.remote}/{name}", content=b"by a")
+    c.sync()
+    a.ask("POST", f"/sync/dismiss{a.remote}/f.txt")
+    sync(a, c)
+    assert a.texts == c.texts == {"f.txt": "by b", name: "by a"}
+
+
 def test_a_copy_is_no_file_for_another_server_of_the_same_folder(
     a: Person, b: Person, hosted: Make
 ) -> None:
