@@ -528,6 +528,8 @@ class Directory:
         except PermissionError:
             # It may not be read, but it looks as it did when we wrote it.
             return True
+        except OSError:
+            return False  # as while a file server holds a lease for a program that has it open
         try:
             if leases.is_open_for_writing(handle):
                 return False

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from aeorsync.folder.disk import directory
 from aeorsync.folder.disk.directory import ChangedError, Directory, NameTakenError
 from aeorsync.folder.disk.root import BadNameError, LostError, RootGoneError, SafeRoot, disk_errors
 from aeorsync.runtime.disk import rename
@@ -61,6 +62,18 @@ def test_what_another_program_is_writing_to_stays(
             change(folder, verb, "log", folder.look("log"))
         log.write("two\n")
     assert texts(root.path) == {"log": "one\ntwo\n"}
+
+
+@pytest.mark.parametrize("verb", ["place", "remove"])
+def test_a_file_that_cannot_be_checked_once_it_has_made_way_gets_its_name_back(
+    root: SafeRoot, folder: Directory, monkeypatch: pytest.MonkeyPatch, verb: str
+) -> None:
+    (root.path / "log").write_text("mine")
+    # As while a file server, such as Samba, holds a lease for one of its clients.
+    monkeypatch.setattr(directory, "open_to_read", Mock(side_effect=BlockingIOError))
+    with pytest.raises(ChangedError):
+        change(folder, verb, "log", folder.look("log"))
+    assert texts(root.path) == {"log": "mine"}
 
 
 def test_no_way_leads_through_a_link(root: SafeRoot, folder: Directory, tmp_path: Path) -> None:
