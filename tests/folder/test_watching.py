@@ -232,6 +232,24 @@ def waiting(ledger: Ledger) -> int:
     return len(ledger.journal.held)
 
 
+async def hold(who: Person, *paths: str) -> None:
+    """Delete more than is allowed, and watch until that waits."""
+    who.options = Options(max_delete=DeleteLimit.parse("0"))
+    who.delete(*paths)
+    async with watched(who):
+        assert has(who, Problem)
+
+
+async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
+    a.make("x", "y")
+    await a.synced()
+    await hold(a, "x")
+    with Ledger(a.ledger) as ledger:
+        release(ledger)
+    assert not (await asyncio.to_thread(a.sync, replace(a.options, dry_run=True))).problems
+    assert (await a.synced()).deleted_remote == 1
+
+
 async def test_a_release_lets_no_more_happen_than_what_waited(a: Person, b: Person) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("0"))
     a.make(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))

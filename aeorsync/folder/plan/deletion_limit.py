@@ -92,7 +92,7 @@ def check_deletions(ledger: Ledger, options: Options, plan: Plan, unseen: Contai
 
     ``unseen`` are the paths whose version here the server has never seen.
     """
-    limit, released = options.max_delete, _released(ledger)
+    limit, released = options.max_delete, _released(ledger, is_used=not options.dry_run)
     known = ledger.count() if plan.remove or plan.drop else 0
     for gone, where, other in (
         (_gone_here(ledger, plan), "here", "on the server"),
@@ -104,7 +104,8 @@ def check_deletions(ledger: Ledger, options: Options, plan: Plan, unseen: Contai
                 f"{count} of {known} files would be deleted {where}, because they are"
                 f" gone {other}; the limit is {limit}. {_ADVICE}"
             )
-    _require_trust(ledger, options, plan, unseen)
+    if not (options.dry_run and released):  # a release ends the doubt once it is used
+        _require_trust(ledger, options, plan, unseen)
 
 
 def hold_back(
@@ -157,16 +158,17 @@ class Seen(NamedTuple):
         return self.paths is None or any(way in self.paths for way in local.ways(path))
 
 
-def _released(ledger: Ledger) -> set[str]:
-    """Return the deletions that the user has released, and forget the release: it counts once."""
+def _released(ledger: Ledger, *, is_used: bool = True) -> set[str]:
+    """Return the deletions that the user has released; a release ``is_used`` only once."""
     journal = ledger.journal
     if not journal.released:
         return set()
     with ledger.transaction():
         ledger.hear_others()  # the user may release more just now
         released = {path for path, is_released in journal.held.all().items() if is_released}
-        journal.held.remove(released)
-        journal.released = journal.doubt = None
+        if is_used:
+            journal.held.remove(released)
+            journal.released = journal.doubt = None
     return released
 
 
