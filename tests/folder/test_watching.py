@@ -21,7 +21,8 @@ from aeorsync.folder.watch.watch import Watch
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import DiffReply
-from tests.folder.stories import BAD_KEY, Person, are_equal, arrives, has, watched, watching
+from tests.folder.stories import BAD_KEY, Person, are_equal, arrives, has, sync, watched, watching
+from tests.folder.test_conflicts import contend
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 
@@ -248,6 +249,19 @@ async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
         release(ledger)
     assert not (await asyncio.to_thread(a.sync, replace(a.options, dry_run=True))).problems
     assert (await a.synced()).deleted_remote == 1
+
+
+async def test_while_the_deletion_of_a_file_waits_so_does_that_of_its_conflict_copy(
+    a: Person, b: Person
+) -> None:
+    await asyncio.to_thread(contend, a, b)
+    await hold(a, *a.names)
+    await b.synced()
+    assert b.held == ["by a", "by b"]
+    with Ledger(a.ledger) as ledger:
+        release(ledger)
+    await asyncio.to_thread(sync, a, b)
+    assert a.names == b.names == []
 
 
 async def test_a_release_lets_no_more_happen_than_what_waited(a: Person, b: Person) -> None:

@@ -210,10 +210,11 @@ def _gone_there(plan: Plan) -> list[str]:
 
 
 def _keep_files(plan: Plan, waiting: Iterable[str]) -> None:
-    """Remove the deletions of some files from a plan, and of the folders they are in."""
+    """Remove the deletions of some files from a plan, with their folders and conflict copies."""
     kept = local.folders_above(waiting).union(waiting)
     plan.remove = [step for step in plan.remove if step.path not in kept]
     plan.drop = [drop for drop in plan.drop if drop.path not in kept]
+    plan.edits = [one for one in plan.edits if one.found.fingerprint or one.path not in kept]
 
 
 def _content(ledger: Ledger, path: str) -> bytes:
