@@ -127,6 +127,21 @@ def share(a: Person, b: Person, *paths: str) -> None:
     sync(a, b)
 
 
+def edit_at_once(*people: Person, path: str = "f.txt") -> None:
+    """All of them know a file and edit it; nobody has sent that yet."""
+    people[0].write(path, "old")
+    sync(*people)
+    for who in people:
+        who.write(path, f"by {who.path.parent.name}")
+
+
+def contend(*people: Person, path: str = "f.txt") -> None:
+    """All of them edit a file at once, and see what the others made of it."""
+    edit_at_once(*people, path=path)
+    sync(*people, *people[:-1])
+    assert all(len(who.copies) == len(people) - 1 for who in people)
+
+
 def are_equal(*people: Synced) -> bool:
     """Whether the folders are the same in names, kinds, contents, times and the bit to run."""
     return all(tree(who.path) == tree(people[0].path) for who in people[1:])

@@ -17,26 +17,20 @@ from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.sync_pass import LookScope
-from tests.folder.stories import Make, Person, are_equal, interrupt, share, sync
+from tests.folder.stories import (
+    Make,
+    Person,
+    are_equal,
+    contend,
+    edit_at_once,
+    interrupt,
+    share,
+    sync,
+)
 from tests.support.people import tree
 
 NEWS = LookScope("remote", frozenset())
 """A pass for news of the server; what changed here meanwhile is not known yet."""
-
-
-def edit_at_once(*people: Person, path: str = "f.txt") -> None:
-    """All of them know a file and edit it; nobody has sent that yet."""
-    people[0].write(path, "old")
-    sync(*people)
-    for who in people:
-        who.write(path, f"by {who.path.parent.name}")
-
-
-def contend(*people: Person, path: str = "f.txt") -> None:
-    """All of them edit a file at once, and see what the others made of it."""
-    edit_at_once(*people, path=path)
-    sync(*people, *people[:-1])
-    assert all(len(who.copies) == len(people) - 1 for who in people)
 
 
 def shown(who: Person) -> list[str]:

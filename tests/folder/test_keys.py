@@ -4,8 +4,7 @@ import pytest
 
 from aeorsync.errors import QuorumError
 from aeorsync.folder.model.events import Why
-from tests.folder.stories import PULL, Person, are_equal, share, sync, told
-from tests.folder.test_conflicts import contend
+from tests.folder.stories import PULL, Person, are_equal, contend, share, sync, told
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 

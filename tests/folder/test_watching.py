@@ -21,8 +21,17 @@ from aeorsync.folder.watch.watch import Watch
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import DiffReply
-from tests.folder.stories import BAD_KEY, Person, are_equal, arrives, has, sync, watched, watching
-from tests.folder.test_conflicts import contend
+from tests.folder.stories import (
+    BAD_KEY,
+    Person,
+    are_equal,
+    arrives,
+    contend,
+    has,
+    sync,
+    watched,
+    watching,
+)
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 
