@@ -468,7 +468,7 @@ async def _edit(work: PassContext, edit: EditCopy) -> None:
     work.rest.has_news = True
     work.report(Uploaded(edit.path, here.size, is_new=False))
     # The server reports the new version's id next; until then the copy is known by its content.
-    copy = type(edit.copy)(edit.path, "", edit.copy.etag, found.content.hash, here)
+    copy = Copy(edit.path, "", edit.copy.etag, found.content.hash, here)
     await bridge.run(work.ledger.add_copy, found.path, copy)
 
 

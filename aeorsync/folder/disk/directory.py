@@ -288,16 +288,40 @@ class Directory:
         return self.remove_folder(name)
 
     def stage(self) -> Staged:
-        """Create an empty file under a temporary name."""
-        return make(self.owner, self.handle)
+        """Create an empty file under a temporary name; until it is placed, it is for us alone."""
+        name = temp_names.staged(self.owner.tag)
+        handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
+        return Staged(self.handle, name, handle, local.inode(os.fstat(handle)), self.owner.mode)
 
     def restage(self, name: str) -> Staged | None:
-        """Open a file that an earlier run staged; return None when it is gone."""
-        return take_up(self.owner, self.handle, name)
+        """Open a file that an earlier run staged; None when it is gone, or not only ours."""
+        found = temp_names.parse(name)
+        if found is None or (found.tag, found.role) != (self.owner.tag, "s"):
+            return None
+        try:
+            handle = os.open(name, _AGAIN, dir_fd=self.handle)
+        except OSError:
+            return None
+        seen = os.fstat(handle)
+        if not stat.S_ISREG(seen.st_mode) or seen.st_nlink != 1:
+            os.close(handle)
+            return None
+        return Staged(self.handle, name, handle, local.inode(seen), self.owner.mode, seen.st_size)
 
     def stage_link(self, target: str, mtime_ns: int) -> Staged:
         """Create a symlink under a temporary name."""
-        return make_link(self.owner, self.handle, target, mtime_ns)
+        name = temp_names.staged(self.owner.tag)
+        try:
+            os.symlink(target, name, dir_fd=self.handle)
+        except OSError as error:
+            if error.errno in _NO_LINKS:
+                raise OSError(error.errno, "it has no symbolic links", name) from error
+            raise
+        # Some file systems would set the times of the symlink's target (sshfs).
+        if mounts.is_linux(mounts.kind(self.handle)):
+            os.utime(name, ns=(mtime_ns, mtime_ns), dir_fd=self.handle, follow_symlinks=False)
+        found = os.stat(name, dir_fd=self.handle, follow_symlinks=False)
+        return Staged(self.handle, name, -1, local.inode(found), self.owner.mode)
 
     def place(self, staged: Staged, name: str, expected: Fingerprint | None) -> Fingerprint:
         """Give a staged file or symlink its name, in place of what is expected there.
@@ -572,45 +596,6 @@ class Directory:
     def _changed(self, name: str, kind: type[ChangedError] = ChangedError) -> Never:
         path = local.printable(local.join(self.path, name))
         raise kind(f"{path} changed or is in use by another program; it is kept as it is")
-
-
-def make(owner: Owner, folder: int) -> Staged:
-    """Create an empty file in an open folder; only this user may open it until it is placed."""
-    name = temp_names.staged(owner.tag)
-    handle = os.open(name, _MAKE, 0o600, dir_fd=folder)
-    return Staged(folder, name, handle, local.inode(os.fstat(handle)), owner.mode)
-
-
-def take_up(owner: Owner, folder: int, name: str) -> Staged | None:
-    """Open a file that an earlier run staged; return None when it is gone, or not only ours."""
-    found = temp_names.parse(name)
-    if found is None or (found.tag, found.role) != (owner.tag, "s"):
-        return None
-    try:
-        handle = os.open(name, _AGAIN, dir_fd=folder)
-    except OSError:
-        return None
-    seen = os.fstat(handle)
-    if not stat.S_ISREG(seen.st_mode) or seen.st_nlink != 1:
-        os.close(handle)
-        return None
-    return Staged(folder, name, handle, local.inode(seen), owner.mode, seen.st_size)
-
-
-def make_link(owner: Owner, folder: int, target: str, mtime_ns: int) -> Staged:
-    """Create a symlink in an open folder."""
-    name = temp_names.staged(owner.tag)
-    try:
-        os.symlink(target, name, dir_fd=folder)
-    except OSError as error:
-        if error.errno in _NO_LINKS:
-            raise OSError(error.errno, "it has no symbolic links", name) from error
-        raise
-    # Some file systems would set the times of the symlink's target (sshfs).
-    if mounts.is_linux(mounts.kind(folder)):
-        os.utime(name, ns=(mtime_ns, mtime_ns), dir_fd=folder, follow_symlinks=False)
-    found = os.stat(name, dir_fd=folder, follow_symlinks=False)
-    return Staged(folder, name, -1, local.inode(found), owner.mode)
 
 
 def with_executable(mode: int, *, executable: bool) -> int:

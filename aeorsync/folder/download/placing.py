@@ -114,7 +114,7 @@ class Folders:
                 self._are_many = True
                 if not durable.sync_system_tells():
                     self.sync()
-                self._let_go()
+                self.close()
             with disk_errors(parent):
                 found = Directory(self._root.owner, self._walk(parent, makes=makes), parent)
             self._held[parent] = found
@@ -131,8 +131,10 @@ class Folders:
                 folder.sync()
 
     def close(self) -> None:
-        """Close all of them."""
-        self._let_go()
+        """Close all of them; `of` opens them again."""
+        for folder in self._held.values():
+            os.close(folder.handle)
+        self._held.clear()
 
     def _walk(self, path: str, *, makes: bool) -> int:
         try:
@@ -160,11 +162,6 @@ class Folders:
                     f"{local.printable(way)} is no folder here, and one on the server, with this"
                     " in it; both stay. Rename yours, and the folder comes"
                 )
-
-    def _let_go(self) -> None:
-        for folder in self._held.values():
-            os.close(folder.handle)
-        self._held.clear()
 
 
 class Placer:
