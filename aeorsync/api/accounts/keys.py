@@ -288,14 +288,11 @@ async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoke
         ConflictError: The key is stored in an identity file.
     """
     accounts = call.node.accounts
-    known = await bridge.run(accounts.all)
-    if all(record.key_id != key_id for record in known):
+    if await bridge.run(accounts.by_id, key_id) is None:
         raise no_key()
-    others = delegation.descendants(known, key_id) if with_made else set()
-    was = {record.key_id for record in known if record.is_revoked}
-    done = KeyRevoked(revoked=True, key_id=key_id, others=len(others - was))
     return await call.commit(
-        lambda by: accounts.revoke([key_id, *sorted(others)], by), lambda _: answer(done)
+        lambda by: accounts.revoke([key_id], by, with_made=with_made),
+        lambda ids: answer(KeyRevoked(revoked=True, key_id=key_id, others=len(ids - {key_id}))),
     )
 
 

@@ -169,15 +169,24 @@ class Accounts:
 
         return self._keys.commit(operation, by)
 
-    def revoke(self, key_ids: Sequence[UUID], by: Intent = OURS) -> "Future[int]":
+    def revoke(
+        self, key_ids: Sequence[UUID], by: Intent = OURS, *, with_made: bool = False
+    ) -> "Future[set[UUID]]":
         """Revoke keys, and end their login sessions, in one commit.
 
-        The future has the number of keys that were not revoked before. Raises `ConflictError` if a
-        key is in the identity file of this node.
+        ``with_made`` also revokes all that descend from them by then. The future has the keys that
+        were not revoked before. Raises `ConflictError` if a key is in the identity file of this
+        node.
         """
         for key_id in key_ids:
             self._require_stored(key_id)
-        return self._keys.commit(lambda keys: self._revoke(keys, key_ids), by)
+
+        def operation(keys: Edit[KeyRecord]) -> set[UUID]:
+            known = _records(keys) if with_made else []
+            made = [one for key_id in key_ids for one in delegation.descendants(known, key_id)]
+            return self._revoke(keys, [*key_ids, *sorted(made)])
+
+        return self._keys.commit(operation, by)
 
     def remove_user(self, user_id: UUID, by: Intent = OURS) -> "Future[None]":
         """Delete a user and revoke all the user's keys, in one commit.
@@ -187,7 +196,7 @@ class Accounts:
 
         def operation(keys: Edit[KeyRecord]) -> None:
             self.users.edit(keys.draft).remove(user_id)
-            self._revoke(keys, [one.key_id for one in _of_user(keys, user_id)])
+            self._revoke(keys, _of_user(keys, user_id))
 
         return self._keys.commit(operation, by)
 
@@ -199,9 +208,9 @@ class Accounts:
         text, record = new_root_key(now_ms)
 
         def operation(keys: Edit[KeyRecord]) -> int:
-            revoked = self._revoke(keys, [one.key_id for one in _of_user(keys, ROOT)])
+            revoked = self._revoke(keys, _of_user(keys, ROOT))
             keys.put(str(record.key_id), record)
-            return revoked
+            return len(revoked)
 
         return text, self._keys.commit(operation).result()
 
@@ -226,16 +235,16 @@ class Accounts:
 
         return self._keys.commit(operation)
 
-    def _revoke(self, keys: Edit[KeyRecord], key_ids: Sequence[UUID]) -> int:
-        count = 0
+    def _revoke(self, keys: Edit[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
+        revoked = set()
         chains = self.chains.edit(keys.draft)
         for key_id in key_ids:
             old = keys.get(str(key_id))
             if old is not None and not old.is_revoked:
                 keys.put(str(key_id), msgspec.structs.replace(old, is_revoked=True))
-                count += 1
+                revoked.add(key_id)
             chains.remove_all(key_id)
-        return count
+        return revoked
 
     def _maker(self, keys: Edit[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
         if key_id is None:
@@ -268,9 +277,12 @@ class Accounts:
         return next((record for record in self._given if record.key_id == key_id), None)
 
 
-def _of_user(keys: Edit[KeyRecord], user_id: UUID) -> list[KeyRecord]:
-    records = (keys.get(name) for name in keys.names())
-    return [record for record in records if record is not None and record.user_id == user_id]
+def _records(keys: Edit[KeyRecord]) -> list[KeyRecord]:
+    return [record for record in map(keys.get, keys.names()) if record is not None]
+
+
+def _of_user(keys: Edit[KeyRecord], user_id: UUID) -> list[UUID]:
+    return [record.key_id for record in _records(keys) if record.user_id == user_id]
 
 
 def _is_idle(keys: Edit[KeyRecord], name: str, now_ms: int) -> bool:

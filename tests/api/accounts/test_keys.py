@@ -11,6 +11,8 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import MAX_RECORD
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.records import accounts
+from aeorsync.storage.records.accounts import Accounts, new_root_key
+from tests.api.asking import later
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -131,6 +133,22 @@ def test_a_revoked_key_is_out_at_once_and_those_made_with_it_only_if_asked(call:
         ]
     assert call.json("DELETE", f"/auth/keys/{child['key_id']}?with_made=true")["others"] == 2
     assert not any(is_in(call, one["key"]) for one in (child, grandchild, last))
+
+
+def test_a_key_that_is_made_while_its_maker_is_revoked_with_all_it_made_ends_too(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stolen = UUID(make(call)["key_id"])
+    text, record = new_root_key(later(call, 0))
+    revoke = Accounts.revoke
+
+    def overtaken(accounts: Accounts, *args: Any, **more: Any) -> Any:
+        accounts.add(record, stolen)  # the writer takes it first
+        return revoke(accounts, *args, **more)
+
+    monkeypatch.setattr(Accounts, "revoke", overtaken)
+    reply = call.json("DELETE", f"/auth/keys/{stolen}?with_made=true")
+    assert (is_in(call, text), reply["others"]) == (False, 1)
 
 
 def test_somebody_elses_key_is_as_one_that_is_not_there(call: Browser) -> None:
