@@ -17,7 +17,7 @@ import msgspec
 from starlette.requests import Request
 
 from aeorsync.api.accounts.keys import mint, own_keys
-from aeorsync.api.accounts.public_links import PublicLinkRequest, address, link_made
+from aeorsync.api.accounts.public_links import PublicLinkRequest, address, is_hidden, link_made
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.files import changes
 from aeorsync.api.request.parameters import Query
@@ -136,7 +136,8 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, as programs for AeorDB ask for them."""
     path = paths.parse(Query.of(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
-    links = [_shown(call.node, address(call), record) for record in found]
+    told = (record for record in found if not is_hidden(record, call.caller.access))
+    links = [_shown(call.node, address(call), record) for record in told]
     return answer(ShareLinks(path, links), headers=NO_STORE)
 
 

@@ -22,6 +22,7 @@ from msgspec import UNSET
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
     address,
+    is_hidden,
     link_item,
     link_made,
     linked,
@@ -43,7 +44,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import ID, NO_STORE, Access, Call, Json, Parameter, Routes, answer
 from aeorsync.core.auth import delegation
-from aeorsync.core.auth.api_keys import KeyRecord, read_rules
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, read_rules
 from aeorsync.core.auth.public_links import USUAL_DAYS
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import ROOT_NAME
@@ -58,8 +59,7 @@ from aeorsync.storage.records.accounts import Accounts, new_key, no_key
 from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
-
-
+_NO_PATH = (KeyRule("**", "--------"),)
 WITH_MADE = Parameter(
     "with_made",
     {"type": "boolean", "default": False},
@@ -217,8 +217,7 @@ async def change_any_key(call: Call) -> Json[KeyUpdated]:
 
 
 def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
-    known = node.accounts.all()
-    return KeysReply(shown(node, base, known, caller.key_id, shows_bounds=True))
+    return KeysReply(shown(node, base, node.accounts.all(), caller, shows_bounds=True))
 
 
 # What both do
@@ -300,7 +299,8 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
     """Change a key that the caller may change.
 
     Raises:
-        ConflictError: The key is stored in an identity file.
+        ConflictError: The key is stored in an identity file, or it is a link to be taken over
+            whose maker may do nothing.
     """
     changes: dict[str, object] = {}
     if patch.label is not UNSET:
@@ -325,8 +325,11 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
         if "user_id" in changes:
             # What its maker could not see stays closed.
             user = call.node.accounts.users.get(old.user_id)
-            limits = () if user is None else tuple(filter(None, user.limits))
-            bounds = tuple(dict.fromkeys((*old.bounds, *limits)))
+            limits = () if user is None else user.limits
+            if access_of(old, limits).is_nobody:
+                text = "its maker has no rules now, so it shows nothing; make a new link"
+                raise ConflictError(text)
+            bounds = tuple(dict.fromkeys((*old.bounds, *filter(None, limits))))
             return msgspec.structs.replace(old, **changes, bounds=bounds)
         return msgspec.structs.replace(old, **changes)
 
@@ -340,7 +343,7 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
                 key_id=key_id,
                 label=record.label,
                 expires_at=record.expires_at,
-                rules=record.rules,
+                rules=_rules_for(call.caller, record),
             )
         ),
     )
@@ -382,14 +385,11 @@ def shown(
     node: Node,
     base: str,
     records: Sequence[KeyRecord],
-    current: UUID | None,
+    caller: Caller,
     *,
     shows_bounds: bool,
 ) -> list[KeyItem]:
-    """Return keys as they are listed. Blocking.
-
-    ``base`` is where people reach public links, ``current`` the caller's own key.
-    """
+    """Return keys as they are listed; ``base`` is where people reach public links. Blocking."""
     names = usernames(node.accounts)
     return [
         KeyItem(
@@ -400,21 +400,26 @@ def shown(
             is_revoked=record.is_revoked,
             expires_at=record.expires_at,
             label=record.label,
-            rules=record.rules,
+            rules=_rules_for(caller, record),
             bounds=record.bounds if shows_bounds else (),
             made_by=record.made_by,
-            is_current=record.key_id == current,
+            is_current=record.key_id == caller.key_id,
             public_link=UNSET
             if record.public_link is None
-            else link_item(node, base, record, record.public_link),
+            else link_item(node, base, record, record.public_link, caller.access),
         )
         for record in records
     ]
 
 
+def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
+    """Return the rules of a key as a caller is told them: those of a link name its path."""
+    return _NO_PATH if is_hidden(record, caller.access) else record.rules
+
+
 def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     own = own_keys(node, caller)
-    items = shown(node, base, own.records, caller.key_id, shows_bounds=not own.is_limited)
+    items = shown(node, base, own.records, caller, shows_bounds=not own.is_limited)
     ids = {record.key_id for record in own.records}
     # The caller must not learn the id of a key that it may not know of.
     return [

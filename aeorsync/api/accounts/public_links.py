@@ -3,12 +3,15 @@
 `POST /auth/keys` makes one, since it is a key: it can never do more than the key it is made with.
 """
 
+from contextlib import suppress
+from functools import partial
 from typing import Final, Literal
 from uuid import UUID
 
 import msgspec
 
 from aeorsync.api.request.credentials import base_url
+from aeorsync.api.request.permissions import has_shown
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
@@ -16,10 +19,12 @@ from aeorsync.core.auth import delegation, public_links
 from aeorsync.core.auth.access import Access, Op, missing
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.public_links import USUAL_SPACE, PublicLink
-from aeorsync.core.paths import TreePath
+from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
-from aeorsync.errors import BadRequestError, DeniedError
+from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import bridge, passwords
+from aeorsync.storage.commit import path_state
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.public_links import LinkUse, is_there
 from aeorsync.storage.tree.views import View
 
@@ -78,8 +83,9 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
     """A public link as it is listed.
 
     Attributes:
-        url: Its address; null if it was made before the cluster had its present signing key.
-        path: What it shows, or where it takes files.
+        url: Its address; null if it was made before the cluster had its present signing key,
+            or who asks may not know its path.
+        path: What it shows, or where it takes files; empty if who asks may not know that.
         title: What its page is called.
         hand_in: Whether people hand in files.
         has_password: Whether they are asked for a password.
@@ -128,7 +134,23 @@ async def linked(call: Call, record: KeyRecord, asked: PublicLinkRequest) -> Key
         downloads=asked.downloads,
         space=asked.space or USUAL_SPACE,
     )
-    return msgspec.structs.replace(record, label=record.label or title).linking(link)
+    record = msgspec.structs.replace(record, label=record.label or title).linking(link)
+    may_write = asked.hand_in or call.caller.access.may(path, Op.CREATE)
+    if created == 0 and path != ROOT and may_write:
+        by = msgspec.structs.replace(call.intent, witness=None)
+        with suppress(ReadOnlyError):
+            await bridge.await_result(node.repository.commit(partial(_give_entry, path), by))
+    return record
+
+
+def _give_entry(path: TreePath, draft: Draft) -> None:
+    """Give a folder an entry of its own, if it has none.
+
+    Else the next write into it would make one, and links would take it for another folder. Its
+    time of coming to be stays 0, which is what they know it by.
+    """
+    if draft.live(path) is None and draft.has_inside(paths.to_key(path)):
+        draft.write(path, path_state.State(Kind.DIRECTORY, mtime=draft.now_ms * 1_000_000))
 
 
 def _check(asked: PublicLinkRequest) -> None:
@@ -144,7 +166,12 @@ def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
     """Return when what is to be shared came to be. Blocking."""
     with node.repository.view() as view:
         sight = view.sight(path)
-        is_folder = view.is_folder(path) if sight is None else sight.winner.kind == Kind.DIRECTORY
+        if sight is not None:
+            is_folder = sight.winner.kind == Kind.DIRECTORY
+        elif hand_in or path == ROOT:
+            is_folder = view.is_folder(path)
+        else:
+            is_folder = has_shown(access, view, path)
     if hand_in:
         is_known = access.may_enter(path) or access.may(path, Op.CREATE)
         if not (is_folder and is_known and access.may_near(path, Op.CREATE)):
@@ -172,17 +199,28 @@ def link_made(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> Pu
     )
 
 
-def link_item(node: Node, base: str, record: KeyRecord, link: PublicLink) -> PublicLinkItem:
-    """Return a link as it is listed. Blocking."""
+def is_hidden(record: KeyRecord, access: Access) -> bool:
+    """Whether a key is a link to a path that a caller may not know, as after a move."""
+    link = record.public_link
+    if link is None or access.may_know(link.path) or access.may_enter(link.path):
+        return False
+    return not (link.hand_in and access.may(link.path, Op.CREATE))
+
+
+def link_item(
+    node: Node, base: str, record: KeyRecord, link: PublicLink, access: Access
+) -> PublicLinkItem:
+    """Return a link as it is listed to a caller with this access. Blocking."""
     use = node.accounts.public_links.use(record.key_id)
     use += node.limits.link_tally.waiting(record.key_id)
     secret = public_links.secret_of(record.key_id, node.seal_secret)
     is_known = public_links.digest(secret) == link.secret_hash
     with node.repository.view() as view:
         state = state_of(node, view, record, link, use)
+    is_told = not is_hidden(record, access)
     return PublicLinkItem(
-        url=f"{base}/s/{secret}" if is_known else None,
-        path=link.path,
+        url=f"{base}/s/{secret}" if is_known and is_told else None,
+        path=link.path if is_told else "",
         title=link.title,
         hand_in=link.hand_in,
         has_password=link.password_hash is not None,
@@ -191,7 +229,7 @@ def link_item(node: Node, base: str, record: KeyRecord, link: PublicLink) -> Pub
         downloads=use.downloads,
         handed_in=use.handed_in,
         last_used_at=use.last_used_at or None,
-        state=state,
+        state="resting" if state == "open" and not is_told else state,
     )
 
 

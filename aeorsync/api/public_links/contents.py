@@ -148,6 +148,9 @@ def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[Sha
 
 def _find(view: View, here: Visit) -> Found:
     """Return what is at the path."""
+    shared = view.sight(TreePath(here.link.path)) if here.below else None
+    if shared is not None and shared.winner.kind != Kind.DIRECTORY:
+        raise nothing_here()  # a folder may have the name of the file, after a conflict
     try:
         found = resolve.find(view, here.path, access=here.call.caller.access)
     except AeorError as error:

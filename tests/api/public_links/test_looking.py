@@ -10,6 +10,8 @@ import pytest
 
 from aeorsync.api.state.node import Sharing
 from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.paths import parse
+from aeorsync.storage.changes.operations import FileState, put_file
 from tests.api.asking import fill, later, link, pages, problem, put, unchanged
 from tests.api.conftest import Browser, Start
 from tests.api.public_links.conftest import CURL, JSON, PAGE, Make, ask, newest
@@ -320,3 +322,67 @@ def test_asking_for_a_link_does_not_tell_whether_a_hidden_folder_is_there(call: 
     for name, status in (("closed", 404), ("closed too", 404), ("open", 201)):
         body = {"public_link": {"path": f"/docs/{name}", "hand_in": True}}
         assert call.status("POST", "/auth/keys", json=body, token=key) == status, name
+
+
+def put_alone(call: Browser, path: str) -> None:
+    """Store a file and no entry of its folder, as a peer may."""
+    file = FileState(call.repository.store_small(b"x"), "text/plain")
+    call.repository.commit(lambda it: put_file(it, parse(path), file, has_folder=True)).result(30)
+
+
+def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
+    call: Browser, share: Make
+) -> None:
+    put_alone(call, "/d/a")
+    look, hand_in = share("/d")["url"], share("/d", hand_in=True)["url"]
+    assert ask(call, f"{hand_in}/b", method="PUT", content=b"b").status_code == 201
+    assert names(ask(call, look, JSON)) == ["a", "b"]
+    assert call.status("DELETE", "/files/d?recursive=true") == 200
+    put(call, "/d/other")
+    assert ask(call, look, JSON).status_code == 404
+
+
+def test_a_key_that_reads_changes_no_folder_by_a_link_and_learns_of_no_hidden_file(
+    call: Browser, share: Make
+) -> None:
+    put_alone(call, "/docs/open/a")
+    put_alone(call, "/docs/d/closed")
+    key = ada(call, {"/docs/d/closed": "--------"})["key"]
+    body = {"public_link": {"path": "/docs/d"}}
+    assert call.status("POST", "/auth/keys", json=body, token=key) == 404
+    share("/docs/open", token=key)
+    with call.repository.view() as view:
+        assert view.sight(parse("/docs/open")) is None
+
+
+def test_a_link_to_a_file_shows_nothing_of_a_folder_of_that_name(
+    call: Browser, share: Make
+) -> None:
+    put(call, "/plan", b"shared")
+    url = share("/plan")["url"]
+    put_alone(call, "/plan/private")
+    assert (ask(call, url).content, ask(call, f"{url}/private").status_code) == (b"shared", 404)
+
+
+def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
+    call: Browser, share: Make
+) -> None:
+    put(call, "/docs/a")
+    user = {"user_id": call.json("POST", "/system/users", json={"username": "bo"})["user_id"]}
+    reading = call.json("POST", "/auth/keys", json={**user, "rules": [{"/docs/**": "-r--l---"}]})
+    bare = call.json("POST", "/auth/keys", json=user)["key"]
+    url = share("/docs/a", token=reading["key"])["url"]
+    for asked in ("/auth/keys", "/files/share-links?path=/docs/a"):
+        assert url in call("GET", asked, token=reading["key"]).text
+        assert url not in call("GET", asked, token=bare).text
+
+
+def test_a_link_whose_maker_has_lost_all_rules_is_not_opened_by_taking_it_over(
+    call: Browser, share: Make
+) -> None:
+    fill(call, "/docs/open", "/docs/closed")
+    key = ada(call, {"/docs/closed": "--------"})
+    made = share("/docs", token=key["key"])
+    call.json("PATCH", f"/system/users/{key['user_id']}", json={"rules": []})
+    taken = call("PATCH", f"/auth/keys/admin/{made['key_id']}", json={"user_id": str(ROOT)})
+    assert (ask(call, f"{made['url']}/closed").status_code, taken.status_code) == (404, 409)

@@ -116,6 +116,19 @@ def test_a_link_of_a_limited_key_goes_no_further_than_that(call: Browser, share:
     assert ask(call, url).content == b"1"
 
 
+def test_a_key_does_not_learn_where_what_it_shared_was_hidden(call: Browser, share: Make) -> None:
+    put(call, "/docs/a")
+    key = call.json("POST", "/auth/keys", json={"rules": [{"/docs/**": "-r--l---"}]})["key"]
+    made = share("/docs/a", token=key)
+    move(call, "/docs/a", "/hidden/place")
+    listed = call("GET", "/auth/keys", token=key)
+    renamed = call("PATCH", f"/auth/keys/{made['key_id']}", json={"label": "b"}, token=key)
+    assert "hidden" not in listed.text + renamed.raise_for_status().text
+    assert listed.json()[-1]["public_link"]["state"] == "resting"
+    assert call.json("GET", "/files/share-links?path=/hidden/place", token=key)["links"] == []
+    assert newest(call)["path"] == "/hidden/place"
+
+
 def test_a_move_in_a_fork_moves_no_link_and_what_is_restored_is_shown_again(
     call: Browser, share: Make
 ) -> None:
