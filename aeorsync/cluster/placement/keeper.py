@@ -174,6 +174,9 @@ class Keeper:
     async def _complete(self) -> bool:
         """Fetch everything that belongs here; return whether nothing is missing any more."""
         owed = await bridge.run(lambda: self._placement.owed)
+        if owed is not None:
+            # A debt is noted before the commit that causes it can be seen.
+            await bridge.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
         found = await bridge.run(self._look)
         self._last = seq, list(islice(found.lacking, _PATHS))
@@ -191,7 +194,9 @@ class Keeper:
         )
         if not found.lacking:
             await bridge.run(self._repository.flush)  # before it is noted that nothing is missing
-            await bridge.run(self._placement.pay, owed)
+            if owed is not None:
+                paid = self._repository.commit(lambda _: self._placement.pay(owed))
+                await bridge.await_result(paid)
             return True
         _log.info("fetching files that belong here now", files=len(found.lacking), bytes=size)
         if not self._has_peers:

@@ -130,7 +130,10 @@ class Placement:
         self._owed = owed
 
     def pay(self, owed: bytes | None) -> None:
-        """Note that nothing is missing any more, if `owed` is still what it was."""
+        """Note that nothing is missing any more, if `owed` is still what it was.
+
+        Call it in the writer thread, so that no commit calls `owe` in between.
+        """
         if owed is not None and owed == self.owed:
             MISSING.remove(self._repository)
             _OWED.remove(self._repository)

@@ -1,20 +1,26 @@
 """Whatever belongs on a node comes there, also old versions and deleted files."""
 
 from collections.abc import Iterator
+from concurrent.futures import Future
+from threading import Event
 
 import pytest
 
 from aeorsync.cluster.placement import keeper as fetching
+from aeorsync.cluster.placement.holdings import Holdings
+from aeorsync.cluster.placement.keeper import Keeper
 from aeorsync.cluster.placement.survey import lacking_past
 from aeorsync.cluster.source import Source
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
-from aeorsync.storage.changes.operations import copy, delete
+from aeorsync.storage.changes.operations import FileState, copy, delete, put_file
 from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from tests.cluster.placement.conftest import Story
-from tests.support.repositories import put
+from tests.support.clock import FakeClock
+from tests.support.repositories import memory_repository, put
 from tests.tools.simulation.placed import FOLDER, PlacedNode
 
 
@@ -92,6 +98,49 @@ async def test_a_node_that_reaches_nobody_lacks_no_file_that_was_deleted_since(i
     node.repository.commit(lambda draft: delete(draft, it.path)).result(0)
     assert await node.keeper.look()
     assert not node.placement.owes
+
+
+@pytest.mark.parametrize("when", ["before it looks", "as it ends"])
+async def test_a_file_that_comes_without_its_bytes_while_a_node_looks_stays_owed(
+    ours: Repository, monkeypatch: pytest.MonkeyPatch, when: str
+) -> None:
+    placement, set_note, writer = ours.placement, ours.set_note, ours._writer
+    ours.policies.change(FOLDER, {"copies": 1}).result(30)
+    holdings = Holdings(ours, placement, dict, FakeClock())
+    keeper = Keeper(ours, placement, dict, holdings, Source(ours, list), 600)
+    file = FileState(memory_repository().store_small(b"a film"), "")
+    is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
+
+    def write() -> None:
+        written.append(ours.commit(lambda draft: put_file(draft, parse("/d/a"), file)))
+
+    def owe_slowly() -> None:
+        Placement.owe(placement)
+        is_noted.set()
+        while not (writer.waiting or has_looked.wait(0.01)):
+            pass
+
+    def write_first(space: str, name: str, value: bytes | None) -> None:
+        if name == "owed" and value is None:
+            is_in_commit = writer._has_turn
+            write()
+            if not is_in_commit:
+                written[0].result(30)
+        set_note(space, name, value)
+
+    if when == "as it ends":
+        placement.owe()
+        monkeypatch.setattr(ours, "set_note", write_first)
+    else:
+        monkeypatch.setattr(placement, "owe", owe_slowly)
+        write()
+        assert is_noted.wait(30)
+    try:
+        await keeper.look()
+    finally:
+        has_looked.set()
+    written[0].result(30)
+    assert placement.owes
 
 
 # Old versions
