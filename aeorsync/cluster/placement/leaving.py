@@ -5,7 +5,7 @@
     placed   each file here that only some nodes keep is confirmed by all that keep it from now on
     rest     one other node has everything that is on all nodes: it has taken all changes up to the
              present one, or has the same tree, and has all trees of snapshots and forks. If it is
-             the only one, it reads all files first
+             the only one, or any folder limits its copies, it reads all files first
     done     the node may be switched off
 
 Nothing is dropped here, and the record is all that is stored. So after a restart it is all found
@@ -211,7 +211,10 @@ class Leaving:
                 if not await self._files.complete(digest):
                     return None
             keepers = await self._keepers()
-            is_proven = len(keepers) != 1 or await self._proof.is_given(keepers[0])
+            is_proven = True
+            if keepers and (len(keepers) == 1 or digest):
+                past = await bridge.run(self._past)
+                is_proven = await self._proof.is_given(keepers[0], past)
         except AeorError as error:
             self._tell(None, error.message)
             return confirmed
@@ -412,25 +415,31 @@ class Proof:
     file for years. While two nodes have everything, one mends the other. So who leaves a single
     one behind has it read each byte first (`Holdings.confirm`), which takes as long as reading its
     disk.
+
+    So does one that leaves while a folder limits its copies. Another folder may have lost its
+    limit, and the others take changes and have equal trees long before they have its files.
     """
 
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
         self._repository = repository
         self._holdings = holdings
         self._sure: set[bytes] = set()
-        self._done: tuple[int, bytes] | None = None
+        self._done: tuple[int, bytes, list[str]] | None = None
         self._node: int | None = None
         # What it could not read, or how far it is; None before it was asked.
         self.problem: str | None = None
 
-    async def is_given(self, node: int) -> bool:
-        """Have a node read all files that it has not read yet; return whether it has them all."""
-        root = self._repository.head.root
-        if self._done == (node, root):
+    async def is_given(self, node: int, past: list[str]) -> bool:
+        """Have a node read all files that it has not read yet; return whether it has them all.
+
+        ``past`` are the hex roots of the trees of snapshots and forks.
+        """
+        asked = node, self._repository.head.root, past
+        if self._done == asked:
             return True
         if self._node != node:
             self._node, self._sure = node, set()
-        steps = all_files(self._repository)
+        steps = all_files(self._repository, map(bytes.fromhex, past))
         try:
             while (found := await bridge.run(next, steps, None)) is not None:
                 files = [one for one in found if one.mark not in self._sure]
@@ -445,5 +454,5 @@ class Proof:
             await bridge.run(steps.close)
         if len(self._sure) > _MAX_READ:
             self._sure.clear()  # they are read again if anything changes
-        self._done, self.problem = (node, root), None
+        self._done, self.problem = asked, None
         return True

@@ -59,13 +59,18 @@ def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Fou
             yield _look(repository, found, looks_here=looks_here)
 
 
-def all_files(repository: Repository) -> Generator[list[Spare], None, None]:
-    """Yield the files of the present tree that all nodes keep; close the iterator, as above."""
+def all_files(
+    repository: Repository, roots: Iterable[bytes]
+) -> Generator[list[Spare], None, None]:
+    """Yield the files that are here and that all nodes keep, of the present tree and some others.
+
+    Close the iterator, as above.
+    """
     placement = repository.placement
     with repository.view() as view:
-        entries = _entries(repository, [view.head.root], {EMPTY})
+        entries = _entries(repository, [*roots, view.head.root], {EMPTY})
         while leaves := list(islice(entries, LEAVES)):
-            yield [
+            files = [
                 Spare(key, version.content)
                 for leaf in leaves
                 for key, data in leaf
@@ -73,6 +78,8 @@ def all_files(repository: Repository) -> Generator[list[Spare], None, None]:
                 for version in decode_entry(data).versions
                 if version.kind == Kind.FILE and version.content.size and not version.deleted
             ]
+            held = _held(repository, [one.content for one in files])
+            yield [one for one in dict.fromkeys(files) if _is_begun(repository, one.content, held)]
 
 
 def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None, None]:

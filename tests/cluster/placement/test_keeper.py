@@ -18,6 +18,7 @@ from aeorsync.storage.changes.operations import FileState, copy, delete, put_fil
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots import snapshots
 from tests.cluster.placement.conftest import Story
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository, put
@@ -234,6 +235,31 @@ async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
     assert bool(tried) == breaks
     for content in (between, it.content, *past(others[0], it.key)):
         assert all(node.holds(content) for node in others)
+
+
+@pytest.mark.parametrize("is_in_snapshot", [False, True])
+async def test_a_node_leaves_only_once_others_have_the_files_of_a_folder_that_lost_its_limit(
+    it: Story, *, is_in_snapshot: bool
+) -> None:
+    await it.say(1)
+    await it.run.quiet()
+    for node in it.run.up():
+        await it.run.collect(node)
+    [leaver] = [node for node in it.run.up() if node.holds(it.content)]
+    there = leaver.repository
+    if is_in_snapshot:
+        snapshots.commit(there, lambda d: snapshots.make_snapshot(there, d, "a", {})).result(0)
+        await it.run.quiet()
+        there.commit(lambda draft: delete(draft, it.path)).result(0)
+    there.policies.change(parse("/other"), {"copies": 1}).result(0)
+    there.policies.remove(FOLDER).result(0)
+    await leaver.leaving.begin()
+    await it.run.gather()
+    await leaver.leaving._look(None)
+    assert not leaver.leaving.state.done
+    await it.run.quiet()
+    await leaver.leaving._look(None)
+    assert leaver.leaving.state.done
 
 
 async def test_old_versions_that_went_to_make_room_are_not_fetched_again(it: Story) -> None:
