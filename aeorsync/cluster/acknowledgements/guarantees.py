@@ -185,7 +185,7 @@ class Guarantees:
         )
         placement = self._repository.placement
         if placement.is_limited:
-            return msgspec.structs.replace(found, keepers=placement.holders)
+            return msgspec.structs.replace(found, placement=placement)
         return found
 
     async def acknowledged(self, node_id: int, taken: Taken, run: int = 0) -> None:

@@ -11,7 +11,7 @@ enough of the nodes that keep its content.
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -23,12 +23,14 @@ from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.replication.consistency import Level, is_enough
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.write_rights import Filters
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import JOINING
+from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.origin import CRASHED
 from aeorsync.wire.peers import Standing, Taken
@@ -61,9 +63,8 @@ class Voters(msgspec.Struct, frozen=True):
     is_joining: bool = False
     # Where this node may change files; elsewhere the others take nothing from it.
     writable: PeerScope = ALL
-    # Returns the nodes that keep the content of a path, or None for all; itself None where no
-    # folder limits its copies.
-    keepers: Callable[[TreePath], Sequence[int] | None] | None = None
+    # Tells which nodes keep the content of a path; None where no folder limits its copies.
+    placement: Placement | None = None
 
     @property
     def here(self) -> Nodes:
@@ -77,7 +78,7 @@ class Voters(msgspec.Struct, frozen=True):
 
     def gaps(self, keys: Iterable[bytes]) -> set[Gaps]:
         """Return the gaps for the paths with these tree keys, each kind once."""
-        if not self.filtered and self.writable.is_everything and self.keepers is None:
+        if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}
         known = [(key, self._gaps(key)) for key in keys]
         found = {gap for _, gap in known} or {self.unsure}
@@ -85,10 +86,23 @@ class Voters(msgspec.Struct, frozen=True):
 
     def _gaps_of_content(self, key: bytes, gap: Gaps) -> tuple[Gaps, ...]:
         """Return the gaps for the content of a path, if not all nodes keep it."""
-        keepers = None if self.keepers is None else self.keepers(from_key(key))
+        keepers = None if self.placement is None else self.placement.holders(from_key(key))
         if keepers is None:
             return ()
         return (Gaps(gap.absent | self.members.difference(keepers), gap.unsure),)
+
+    def gaps_of_repeat(self, path: TreePath | None, level: Level) -> set[Gaps]:
+        """Return the gaps for content that an earlier request wrote at a path; None: anywhere."""
+        if self.placement is None:
+            return set()
+        if path is not None:
+            return {*self._gaps_of_content(to_key(path), self.unsure)}
+        groups = {self.members.intersection(nodes) for nodes in self.placement.all_holders()}
+        return {
+            Gaps(self.members - nodes, self.unsure.unsure)
+            for nodes in groups
+            if is_enough(level, nodes, nodes, self.own)  # else it was refused there
+        }
 
     def _gaps(self, key: bytes) -> Gaps:
         if is_wanted(self.writable.filter, key):

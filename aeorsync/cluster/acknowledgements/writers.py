@@ -32,8 +32,15 @@ class WaitingWriter:
     """One request whose client waits for other nodes. It sees all operations of the request."""
 
     def __init__(
-        self, writers: "Writers", age: int, level: Level, level_at: LevelAt | None = None
+        self,
+        writers: "Writers",
+        age: int,
+        level: Level,
+        path: TreePath | None,
+        level_at: LevelAt | None = None,
     ) -> None:
+        self.path = path  # None if only the body of the request says what changes
+        self.has_edited = False
         self.age = age  # `Positions.age` when it was found out which nodes vote
         # What it has to wait for; the policies of the paths it changes may raise it.
         self.level = level
@@ -55,6 +62,7 @@ class WaitingWriter:
         gaps = voters.gaps(keys)
         self._writers.require(self.level, gaps)
         self.gaps |= gaps
+        self.has_edited |= bool(keys)
         if len(self.gaps) > _MAX_GAPS:
             self.gaps = {voters.unsure}
 
@@ -113,7 +121,7 @@ class Writers:
         if not is_done:
             is_known = path is not None or not self.voters.filtered
             self.require(level, self.voters.gaps([to_key(path or ROOT)]) if is_known else set())
-        writer = WaitingWriter(self, age, level, level_at)
+        writer = WaitingWriter(self, age, level, path, level_at)
         self._waiting[writer] = None
         return writer
 
@@ -143,12 +151,14 @@ class Writers:
         """
         is_old = not writer.gaps  # no commit of this request will tell the peers
         writer.gaps = writer.gaps or {self.voters.unsure}
+        if not writer.has_edited:
+            writer.gaps |= self.voters.gaps_of_repeat(writer.path, writer.level)
         return await self._wait(writer, timeout_s, is_old=is_old)
 
     async def spread(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
         age, self.voters = self._positions.age, await self._count()
-        writer = WaitingWriter(self, age, "quorum")
+        writer = WaitingWriter(self, age, "quorum", path)
         writer.seq, writer.gaps = seq, {self.voters.gaps_of_reading(path)}
         self._waiting[writer] = None
         try:

@@ -178,6 +178,11 @@ class Placement:
             return None
         return self._now().map(share.copies, share.zones).holders(share.partition) or None
 
+    def all_holders(self) -> set[tuple[int, ...]]:
+        """Return all that `holders` can return for any path, but None."""
+        rules = {*self.rules().values()} - {EVERYWHERE}
+        return {nodes for rule in rules for nodes in self.map(rule).partitions if nodes}
+
     @property
     def digest(self) -> str:
         """Short text that is another one whenever it has changed who holds what."""

@@ -13,15 +13,17 @@ from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.cursors import Cursor, print_cursor
+from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import QuorumError, UnconfirmedError
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import Standing, Taken
 from tests.support.clock import FakeClock
 from tests.support.guarantees import guarantees_alone
 from tests.support.peer import FakePeer
-from tests.support.repositories import pull, put
+from tests.support.repositories import memory_repository, pull, put
 
 SOON = 0.02
 
@@ -159,6 +161,36 @@ async def test_a_node_that_has_just_joined_counts_but_holds_nothing_yet(cluster:
     await cluster.tell(2, await cluster.write("strong"))
     await cluster.tell(3, votes=False)
     assert await cluster.missing() == [3]
+
+
+@pytest.mark.parametrize("is_in_url", [True, False])
+@pytest.mark.parametrize("commits", [False, True], ids=["its answer is kept", "it is no change"])
+async def test_a_repeated_write_waits_for_the_nodes_that_keep_its_bytes(
+    ours: Repository, cluster: Cluster, *, is_in_url: bool, commits: bool
+) -> None:
+    for node in (2, 3):
+        other = memory_repository(node)
+        NodeFactsBook(other, NodeFacts(f"{node}", topology=Topology.MESH)).tell()
+        pull(ours, other)
+    await cluster.begin(3, 2, 3)
+    ours.policies.change(parse("/d"), {"copies": 1}).result(30)
+    paths = (parse(f"/d/{number}") for number in range(100))
+    path = next(one for one in paths if ours.placement.holders(one) == (3,))
+    await cluster.tell(2, await cluster.write("quorum", path))
+    assert 3 in await cluster.missing()
+
+    async def repeat() -> None:
+        named = path if is_in_url else None
+        cluster.writer = await cluster.guarantees.writers.begin("quorum", named, is_done=True)
+        if commits:
+            put(ours, path, b"1", by=Intent(witness=cluster.writer))
+        cluster.writer.note(ours.head.seq)
+
+    await repeat()
+    assert 3 in await cluster.missing()
+    await cluster.tell(3)
+    await repeat()
+    assert await cluster.holders()
 
 
 # Filters and rights
