@@ -20,10 +20,11 @@ A repair compares the peer's trees with this node's, and takes over what differs
                      trees still differ
     routine          `ROUTINE_S`
 
-The pause before a run that no person waits for doubles after each run that failed or changed
-nothing. So two peers that can never become equal, since one takes nothing from the other, cost
-little. A link with filters repairs only on request, since its trees are not meant to be equal. If
-the connection breaks during a run, the reasons for it are kept and the run is repeated.
+The pause before a run that no person waits for doubles after each run that failed, or that changed
+nothing in spite of doubt or the peer's wish. So two peers that can never become equal, since one
+takes nothing from the other, cost little. A link with filters repairs only on request, since its
+trees are not meant to be equal. If the connection breaks during a run, the reasons for it are kept
+and the run is repeated.
 
 In both, a person who asks waits for a whole run that begins afterwards (`Waiters`).
 """
@@ -322,7 +323,8 @@ class RepairLoop:
         finally:
             self._ran_at = asyncio.get_running_loop().time()
         self.report = report
-        self._vain = 0 if report.pulled.changed else self._vain + 1
+        is_vain = (request.is_doubted or request.peer_asks) and not report.pulled.changed
+        self._vain = self._vain + 1 if is_vain else 0
         if report.pulled.changed or report.regained:
             _log.info(
                 "trees repaired",

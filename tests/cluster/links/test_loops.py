@@ -279,6 +279,21 @@ async def test_repairs_that_settle_nothing_come_ever_less_often(
     assert time.monotonic() - began > 0.14  # 10, 20, 40 and 80 ms, at the least
 
 
+async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(loops, "ROUTINE_S", 0.001)
+    monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.001)
+    repairs = RepairLoop(lambda _: None)
+    async with beside(repairs.run(lambda: context(ours, peer))):
+        await until(lambda: peer.count("/sync/nodes") > 25)
+        monkeypatch.setattr(loops, "ROUTINE_S", 3600)
+        await repairs.repaired()
+        put(peer.repository, "/a", b"one")
+        repairs.doubt()
+        await arrived(ours, "/a")
+
+
 async def test_trees_are_compared_now_and_then_but_behind_a_filter_only_on_request(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
