@@ -10,7 +10,7 @@ A node cannot know that it was restored, but it knows when it last ran:
                                             folder clients
     a peer has dropped no tombstone of      it goes on
     its files
-    a peer has                              it waits until a person decides (`settle`)
+    a peer has                              it waits until a person decides (`decide`)
 
 A node that joins another cluster with its files is in the same place: each side has tidied up by
 itself, and the deletions of one were never meant for the other. So it looks before it exchanges
@@ -236,13 +236,13 @@ class Absence:
             return  # another peer answered first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
-        for at in range(0, len(found.outlived), _BATCH):
-            await bridge.await_result(self._repository.forget(found.outlived[at : at + _BATCH]))
-        if files:
-            self._found = files
-            await bridge.run(_DELETIONS.write, self._repository, found.deletions)
-            await bridge.run(_FOUND.write, self._repository, files)
-        await bridge.run(self._delete, system)
+        self._found = files or None  # at once, so that no other peer's answer ends the absence
+        try:
+            await bridge.run(self._take_in, found, system, files)
+        except BaseException:
+            if files:
+                self._found = None  # the next connection looks again
+            raise
         if self.is_over:
             return
         pending = None if self._found is None else self.tell()
@@ -291,6 +291,15 @@ class Absence:
         members = Members(self._repository).all().values()
         others = (member.node_id for member in members if not member.is_removed)
         return frozenset(others) - {self._repository.head.node}
+
+    def _take_in(self, found: Found, system: Entries, files: Entries) -> None:
+        """Do what needs no decision. Store the ``files`` last: after that, no peer is asked."""
+        for at in range(0, len(found.outlived), _BATCH):
+            self._repository.forget(found.outlived[at : at + _BATCH]).result()
+        self._delete(system)
+        if files:
+            _DELETIONS.write(self._repository, found.deletions)
+            _FOUND.write(self._repository, files)
 
     def _delete(self, entries: Entries, author: int = NOBODY) -> int:
         """Delete the entries that have not changed since they were found; return how many."""

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import closing
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -13,7 +13,7 @@ from aeorsync.cluster.members.absence import PATIENCE_S, Absence, Found
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
-from aeorsync.errors import AwayError, ConflictError
+from aeorsync.errors import AwayError, ConflictError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
 from tests.support.clock import SetClock
@@ -166,12 +166,37 @@ async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Return
     assert (await away.decide(deletes=False), away.is_over) == (0, True)
 
 
-async def test_records_of_the_system_stay_deleted_and_nobody_is_asked(node: Returning) -> None:
+def old_key(node: Returning) -> str:
     path = join(join(SYSTEM, "api-keys"), "old.json")
     record = FileState(node.repository.store_small(b"{}"), "application/json")
     node.repository.commit(lambda draft: put_file(draft, path, record)).result()
+    return path
+
+
+async def test_records_of_the_system_stay_deleted_and_nobody_is_asked(node: Returning) -> None:
+    path = old_key(node)
     away = await node.start()
     await node.hear(8, node.forgotten(path))
     assert (away.is_over, files(node.repository)) == (True, {"/x": b"x"})
+    with node.repository.view() as view:
+        assert view.live_data(to_key(path)) is None
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_look_that_is_cut_short_brings_no_deleted_key_back(
+    node: Returning, *, restarts: bool
+) -> None:
+    path = old_key(node)
+    answer = Found(node.forgotten(path).entries | node.forgotten().entries)
+    away = await node.start()
+    away._delete = Mock(side_effect=UnavailableError("the disk is full"))
+    with pytest.raises(UnavailableError, match="full"):
+        await node.hear(8, answer)
+    del away._delete
+    if restarts:
+        away = await node.start(after_days=0)
+    with pytest.raises(AwayError, match="/x"):
+        await node.hear(8, answer)
+    await away.decide(deletes=False)
     with node.repository.view() as view:
         assert view.live_data(to_key(path)) is None
