@@ -7,7 +7,8 @@
     it is no longer of this part, or          the link goes, if the mesh made it
     one of the two is explicit
     all nodes that this one is linked to      it gets a link to the one with the lowest id of those
-    are leaving, and it is explicit           that stay, so that the rest of a star meets again
+    are leaving, and it is explicit           of its part that stay, so that the rest of a star
+                                              meets again
 
 Nodes of the first release say nothing about themselves, so they keep the links that they have.
 
@@ -29,7 +30,7 @@ from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PartedNodes, Remover
 from aeorsync.core.auth.serials import Serial
-from aeorsync.core.replication.topology import Topology, part_of
+from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
@@ -125,8 +126,11 @@ class Mesh:
             return
         staying = present - await bridge.run(self._leaving)
         linked = {link.record.node_id for link in self._links.all.values()}
-        heir = min(staying | {self._context.node_id})
-        if None in linked or linked & staying or heir == self._context.node_id:
+        if None in linked or linked & staying:
+            return
+        allowed = await self._roster.part() - (await bridge.run(self._parted.all)).keys()
+        heir = min(staying & allowed | {self._context.node_id})
+        if heir == self._context.node_id:
             return
         with suppress(AeorError):
             # The nodes that leave know where it is, as long as they answer.
@@ -145,13 +149,7 @@ class Mesh:
         await self._say(own, members)
         facts = await bridge.run(self._roster.facts.all)
         own = facts[self._context.node_id]
-        part = part_of(
-            self._context.node_id,
-            {node_id: fact.linked for node_id, fact in facts.items()},
-            {node_id: fact.limited for node_id, fact in facts.items()},
-        )
-        if own.topology is Topology.EXPLICIT:
-            part.clear()
+        part = set() if own.topology is Topology.EXPLICIT else await self._roster.part()
         await self._drop(
             node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
         )
@@ -170,14 +168,17 @@ class Mesh:
 
     async def _say(self, own: NodeFacts, members: Iterable[int]) -> None:
         """Tell all others which links somebody made here, and whether this node has its files."""
-        linked, limited = set(own.linked), set()
+        # Removing a link does not lift its limit: the other end may still name the link as plain.
+        linked, limited = set(own.linked), set(own.limited)
         for link in self._links.all.values():
             node_id = link.record.node_id
             if node_id is None or node_id not in members:
                 continue
             if link.record.is_limited:
                 limited.add(node_id)
-            elif not link.record.meshed:
+                continue
+            limited.discard(node_id)
+            if not link.record.meshed:
                 linked.add(node_id)
         topology = own.topology
         if topology is Topology.JOINING and not self._is_taking_first_files():
@@ -203,9 +204,11 @@ class Mesh:
     async def _drop(self, node_ids: Iterable[int]) -> None:
         """Remove the links to some nodes, if the mesh made them."""
         for node_id in node_ids:
-            link = self._links.known(node_id)
-            if link is not None and link.record.meshed:
+            link, facts = self._links.known(node_id), self._roster.facts
+            if link is not None and link.record.meshed and facts.own is not None:
                 _log.info("not in this mesh any more", node=node_id)
+                # If it had a limit, that was the other end's, which says so as long as it holds.
+                facts.amend(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
     async def _unwanted(self, greeted: set[int]) -> set[int]:

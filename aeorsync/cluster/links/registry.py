@@ -8,7 +8,8 @@ decides what happens:
     ------------------------------------    ----
     the node of the link                    the link is connected
     the node of another link                that other link gets this address, unless it is active
-    a member without a link                 it gets a link of its own, with default settings
+    a member without a link                 it gets a link of its own, with default settings,
+                                            unless a filter or a removed link divides the two
     any other node                          nothing is exchanged
 
 A link that no node has answered yet takes the first node that does. If that node has a link
@@ -35,6 +36,7 @@ from aeorsync.cluster.peers.records import (
     RESTARTING,
     LinkBook,
     LinkRecord,
+    PartedNodes,
     PeerState,
     Removal,
     is_id,
@@ -269,7 +271,6 @@ class LinkRegistry:
 
         See the table at the top of this module.
         """
-        member = (await self._roster.members()).get(node_id)
         async with self._lock:
             here = [link for link in self.all.values() if link.record.address == address]
             unanswered = [link for link in here if link.record.node_id is None]
@@ -281,11 +282,21 @@ class LinkRegistry:
                 if unanswered or not known.is_active:
                     settings |= _moved(known.record, address)
                 await self._change(known, settings)
-            elif member is not None and not member.is_removed and node_id != self._context.node_id:
+            elif await self._is_welcome(node_id):
                 await self._add(address, settings, node_id)
             for link in here:
                 if link in unanswered or (link is not known and self._is_given_up(link)):
                     await self._remove(link)
+
+    async def _is_welcome(self, node_id: int) -> bool:
+        """Return whether a node may get a link that nobody has asked for."""
+        parted = await bridge.run(PartedNodes(self._context.repository).all)
+        others = await self._roster.present() - {self._context.node_id}
+        # Nodes of the first release do not say to whom they are linked.
+        is_silent = node_id not in await bridge.run(self._roster.facts.all)
+        return node_id in others - parted.keys() and (
+            is_silent or node_id in await self._roster.part()
+        )
 
     def _is_given_up(self, link: Link) -> bool:
         """Return whether a link whose address another node took may be removed."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from aeorsync.core.replication.topology import part_of
 from aeorsync.errors import (
     AeorError,
     ConflictError,
@@ -109,6 +110,15 @@ class Roster:
         """Return the node ids of all members that were not removed."""
         known = await self.members()
         return frozenset(node for node, member in known.items() if not member.is_removed)
+
+    async def part(self) -> set[int]:
+        """Return the nodes from which no filter or one-way link divides this one, and itself."""
+        facts = await bridge.run(self.facts.all)
+        return part_of(
+            self.node_id,
+            {node_id: fact.linked for node_id, fact in facts.items()},
+            {node_id: fact.limited for node_id, fact in facts.items()},
+        )
 
     async def changed(self) -> None:
         """Wait for a change of members, of what they say or of revocations since the last call."""

@@ -1,11 +1,14 @@
 """Nodes of a mesh link to each other by themselves, where nobody has said otherwise."""
 
+from contextlib import closing
+
 import msgspec
 import pytest
 from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
+from aeorsync.cluster.peers.records import LinkBook, LinkRecord, PartedNodes, Remover
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -16,7 +19,7 @@ from aeorsync.wire.peers import PeerTerms
 from tests.cluster.pairs import B, C, Network
 from tests.support.loops import until
 from tests.support.peer import FakePeer
-from tests.support.repositories import put
+from tests.support.repositories import memory_repository, put
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 ME = NodeFacts("me", topology=Topology.JOINING)
@@ -119,4 +122,66 @@ async def test_links_of_the_mesh_go_when_a_filter_divides_it_and_others_stay(
         await member.change_peer(2, PeerTerms(excludes=["/private"]))
         await has_links(member, {2: False})
         await member.change_peer(2, PeerTerms(excludes=None))
+        await has_links(member, {2: False, 3: True})
+
+
+async def test_a_filter_divides_the_mesh_also_after_its_link_was_removed(
+    ours: Repository, network: Network
+) -> None:
+    Members(ours).write([5, 6])
+    LinkBook(ours).save(LinkRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",)))
+    async with network.member(B, facts=ME) as member:
+        await looked(ours, network)
+        say(ours, 5, linked=(1, 6))
+        say(ours, 6, addresses=("http://behind:1",))
+        await member.remove_peer(5)
+        await looked(ours, network)
+        assert "http://behind:1" not in network.dialed
+
+
+@pytest.mark.parametrize("between", ["nothing", "a filter", "a removed link"])
+async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
+    network: Network, between: str
+) -> None:
+    with closing(memory_repository(node=5)) as network.ours:
+        ours = network.ours
+        Members(ours).write([2, 3, 5])
+        LinkBook(ours).save(LinkRecord(id=3, address=C, node_id=3))
+        say(ours, 2, addresses=(B,), topology=Topology.EXPLICIT)
+        say(ours, 3, linked=(2, 5), limited=(2,) if between == "a filter" else ())
+        if between == "a removed link":
+            PartedNodes(ours).add(2, Remover.HERE)
+        Members(ours).remove(3)
+        async with network.member(facts=NodeFacts("me")) as member:
+            await until(lambda: member.links.known(3) is None)
+            assert [one.node_id for one in member.peers()] == ([2] if between == "nothing" else [])
+
+
+@pytest.mark.parametrize("between", ["a filter", "a removed link"])
+async def test_who_is_to_have_no_link_gets_none_by_taking_the_address_of_a_peer(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network, between: str
+) -> None:
+    say(ours, 3, topology=Topology.EXPLICIT, limited=(2,) if between == "a filter" else ())
+    if between == "a removed link":
+        PartedNodes(ours).add(3, Remover.HERE)
+    async with network.member(B, facts=ME) as member:
+        await until(lambda: member.roster.facts.own.linked == (2,))
+        network.peers = {B: third}
+        await peer.hang_up()
+        await until(lambda: member.peers()[0].sync_status.total_failures > 3)
+        assert [one.node_id for one in member.peers()] == [2]
+
+
+async def test_a_link_of_the_mesh_comes_back_when_the_other_end_lifts_its_filter(
+    ours: Repository, third: FakePeer, network: Network
+) -> None:
+    say(ours, 2)
+    say(ours, 3, addresses=(C,), linked=(1,))
+    third.hang = {"/sync/diff"}
+    async with network.member(B, facts=ME) as member:
+        await has_links(member, {2: False, 3: True})
+        await member.links.found(3).amend(given_excludes=("/x",))
+        say(ours, 3, addresses=(C,), linked=(1,), limited=(1,))
+        await until(lambda: member.links.known(3) is None)
+        say(ours, 3, addresses=(C,), linked=(1,))
         await has_links(member, {2: False, 3: True})
