@@ -142,7 +142,8 @@ def has_any(trace: Trace, seen: Mapping[int, int]) -> bool:
 def is_seen(key: bytes, version: Version, seen: Mapping[int, int]) -> bool:
     """Whether a vector covers the version whose state an entry holds."""
     incarnation, n = dot_of(key, version)
-    return n <= seen.get(incarnation, 0) or _deletes(version, seen)
+    is_deletion = not key.startswith(OF_PATHS) and _deletes(version, seen)
+    return n <= seen.get(incarnation, 0) or is_deletion
 
 
 def _deletes(version: Version, seen: Mapping[int, int]) -> bool:

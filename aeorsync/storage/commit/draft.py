@@ -375,10 +375,16 @@ class Draft:
                 self._set(place, Entry((self._mint(state, ()),)), via=0)
 
     def set_aside(self, place: bytes, state: State) -> None:
-        """Write a tombstone of the system at a key that names what it keeps, so it is new."""
-        self._read[place] = None
+        """Write a tombstone of the system that comes before the operation's edits in the feed.
+
+        So that of a peer may be here without its edit. It is replaced, since the time for which
+        something is kept counts from now.
+        """
+        there = self.entry(place)
+        context = there.context if there else ()
+        self._notice_copied_database(context)
         self._aside.append(place)
-        self._set(place, Entry((self._mint(state, ()),)), via=0)
+        self._set(place, Entry((self._mint(state, context),)), via=0)
 
     def _replace(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
         """Replace an entry, after setting aside what it takes to undo this."""

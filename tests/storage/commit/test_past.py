@@ -162,6 +162,26 @@ def test_who_hears_of_many_edits_page_by_page_keeps_nothing_that_others_keep(
     assert (other.head.n, other.head.graves) == (written, node.head.graves)
 
 
+def test_what_a_peer_has_kept_already_is_kept_anew_by_who_saves_over_it(
+    node, other, clock
+) -> None:
+    first = save(node, clock, b"one")
+    exchange(node, other)
+    put(node, "/f", b"two")
+    place = place_of(to_key("/f"), first)
+    with node.view() as view:  # the cycle breaks off before the edit
+        other.apply([(place, view.entry(place))], 7).result()
+    clock.now += 29 * DAY_MS
+    put(other, "/f", b"three")
+    exchange(node, other)
+    with node.view() as view, other.view() as theirs:
+        assert view.entry(place) == theirs.entry(place)
+        assert len(view.entry(place).versions) == 1
+    clock.now += 2 * DAY_MS
+    thin(other)
+    assert past(other) == {b"one": "replaced"}
+
+
 def test_the_bytes_outlive_collections_until_the_version_is_thinned_out(node, clock) -> None:
     save(node, clock, b"old", b"new")
     clock.now += GRACE_MS + DAY_MS

@@ -15,6 +15,7 @@ from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
+from aeorsync.storage.changes.purge import has_any
 from aeorsync.storage.commit.past import past_versions, place_of
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.purging import HELP_MS, Purging
@@ -205,6 +206,22 @@ def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
     with node.view() as view:
         other.apply([(place, view.entry(place))], 7).result(30)
     assert first.n <= survey(other, "/f").seen[first.incarnation] < edit.n
+
+
+def test_a_version_that_the_purge_had_not_seen_stays_also_if_two_have_kept_it(
+    here: Repository, there: Repository, clock: FakeClock
+) -> None:
+    unseen = put(there, "/docs/new", b"one")
+    pull(here, there)
+    clock.now += 5000
+    put(here, "/docs/new", b"two")
+    place = place_of(to_key("/docs/new"), unseen)
+    with here.view() as view:
+        there.apply([(place, view.entry(place))], 7).result()
+    put(there, "/docs/new", b"three")
+    seen = dict([put(here, PATH, b"later").dot])
+    with there.view() as view:
+        assert not has_any((place, view.entry(place)), seen)
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
