@@ -31,10 +31,12 @@ class FolderClient(SyncCalls):
         connection.ask_for(wish_for(consistency))
         super().__init__(connection, patience_s)
 
-    async def resolve(self, path: str, pick: str) -> Any:  # noqa: ANN401  # not looked at
+    async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
         """Settle a conflict; see `ConflictCalls`."""
         where = place("/sync/conflicts", path)
-        return await self._ask(Call(method="POST", path=where, body={"pick": pick}), Any)
+        headers = None if if_match is None else {"If-Match": if_match}
+        call = Call(method="POST", path=where, body={"pick": pick}, headers=headers)
+        return await self._ask(call, Any)
 
     async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # not looked at
         """Drop one version that readers do not see; see `ConflictCalls`."""

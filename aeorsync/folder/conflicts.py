@@ -105,11 +105,11 @@ async def _merge(work: PassContext, path: str, told: RemoteState) -> bool:
     ):
         return False
     versions: tuple[RemoteState | Loser, ...] = (told, *told.losers)
-    runs = [one.version for one in versions if one.executable]
+    pick = next((one.version for one in versions if one.executable), told.version)
     try:
-        await work.server.resolve(work.scope.absolute(path), runs[0] if runs else told.version)
-    except NotFoundError:
-        pass  # somebody else was quicker
+        await work.server.resolve(work.scope.absolute(path), pick, told.etag or None)
+    except (NotFoundError, PreconditionError):
+        pass  # somebody else was quicker, or has written since
     except (BadRequestError, DeniedError):
         return False
     work.rest.has_news = True

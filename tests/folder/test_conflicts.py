@@ -5,6 +5,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -104,6 +105,23 @@ def test_of_what_two_bring_at_the_same_moment_only_different_contents_are_a_conf
         assert who.sync().changes == 0
         assert who.held == ["a runs it", "b runs it", "of a", "of b"]
         assert {path.stat().st_mode & 0o777 for path in who.path.glob("* runs it")} == {0o755}
+
+
+def test_an_edit_that_comes_just_before_equal_versions_are_merged_stays(
+    a: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url, anew, real = f"/files{a.remote}/f", {"X-AeorSync-Base": '""'}, sync_pass.show
+    for mode in ("644", "755"):
+        a.ask("PUT", url, content=b"the same", headers=anew | {"X-AeorSync-Mode": mode})
+
+    async def show(*given: Any, **more: Any) -> None:
+        monkeypatch.undo()
+        await asyncio.to_thread(a.ask, "PUT", url, content=b"unseen", headers=anew)
+        await real(*given, **more)
+
+    monkeypatch.setattr(sync_pass, "show", show)
+    a.sync()
+    assert "unseen" in a.held
 
 
 # One person acts

@@ -182,7 +182,7 @@ class HostileServer:
             elif name in held:
                 yield Chunk(name, Codec.RAW, len(held[name]), held[name])
 
-    async def resolve(self, path: str, pick: str) -> None:
+    async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Nothing."""
 
     async def give_up(self, path: str, version: str) -> None:

@@ -42,6 +42,7 @@ from aeorsync.errors import (
     DeniedError,
     ForgedError,
     NotFoundError,
+    PreconditionError,
     TooDeepError,
 )
 from aeorsync.runtime import bridge, randomness
@@ -521,9 +522,11 @@ class PrivateServer:
         """Know no earlier commit: its answer has no seals. `diff` shows what it has made."""
         raise NotFoundError(f"what became of the commit {op} is not known")
 
-    async def resolve(self, path: str, pick: str) -> None:
+    async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Settle a conflict: seal the version with this id anew, as made from all of them."""
         entry, versions = await self._versions(path)
+        if if_match is not None and bare(if_match) != bare(entry.etag):
+            raise PreconditionError(f"{path} has other versions by now; nothing was changed")
         chosen = _picked(path, versions, pick)
         if chosen.deleted:
             await self.commit(CommitRequest(deletes=[CommitDelete(path=path, base=entry.etag)]))

@@ -99,8 +99,8 @@ class Server(Protocol):
         With ``checked``, the server replaces damaged ones from other nodes before.
         """
 
-    async def resolve(self, path: str, pick: str) -> Any:  # noqa: ANN401  # not looked at
-        """Settle a conflict: the version with this id stays."""
+    async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
+        """Settle a conflict, if it still has the ETag given: the version with this id stays."""
 
     async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # not looked at
         """Give up one version of a path in conflict."""
@@ -138,6 +138,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         version: Id of this version; empty for a folder.
         losers: The versions in conflict with it.
         closed: Which users may not use it (`core.modes`).
+        etag: ETag that covers all versions; only in a conflict.
     """
 
     kind: int
@@ -150,6 +151,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     version: str = ""
     losers: tuple[Loser, ...] = ()
     closed: int = 0
+    etag: str = ""
 
     @property
     def state(self) -> State:
@@ -274,6 +276,7 @@ def _file(file: sync.FileAdded) -> RemoteState:
         tuple(map(_loser, file.losers)),
         # Old nodes do not send modes, but the content type of the version contains them.
         parse_closed(file.mode) | modes.closed(file.content_type or ""),
+        (file.etag or "") if file.losers else "",
     )
 
 
@@ -285,6 +288,7 @@ def _link(link: sync.LinkAdded) -> RemoteState:
         base=link.base or link.etag or "",
         version=link.version or "",
         losers=tuple(map(_loser, link.losers)),
+        etag=(link.etag or "") if link.losers else "",
     )
 
 
