@@ -185,7 +185,7 @@ def test_deletions_may_be_kept_from_travelling(a: Person, b: Person) -> None:
 
 def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Person) -> None:
     b.options = Options()
-    names = [f"{number}" for number in range(20)]
+    names = [f"{number}/f" for number in range(20)]  # folders do not count
     share(a, b, *names)
     b.delete(*names[:11])
     b.write("new", "not sent either")

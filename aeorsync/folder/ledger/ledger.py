@@ -169,8 +169,9 @@ class Ledger(LedgerFile):
         return [(local.join(row[0], row[2]), _to_agreed(row[2:])) for row in rows]
 
     def count(self) -> int:
-        """Return how many paths something is agreed about; reads an index of all of them."""
-        return int(self.select("SELECT count(*) FROM entries")[0][0])
+        """Return how many files and symlinks are agreed; reads all rows."""
+        text = "SELECT count(*) FROM entries WHERE kind != ?"
+        return int(self.select(text, (int(Kind.DIRECTORY),))[0][0])
 
     def is_empty(self) -> bool:
         """Whether nothing is agreed about any path."""

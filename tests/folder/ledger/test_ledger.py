@@ -41,7 +41,7 @@ def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
         assert again.agreed("nothing/here") is None
         assert again.children("a") == [("a/file", file()), ("a/link", link)]
         assert [path for path, _ in again.below()] == ["a", "a/file", "a/link"]
-        assert again.count() == 3
+        assert again.count() == 2
 
 
 def test_what_is_below_a_folder_is_not_what_only_begins_like_it(ledger: Ledger) -> None:
