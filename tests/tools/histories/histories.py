@@ -68,6 +68,8 @@ class Explanation:
     Who deletes one version of several gives it up, and states the one that is shown again: what
     others decide about that one at the same moment contradicts it, and then one version stays
     that somebody wanted gone. So nothing is judged to be back at such a path; nothing may be lost.
+    The same holds once a folder syncs with a server that has not heard of a version which a
+    newcomer stated again to keep it in sight, or of the folder's own commit that got no answer.
 
     Attributes:
         alive: Versions that no other has seen.
@@ -171,6 +173,18 @@ def _shown(host: Host) -> set[Place]:
     }
 
 
+def _stated_again(host: Host) -> set[Place]:
+    """The contents in conflict that were written over themselves."""
+    with host.repository.view() as view:
+        entries = [(from_key(key), decode_entry(data)) for key, data in view.walk()]
+    return {
+        (version.content.hash.hex(), path.strip("/"))
+        for path, entry in entries
+        for version in entry.versions
+        if len(entry.versions) > 1 and not version.deleted and version.base == version.content.hash
+    }
+
+
 def _kept(host: Host) -> Iterator[tuple[Place, PastVersion]]:
     """What can be had again on a server."""
     with host.repository.view() as view:
@@ -193,6 +207,7 @@ class Folder:
         self.host = host
         self.world = world
         self.options = Options()
+        self._unanswered: set[Place] = set()
 
     # People
 
@@ -239,6 +254,10 @@ class Folder:
     async def sync(self, hook: Callable[[int, bool], None] | None = None) -> Outcome | None:
         """One pass; None when it broke off."""
         wire, world = Wire(self.host), self.world
+        anywhere = set().union(*map(_stated_again, world.hosts))
+        world.truth.contested |= anywhere - _stated_again(self.host)
+        before = _shown(self.host)
+        world.truth.contested |= self._unanswered - before - {one for one, _ in _kept(self.host)}
         moments = itertools.count()
         ours = asyncio.current_task()
         assert ours is not None
@@ -263,8 +282,10 @@ class Folder:
                 return None
             except (AeorError, KilledError, asyncio.CancelledError) as error:
                 ours.uncancel()
+                self._unanswered |= _shown(self.host) - before
                 self.world.tell(f"folder {self.number}: broke off: {error!r}")
                 return None
+        self._unanswered.clear()
         self.world.tell(f"folder {self.number}: {outcome}")
         return outcome
 
