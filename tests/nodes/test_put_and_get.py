@@ -90,6 +90,15 @@ def test_several_go_into_a_folder_by_their_names(run, here, base):
     assert (whole / "to-b").read_text() == (whole / "b.txt").read_text() == "b"
 
 
+def test_of_two_files_with_one_name_none_is_stored_over_the_other(run, here, base):
+    for name in ("a", "b"):
+        (here / name).mkdir()
+        (here / name / "x").write_text(name)
+    run("put", "a/x", "b/x", base, code=Exit.USAGE)
+    run("stat", base, code=Exit.NOT_FOUND)
+    run("put", "a/x", "b/../a/x", base)
+
+
 def test_many_files_take_few_requests(run, here, node, base):
     fill(here / "many", 150)
 
@@ -172,6 +181,7 @@ def test_nothing_here_is_replaced_unless_forced_and_folders_never(run, here, bas
     assert (back / "link").readlink() == Path("new")
     assert (back / "folder").read_text() == "mine"
     assert (back / "d1/f1.txt").is_dir()
+    run("get", f"{base}/file", "-o", "back", "-f", code=Exit.FAILED)
     assert (back / "file").is_fifo()
 
 

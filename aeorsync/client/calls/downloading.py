@@ -303,6 +303,8 @@ class Partial:
             raise _taken(self._to)
         if self._overwrite and self._to.is_dir():
             raise ConflictError(f"{self._to} is a folder; it was left alone")
+        if os.path.lexists(self._to) and not (self._to.is_symlink() or self._to.is_file()):
+            raise ConflictError(f"{self._to} is a special file; it was left alone")
 
     def __enter__(self) -> Self:
         return self
