@@ -105,8 +105,7 @@ def mv(
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
 
         into = await _is_folder(client, to) or len(sources) > 1
-        names = [source.path.rpartition("/")[2] for source in sources]
-        goals = [f"{to.path.rstrip('/')}/{name}" if into else to.path for name in names]
+        goals = [_in(to, source.path) if into else to.path for source in sources]
         if replace:
             await _require_files(client, goals)
         moved: list[dict[str, str | int]] = []
@@ -131,10 +130,13 @@ def mv(
 
 async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
     """Refuse to replace a whole folder, or what the same command has just moved."""
+    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+
     if len(set(goals)) < len(goals):
         raise CommandError("two of them have the same name; nothing was moved", Exit.USAGE)
     for goal in goals:
-        if await client.exists(goal) and (await client.stat(goal)).is_folder:
+        await wholes.refuse_sign(client, goal)
+        if await is_folder(client, goal):
             raise CommandError(f"{joined([goal])} is a folder; nothing was moved")
 
 
@@ -165,10 +167,11 @@ def cp(
         roots = [one.path for one in sources if await wholes.is_whole(client, one.path)]
         if len(sources) > 1 or await _is_folder(client, to):
             rest = [one.path for one in sources if one.path not in roots]
+            for path in rest:
+                await wholes.refuse_sign(client, _in(to, path))
             done = await client.copy(rest, to.path) if rest else Copied([], [])
             for root in roots:
-                goal = f"{to.path.rstrip('/')}/{root.rpartition('/')[2]}"
-                done.copied.extend((await wholes.copy(client, root, goal)).copied)
+                done.copied.extend((await wholes.copy(client, root, _in(to, root))).copied)
             return done
         if roots:
             return await wholes.copy(client, roots[0], to.path)
@@ -265,6 +268,10 @@ async def _delete(
         else:
             gone.append(one.path)
     return gone, failed
+
+
+def _in(folder: ServerPath, path: str) -> str:
+    return f"{folder.path.rstrip('/')}/{path.rpartition('/')[2]}"
 
 
 def _several(paths: list[str], server: Server) -> list[ServerPath]:

@@ -293,6 +293,9 @@ def restore(
     if snapshot is not None and version is not None:
         raise CommandError("a snapshot or a version, not both", Exit.USAGE)
     moment = moment_of(at, version=version, snapshot=snapshot)
+    if version is None:
+        # Of a private folder that was deleted, a node would bring back only the sign.
+        where = replace(where, is_folder=True)
     if moment is not None:
         _restore_moment(where, moment, is_dry=dry_run, is_agreed=yes, as_json=caller.as_json)
         return
@@ -425,7 +428,7 @@ def _undelete(where: ServerPath, *, as_json: bool) -> None:
         say_json({"path": where.path, **facts, **lists})
     elif (done.paths or done.private) and where.path not in done.paths:
         say(Text(f"back in {printable(where.path)}: {count(done.changed, 'path')}"))
-    else:
+    elif done.changed:
         inside = f", with {count(done.changed - 1, 'path')} in it" if done.changed > 1 else ""
         say(Text(f"{printable(where.path)} is back{inside}"))
     if done.taken and not as_json:
@@ -433,4 +436,5 @@ def _undelete(where: ServerPath, *, as_json: bool) -> None:
     if done.private and not as_json:
         say(*left_private(done.private))
     if done.missing:
-        raise CommandError(f"not back, as nobody has their bytes: {joined(done.missing)}")
+        text = f"not back, as nobody has their bytes: {joined(done.missing)}"
+        raise CommandError(text, is_told=True)

@@ -44,6 +44,7 @@ _STAYS: Final = (
 )
 
 _SIGN: Final = "The private folder stays. To purge that: aeorsync purge {}.private"
+_DELETED: Final = "A private folder that was there stays. To purge that: aeorsync purge {}.private"
 _MOVED: Final = "Nodes cannot tell copies of private files, nor the paths that they had before."
 
 commands = Commands()
@@ -70,7 +71,7 @@ def purge(
         where = None if path is None else place(path, caller)
         reply = ask(caller.node if where is None else where.node, "GET", _PURGES)
         if where is not None:
-            there, _ = _located(where)
+            there, _, _ = _located(where)
             ours = (one for one in reply["items"] if one["path"] == there)
             reply["items"] = [{**one, "path": where.path} for one in ours]
         caller.show(reply, _draw_all)
@@ -78,13 +79,15 @@ def purge(
     if path is None:
         raise CommandError("say what to purge, or --status", Exit.USAGE)
     where = place(path, caller)
-    there, is_root = _located(where)
+    there, is_root, was_root = _located(where)
     request, is_inside = {"path": there}, there != where.path
     found = _look(where, there)
     if not caller.as_json:
         say(*_drawn({**found, "copies": []} if is_root else found), err=True)
-        if is_root or is_inside:
-            say(Text(printable(_SIGN.format(where.path)) if is_root else _MOVED), err=True)
+        if is_root or was_root:
+            say(Text(printable((_SIGN if is_root else _DELETED).format(where.path))), err=True)
+        elif is_inside:
+            say(Text(_MOVED), err=True)
     what = f"{'the past of the sign ' * is_root}{printable(where.path)}"
     confirm(f"Remove {what} for good from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside:
@@ -102,14 +105,16 @@ def purge(
     show(reply, lambda it: _draw_done(it, is_root=is_root), as_json=caller.as_json)
 
 
-def _located(where: ServerPath) -> tuple[str, bool]:
-    """Return a path as nodes have it, and whether it is that of the sign of a private folder."""
+def _located(where: ServerPath) -> tuple[str, bool, bool]:
+    """Return a path as nodes have it, whether a private folder is there, and whether one was."""
     from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+    from aeorsync.client.private.roots import Roots  # noqa: PLC0415
 
-    async def locate(client: "AsyncClient") -> tuple[str, bool]:
-        private = as_private(client)
-        there = where.path if private is None else private.store.server.hide(where.path)
-        return there, await wholes.is_whole(client, where.path)
+    async def locate(client: "AsyncClient") -> tuple[str, bool, bool]:
+        if private := as_private(client):
+            return private.store.server.hide(where.path), False, False
+        is_root = await wholes.is_whole(client, where.path)
+        return where.path, is_root, await Roots(client).was_root(where.path)
 
     return on_paths([where], locate, Look.ABOVE)
 

@@ -20,6 +20,7 @@ from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import Look, as_private, on_paths
+from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client import AsyncClient
 from aeorsync.client.calls.writing import WriteOptions
 from aeorsync.client.private.roots import Roots, roots_in
@@ -34,6 +35,7 @@ __all__ = ["WriteOptions", "put"]
 
 _STDIN: Final = Path("-")
 _PRIVATE: Final = "it is a private folder there; name it as the goal of a put of its own"
+_UNSHOWN: Final = "it is or was a private folder there; name it as the goal of a put of its own"
 _FEW: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
 _UNUSED_TAG: Final = "0" * 8
@@ -53,6 +55,11 @@ def put(  # one parameter a flag
     for source in sources:
         if source != _STDIN and not os.path.lexists(source):
             raise CommandError(f"{source}: no such file or folder here", Exit.NOT_FOUND)
+    named: dict[str, Path] = {}
+    for source in filter(os.path.isfile, sources):
+        if not named.setdefault(source.name, source).samefile(source):
+            text = f"{named[source.name]} and {source} have the same name; nothing was stored"
+            raise CommandError(text, Exit.USAGE)
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
         run = _Run(wish, report, shown)
@@ -117,7 +124,11 @@ class _Run:
             elif not as_private(client) and await Roots(client).is_root(_in(path, source)):
                 self._report.problems.append((_in(path, source), _PRIVATE))
             elif source != _STDIN and source.is_dir():
-                await self._folder(client, source, _in(path, source))
+                goal = _in(path, source)
+                if not as_private(client) and goal in await unshown_roots(client, path):
+                    self._report.problems.append((goal, _UNSHOWN))
+                else:
+                    await self._folder(client, source, goal)
             else:
                 # A pipe that the user names is read like a file.
                 jobs.append(self._job(client, source, _in(path, source)))
@@ -165,13 +176,17 @@ class _Run:
     async def _leave_private(self, client: AsyncClient, load: SourceFolder) -> None:
         """Leave out what would go to a private folder below the plain one, or over its sign."""
         absolute, roots = load.scope.absolute, Roots(client)
-        if len(load.gives) > _FEW or any(one.here.kind is Kind.DIRECTORY for one in load.gives):
+        has_folders = any(one.here.kind is Kind.DIRECTORY for one in load.gives)
+        if len(load.gives) > _FEW or has_folders:
             found = await roots_in(client, absolute(""))
         else:
             paths = [absolute(one.path) for one in load.gives]
             found = [path for path in paths if await roots.is_sign(path)]
         for root in found:
             load.leave_out(load.scope.relative(root) or "", _PRIVATE)
+        if has_folders:
+            for root in await unshown_roots(client, absolute("")):
+                load.leave_out(load.scope.relative(root) or "", _UNSHOWN)
 
     async def _taken(self, client: AsyncClient, load: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""

@@ -16,9 +16,17 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private.roots import Roots
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import home
-from aeorsync.errors import CorruptError, OtherFolderError
+from aeorsync.core.private.layout import KDF, SUFFIX
+from aeorsync.errors import (
+    BadRequestError,
+    CorruptError,
+    DeniedError,
+    NotFoundError,
+    OtherFolderError,
+)
 from aeorsync.remote.connection import Connection
 from aeorsync.runtime.redact import printable
+from aeorsync.wire.limits import MAX_PAGE
 
 if TYPE_CHECKING:
     from aeorsync.core.private.keys import FolderKey
@@ -91,6 +99,27 @@ async def root_of(roots: Roots, where: ServerPath, look: Look) -> str | None:
     if root is not None or look is Look.ABOVE or path == "/":
         return root
     return path if await (roots.is_root if look is Look.KEYS else roots.is_sign)(path) else None
+
+
+async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:
+    """Return roots at or below a plain folder that its node may not show.
+
+    These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
+    """
+    top = f"{folder.rstrip('/')}/"
+    found = {kept.root for note, kept in _homes() if note.is_at(client.address)}
+    tail = f"{SUFFIX}/{KDF}"
+    query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
+    with suppress(NotFoundError, DeniedError):
+        try:
+            page = await client.call("GET", "/files/deleted", query={**query, "name": "kdf.json"})
+        except BadRequestError:  # older nodes take no name
+            page = await client.call("GET", "/files/deleted", query=query)
+        for one in page["items"]:
+            root = one["path"].removesuffix(tail)
+            if root != one["path"] and not await client.exists(root):
+                found.add(root)
+    return {root for root in found if f"{root}/".startswith(top)}
 
 
 async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey":

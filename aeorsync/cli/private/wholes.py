@@ -4,17 +4,26 @@ Seals name paths within their folder, so none of this takes the key. The two par
 each. A store whose sign is missing after an interruption gets it from whoever opens it next.
 """
 
+import shlex
 from contextlib import suppress
 from itertools import groupby
 
+from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
+from aeorsync.client.call import place
 from aeorsync.client.model import Copied, Undeleted
 from aeorsync.client.private.roots import Roots
+from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.core.private.layout import KDF, SIGN, SIGN_TYPE, SUFFIX
-from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
+from aeorsync.core.private.layout import KDF, KEYS, SIGN, SIGN_TYPE, SUFFIX
+from aeorsync.errors import (
+    BadRequestError,
+    ConflictError,
+    NotFoundError,
+    PreconditionError,
+)
 
 
 async def is_whole(client: AsyncClient, path: str) -> bool:
@@ -25,9 +34,25 @@ async def is_whole(client: AsyncClient, path: str) -> bool:
     return await roots.has_keys(path) and await roots.is_root(path)
 
 
+async def refuse_sign(client: AsyncClient, path: str) -> None:
+    """Raise `ConflictError` if what is written to a path would replace a sign."""
+    if not as_private(client) and await Roots(client).is_sign(path):
+        raise ConflictError(f"{path} is a private folder; nothing was changed")
+
+
 async def move(client: AsyncClient, root: str, goal: str) -> int:
     """Give a private folder another path; return how many public links went along."""
     await _require_room(client, goal)
+    # What rules hide looks as if it were missing, so no request tells whether they hide anything.
+    keys = await client.call("GET", place("/files", f"{root}{SUFFIX}/{KEYS}") + "/")
+    if all("effective_permissions" in one for one in keys["items"]):
+        steps = (shlex.join(["aeorsync", "mv", root + end, goal + end]) for end in (SUFFIX, ""))
+        raise CommandError(
+            f"{root} was not moved: this API key or its user has rules, and what they hide would"
+            " stay behind, where no passphrase opens it. Take a key without rules, or if they hide"
+            f" nothing of it: {' && '.join(steps)}",
+            Exit.NODE_REFUSED,
+        )
     links = await client.move(root + SUFFIX, goal + SUFFIX)
     await put_sign(client, goal)
     if await Roots(client).is_sign(root):

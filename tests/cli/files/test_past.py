@@ -1,5 +1,6 @@
 """``aeorsync history`` and ``restore`` at the edges of what a node answers."""
 
+import json
 import shlex
 import time
 from unittest.mock import Mock
@@ -10,8 +11,9 @@ from aeorsync.cli import undo_commands
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files import past
-from aeorsync.client.model import Restored
+from aeorsync.client.model import Restored, Undeleted
 from aeorsync.core.paths import parse
+from tests.support.ports import NOBODY
 
 DOCS = ServerPath(Mock(url="http://127.0.0.1:1"), parse("/docs"), is_folder=True)
 
@@ -42,3 +44,17 @@ def test_the_command_that_undoes_names_its_moment_also_when_clocks_are_put_back(
                 assert parse_moment(words[4], "--at", is_last=True) == moment
     finally:
         time.tzset()
+
+
+def test_a_folder_in_which_nothing_came_back_is_not_said_to_be_back(aeorsync, monkeypatch) -> None:
+    answer = Undeleted(path="/docs", changed=0, missing=["/docs/a"])
+    monkeypatch.setattr(past, "on_paths", Mock(return_value=answer))
+    done = aeorsync("restore", f"{NOBODY}/docs", code=1)
+    assert (done.out, "/docs/a" in done.err) == ("", True)
+
+
+def test_a_restore_of_a_part_prints_one_object(aeorsync, monkeypatch) -> None:
+    answer = Undeleted(path="/docs", paths=["/docs"], missing=["/docs/a"])
+    monkeypatch.setattr(past, "on_paths", Mock(return_value=answer))
+    done = aeorsync("restore", f"{NOBODY}/docs", "--json", code=1)
+    assert json.loads(done.out)["missing"] == ["/docs/a"]

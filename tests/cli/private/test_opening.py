@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.core.private.layout import SIGN
-from tests.client.private.conftest import chunks_of, contents, plant
+from tests.client.private.conftest import chunks_of, contents, hidden, plant
 from tests.nodes.conftest import told
 from tests.support.relay import Relay
 from tests.tools.folders.trees import look
@@ -211,3 +211,59 @@ def test_nothing_plain_is_put_where_one_was_before_its_parent_moved(run, client,
     run("put", "-", f"{root}/x", give=b"x", code=Exit.FOLDER_GONE)
     assert not client.exists(above)
     run("put", "-", f"{above}/plain/x", give=b"x")
+
+
+def test_a_key_that_may_not_see_all_of_it_does_not_move_it(run, client, root, diary):
+    diary.put(f"{root}/sub/a", b"a")
+    rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
+    key = told(run("keys", "create", "part", *rules, "--json"))["key"]
+    done = run("mv", root, f"{root}2", code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
+    assert f"aeorsync mv {root}.private {root}2.private".encode() in done.stderr
+    assert (client.read(root), diary.read(f"{root}/sub/a")) == (SIGN, b"a")
+    for end in (".private", ""):
+        run("mv", root + end, f"{root}2{end}")
+    assert run("cat", f"{root}2/sub/a").stdout == b"a"
+
+
+@pytest.mark.parametrize("command", ["cp", "mv"])
+def test_no_file_of_its_name_takes_the_place_of_the_sign(run, client, root, command):
+    above = root.removesuffix("/diary")
+    client.put(f"{above}/other/diary", b"plain")
+    run(command, "--replace", f"{above}/other/diary", above, code=Exit.FAILED)
+    assert (client.read(root), client.read(f"{above}/other/diary")) == (SIGN, b"plain")
+
+
+@pytest.mark.parametrize("is_home", [False, True])
+def test_a_put_from_above_sends_nothing_to_one_that_is_gone(
+    run, node, client, root, here, is_home
+):
+    above = root.removesuffix("/diary")
+    (here / "above/diary").mkdir(parents=True)
+    (here / "above/diary/a").write_text("a")
+    (here / "above/plain").write_text("plain")
+    (here / "link").mkdir()
+    (here / "link/diary").symlink_to("../above/diary")
+    if is_home:
+        run("sync", "above/diary", f"{node.url}{root}")
+    run("rm", "-ry", root)
+    if is_home:
+        client.mkdir(root)
+    for sources in (["above"], ["above/diary", "above/plain"], ["link/diary", "above/plain"]):
+        assert b"private" in run("put", *sources, above, code=Exit.FAILED).stderr
+        assert [one.name for one in client.list(above, depth=-1)] == ["plain"]
+    if not is_home:
+        run("mkdir", root)
+        run("put", "above", above)
+
+
+def test_the_sign_of_a_deleted_one_is_not_taken_for_all_of_it(run, client, root):
+    client.snapshot("with-the-diary")
+    run("rm", "-ry", root)
+    done = run("restore", root, "--snapshot", "with-the-diary", code=Exit.FOLDER_GONE)
+    assert f"aeorsync restore {root}.".encode() in done.stderr
+    assert not client.exists(root)
+
+
+def test_who_purges_a_deleted_one_is_told_that_it_can_come_back(run, root):
+    run("rm", "-ry", root)
+    assert f"aeorsync purge {root}.private".encode() in run("purge", root, "-y").stderr
