@@ -104,7 +104,7 @@ def mv(
     async def move(client: "AsyncClient") -> list[dict[str, str | int]]:
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
 
-        into = await _is_folder(client, to) or len(sources) > 1
+        into = await _is_into(client, sources, to)
         goals = [_in(to, source.path) if into else to.path for source in sources]
         if replace:
             await _require_files(client, goals)
@@ -165,7 +165,7 @@ def cp(
         from aeorsync.client.model import Copied  # noqa: PLC0415
 
         roots = [one.path for one in sources if await wholes.is_whole(client, one.path)]
-        if len(sources) > 1 or await _is_folder(client, to):
+        if await _is_into(client, sources, to):
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
                 await wholes.refuse_sign(client, _in(to, path))
@@ -291,6 +291,6 @@ def _naming_replace(is_given: bool) -> Iterator[None]:  # noqa: FBT001
         raise CommandError(f"{words(error)}; --replace takes its place") from error
 
 
-async def _is_folder(client: "AsyncClient", to: ServerPath) -> bool:
-    """Whether the target is a folder, so that files are moved into it and keep their names."""
-    return to.is_folder or await is_folder(client, to.path)
+async def _is_into(client: "AsyncClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:
+    """Whether the sources go into a folder and keep their names."""
+    return len(sources) > 1 or to.is_folder or await is_folder(client, to.path)

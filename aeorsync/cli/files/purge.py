@@ -99,7 +99,9 @@ def purge(
     seen = {} if yes else {"seen": found["seen"]}
     done = ask(where.node, "POST", _PURGES, {**request, **seen}, deadline_s=_LONG_S)
     if is_root:
-        on(where.node, lambda client: _put_sign(client, where.path))
+        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loaded by now
+
+        on(where.node, lambda client: wholes.put_sign(client, where.path))
     state = _follow(where.node, str(done["id"]))
     reply = {**done, "path": where.path, "nodes": state["nodes"]}
     show(reply, lambda it: _draw_done(it, is_root=is_root), as_json=caller.as_json)
@@ -134,12 +136,6 @@ async def _delete(client: "AsyncClient", path: str) -> None:
     """Delete in a private folder: its homes take nothing for deleted that no note vouches for."""
     with suppress(NotFoundError):
         await client.delete(path, recursive=True)
-
-
-async def _put_sign(client: "AsyncClient", root: str) -> None:
-    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
-
-    await wholes.put_sign(client, root)
 
 
 def _drawn(found: Reply) -> Iterable[Text]:

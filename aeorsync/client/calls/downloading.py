@@ -69,10 +69,7 @@ class GetCalls(MomentCalls):
             b'hell'
         """
         if at is not None:
-            if consistency is not None:
-                # Then the server has all that a majority has, also of the past.
-                await self.exists(path, consistency=consistency)
-            path, version = await self._only_at(path, at, version, snapshot, fork)
+            path, version = await self._only_at(path, at, consistency, version, snapshot, fork)
         reading = self.open(
             path, version=version, snapshot=snapshot, fork=fork, consistency=consistency
         )
@@ -116,10 +113,7 @@ class GetCalls(MomentCalls):
             OSError: The disk refused.
         """
         if at is not None:
-            if consistency is not None:
-                # Then the server has all that a majority has, also of the past.
-                await self.exists(path, consistency=consistency)
-            path, version = await self._only_at(path, at, version, snapshot, fork)
+            path, version = await self._only_at(path, at, consistency, version, snapshot, fork)
         entry = await self.stat(
             path,
             follow=True,
@@ -131,11 +125,11 @@ class GetCalls(MomentCalls):
         if entry.kind != "file":
             raise BadRequestError(f"{path} is a {entry.kind}, not a file")
         with await bridge.run(Partial, Path(to), entry, overwrite=overwrite) as part:
-            at = await bridge.run(part.begin)
-            if at < entry.size:
+            start = await bridge.run(part.begin)
+            if start < entry.size:
                 source = self.open(
                     path,
-                    start=at,
+                    start=start,
                     # `Partial` checks the hash, because it has the earlier part of the file, too.
                     stop=entry.size,
                     version=version,
@@ -149,7 +143,9 @@ class GetCalls(MomentCalls):
             progress(entry.size, entry.size)
         return entry
 
-    async def _only_at(self, path: str, at: Moment, *others: str | None) -> tuple[str, str]:
+    async def _only_at(
+        self, path: str, at: Moment, consistency: Consistency | None, *others: str | None
+    ) -> tuple[str, str]:
         """Return where to read what was there at a moment, and its id.
 
         Raises:
@@ -157,6 +153,9 @@ class GetCalls(MomentCalls):
         """
         if any(other is not None for other in others):
             raise BadRequestError("say a moment, a version, a snapshot or a fork; one of them")
+        if consistency is not None:
+            # Then the server has all that a majority has, also of the past.
+            await self.exists(path, consistency=consistency)
         found = await self.version_at(path, at)
         return found.path or path, found.id
 
