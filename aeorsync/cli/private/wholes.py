@@ -46,11 +46,13 @@ async def move(client: AsyncClient, root: str, goal: str) -> int:
     # What rules hide looks as if it were missing, so no request tells whether they hide anything.
     keys = await client.call("GET", place("/files", f"{root}{SUFFIX}/{KEYS}") + "/")
     if all("effective_permissions" in one for one in keys["items"]):
-        steps = (shlex.join(["aeorsync", "mv", root + end, goal + end]) for end in (SUFFIX, ""))
+        # Opening it writes the sign.
+        steps = ["mv", root + SUFFIX, goal + SUFFIX], ["rm", root], ["private", "list", goal]
+        by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
         raise CommandError(
             f"{root} was not moved: this API key or its user has rules, and what they hide would"
             " stay behind, where no passphrase opens it. Take a key without rules, or if they hide"
-            f" nothing of it: {' && '.join(steps)}",
+            f" nothing of it: {by_hand}",
             Exit.NODE_REFUSED,
         )
     links = await client.move(root + SUFFIX, goal + SUFFIX)

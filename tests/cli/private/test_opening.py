@@ -218,11 +218,10 @@ def test_a_key_that_may_not_see_all_of_it_does_not_move_it(run, client, root, di
     rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
     key = told(run("keys", "create", "part", *rules, "--json"))["key"]
     done = run("mv", root, f"{root}2", code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
-    assert f"aeorsync mv {root}.private {root}2.private".encode() in done.stderr
     assert (client.read(root), diary.read(f"{root}/sub/a")) == (SIGN, b"a")
-    for end in (".private", ""):
-        run("mv", root + end, f"{root}2{end}")
-    assert run("cat", f"{root}2/sub/a").stdout == b"a"
+    for step in done.stderr.decode().partition("nothing of it: ")[2].split("&&"):
+        run(*step.split()[1:])
+    assert (client.read(f"{root}2"), run("cat", f"{root}2/sub/a").stdout) == (SIGN, b"a")
 
 
 @pytest.mark.parametrize("command", ["cp", "mv"])
