@@ -38,8 +38,11 @@ class HoldingReply(msgspec.Struct, frozen=True):
         lost: Positions in ``files`` of those that belong on the answering node, and that no node
             gave it: deleted files and old versions, for which nobody has to wait. Null from a node
             that fetches none of these.
+        cuts: For each of ``held``, marks of the lists of chunks in which it has those bytes. Null
+            from a node that does not tell.
     """
 
     held: list[int]
     whole: list[int] = []
     lost: list[int] | None = None
+    cuts: list[list[str]] | None = None

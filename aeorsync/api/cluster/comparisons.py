@@ -163,7 +163,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
     holdings = call.node.member.holdings
     whole = await bridge.run(holdings.whole, request.trees)
     reply = await holdings.confirm(request.files)
-    return answer(HoldingReply(reply.held, whole, reply.lost))
+    return answer(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
 
 @routes.add(

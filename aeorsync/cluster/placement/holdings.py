@@ -29,7 +29,7 @@ import msgspec
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.placement.survey import Spare, survey
 from aeorsync.cluster.pull.fetch import batches
-from aeorsync.core.hashing import parse_hash
+from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.placement import partition_of
 from aeorsync.core.versions import Content, Entry
@@ -183,9 +183,14 @@ class Holdings:
             reply = await self.ask(node_id, HoldingRequest(named))
             if reply is None:
                 break
-            kept.update(batch[at] for at in reply.held if 0 <= at < len(batch))
+            cuts = dict(zip(reply.held, reply.cuts or (), strict=False))
+            for at in reply.held:
+                if 0 <= at < len(batch) and (
+                    at not in cuts or _cut(batch[at].content) in cuts[at]
+                ):
+                    kept.add(batch[at])
             # A node that fetches none of them says of none that it is lost.
-            lost = range(len(batch)) if reply.lost is None else reply.lost
+            lost = range(len(batch)) if reply.lost is None else [*reply.lost, *reply.held]
             past = (batch[at] for at in lost if 0 <= at < len(batch) and batch[at].is_past)
             self.lost.update(one for one in past if one not in kept)
         return kept
@@ -225,23 +230,22 @@ class Holdings:
             self._promised.update((partition_of(from_key(wanted[at][0])), now) for at in ours)
             self._end_release([wanted[at] for at in ours])
         reader, proven = FileReader(self._repository.store), dict[Content, bool]()
-        held: dict[int, None] = {}
+        held: dict[int, list[str]] = {}
         has_past = PAST_FOR.read(self._repository) == self._placement.digest
         with self._repository.view() as view:
             past = cache(lambda: [*map(view.at, kept_roots(self._repository))])
             for at in ours:
-                content = _find(view, past, *wanted[at])
-                if content is None:
-                    continue
-                if not _is_live(view.entry(wanted[at][0]), content):
-                    # It may be back where somebody asks, and would go here before that is heard.
-                    self._repository.touch([content])
-                if content not in proven:
-                    proven[content] = _is_sound(reader, content)
-                if proven[content]:
-                    held[at] = None
+                for content in _find(view, past, *wanted[at]):
+                    if not _is_live(view.entry(wanted[at][0]), content):
+                        # It may be back where somebody asks, and would go before that is heard.
+                        self._repository.touch([content])
+                    if content not in proven:
+                        proven[content] = _is_sound(reader, content)
+                    if proven[content]:
+                        held.setdefault(at, []).append(_cut(content))
         self._repository.flush()
-        return HoldingReply([*held], lost=[at for at in ours if has_past and at not in held])
+        lost = [at for at in ours if has_past and at not in held]
+        return HoldingReply([*held], lost=lost, cuts=[*held.values()])
 
     def _end_release(self, files: Sequence[tuple[bytes, bytes]]) -> None:
         """Let nothing more be dropped, unless that is certain not to hit any of these files."""
@@ -254,23 +258,22 @@ class Holdings:
 
 def _find(
     view: View, past: Callable[[], Sequence[View]], key: bytes, whole: bytes
-) -> Content | None:
-    """Return the content with a hash that a path has in any tree, or had; None without any."""
-    if found := _with_hash(view.entry(key), whole):
-        return found
-    kept = (one.version.content for one in past_versions(view, from_key(key)))
-    in_trees = (_with_hash(one.entry(key), whole) for one in past())
-    return next((one for one in chain(kept, in_trees) if one and one.hash == whole), None)
+) -> set[Content]:
+    """Return the contents with a hash that a path has in any tree, or had."""
+    entries = (one.entry(key) for one in (view, *past()))
+    versions = (version for entry in entries if entry for version in entry.versions)
+    kept = (one.version for one in past_versions(view, from_key(key)))
+    return {one.content for one in chain(versions, kept) if one.content.hash == whole}
+
+
+def _cut(content: Content) -> str:
+    """Return a mark of the chunks of a file; clients cut equal bytes in different ways."""
+    return content_hash(bytes([content.depth]) + content.refs)[:16].hex()
 
 
 def _is_live(entry: Entry | None, content: Content) -> bool:
     versions = () if entry is None else entry.versions
     return any(one.content == content and not one.deleted for one in versions)
-
-
-def _with_hash(entry: Entry | None, whole: bytes) -> Content | None:
-    versions = () if entry is None else entry.versions
-    return next((one.content for one in versions if one.content.hash == whole), None)
 
 
 def _is_sound(reader: FileReader, content: Content) -> bool:

@@ -8,6 +8,7 @@ import pytest
 from aeorsync.cluster.placement.holdings import PROMISE_S, RELEASE_S
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
+from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.store.base import StoredChunk
 from tests.cluster.placement.conftest import Story
 from tests.support.repositories import put
@@ -53,6 +54,18 @@ async def test_a_file_stays_if_fewer_nodes_can_keep_it_than_the_folder_asks_for(
     await it.run.quiet()
     assert not it.writer.placement.keeps(it.key)
     assert not await it.drops()
+
+
+async def test_a_file_stays_if_the_others_have_its_bytes_only_in_other_chunks(it: Story) -> None:
+    put(it.writer.repository, it.path, b"a film 2")
+    await it.run.quiet()
+    it.content = it.run.take_in(it.writer, b"a film 2")  # another client cuts it in two
+    file = FileState(it.content, "text/plain", mtime=5)
+    it.writer.repository.commit(lambda draft: put_file(draft, it.path, file)).result(0)
+    assert not await it.drops()
+    await it.run.quiet()
+    assert await it.drops()
+    assert all(node.holds(it.content) for node in it.keepers)
 
 
 async def test_nobody_confirms_what_belongs_on_others(it: Story) -> None:

@@ -173,7 +173,7 @@ class PlacedWire(Wire):
         async def answer() -> bytes:
             whole = self._to.holdings.whole(request.trees)
             reply = await self._to.holdings.confirm(request.files)
-            return msgspec.json.encode(HoldingReply(reply.held, whole, reply.lost))
+            return msgspec.json.encode(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
         self._run.moment()
         if not self._run.can_talk(self._from, self._to):
