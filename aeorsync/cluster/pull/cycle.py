@@ -288,7 +288,13 @@ async def apply(context: PeerContext, news: list[News]) -> Applied:
     if not news:
         return Applied(changed=0, conflicts=0)
     items = [(item.key, item.entry) for item in news]
-    return await bridge.await_result(context.repository.apply(items, context.link.peer_id))
+    applied = await bridge.await_result(context.repository.apply(items, context.link.peer_id))
+    # The same commit may have brought a policy by which files that were left out belong here.
+    placement = context.repository.placement
+    left_out = [item.key for item in news if item.elsewhere]
+    if left_out and await bridge.run(lambda: [*filter(placement.keeps, left_out)]):
+        await bridge.await_result(context.repository.commit(lambda _: placement.owe()))
+    return applied
 
 
 def record(context: PeerContext, cursor: str) -> None:

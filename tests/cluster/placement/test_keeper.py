@@ -67,6 +67,16 @@ async def test_who_takes_an_entry_without_its_bytes_owes_them_until_they_are_her
     assert not taker.placement.owes
 
 
+async def test_who_takes_a_file_with_the_policy_that_makes_it_a_holder_owes_its_bytes(
+    it: Story,
+) -> None:
+    taker = next(node for node in it.run.up() if node not in (it.writer, *it.keepers))
+    it.writer.repository.policies.change(FOLDER, {"copies": 4}).result(0)
+    content = put(it.writer.repository, it.path, b"a new film").content
+    await it.run.cycle(taker, it.writer)
+    assert taker.holds(content) or taker.placement.owes
+
+
 async def test_what_was_fetched_is_there_after_a_crash_or_is_fetched_again(it: Story) -> None:
     assert await it.drops()
     it.writer.repository.policies.remove(FOLDER).result(0)
