@@ -30,6 +30,7 @@ from aeorsync.storage.store.base import UNREAD, Compacted, StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskRoom, refused
+from aeorsync.storage.store.origin import AWAY, grown
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
 from aeorsync.storage.store.tables import move_locations
 
@@ -42,6 +43,7 @@ Places = dict[bytes, Location]
 _log = get_logger(__name__)
 _ENDS: Final = "SELECT pack, max(at + stored) FROM chunks GROUP BY pack"
 _UNREAD: Final = "SELECT value FROM notes WHERE space = ?"
+_NOTE: Final = "SELECT value FROM notes WHERE space = ? AND name = ?"
 
 
 class Compaction:
@@ -54,12 +56,15 @@ class Compaction:
         sync: Callable[[], None],
         room: DiskRoom,
         lose: Callable[[Places], None],
+        spared: Callable[[], set[int]],
     ) -> None:
         """Prepare a run.
 
         ``sync`` makes appended bytes durable; called with the write lock held. ``lose``
-        quarantines chunks that cannot be read, if their disk is still there.
+        quarantines chunks that cannot be read, if their disk is still there. ``spared`` returns
+        the packs with chunks that may enter the index again; they are neither cut nor removed.
         """
+        self._spared = spared
         self._room = room
         self._lose = lose
         self._database = database
@@ -171,15 +176,22 @@ class Compaction:
 
     def _cut(self, number: int) -> None:
         """Cut a pack behind its last indexed chunk."""
-        ((end,),) = self._database.rows(
-            "SELECT max(at + stored) FROM chunks WHERE pack = ?", (number,)
-        )
-        with suppress(OSError):
-            self._packs.cut(number, end or len(MAGIC))
+        end = self._needed_until(number)
+        if end is not None:
+            with suppress(OSError):
+                self._packs.cut(number, end or len(MAGIC))
+
+    def _needed_until(self, number: int) -> int | None:
+        """Return where the last indexed chunk of a pack ends, or 0; None if it is spared."""
+        query = "SELECT coalesce(max(at + stored), 0) FROM chunks WHERE pack = ?"
+        # A chunk may leave the index and enter it again, so both are asked between two writes.
+        with self._database.write_lock:
+            if number in self._spared():
+                return None
+            return int(self._database.rows(query, (number,))[0][0])
 
     def _remove_if_empty(self, number: int) -> bool:
-        rows = self._database.rows("SELECT 1 FROM chunks WHERE pack = ? LIMIT 1", (number,))
-        if rows:
+        if self._needed_until(number) != 0:
             return False
         try:
             self._packs.remove(number)
@@ -193,9 +205,11 @@ def find_records(packs: Packs, wanted: set[bytes]) -> dict[bytes, Location]:
     """Search all packs for some chunks, without the index; return the checked locations."""
     found: dict[bytes, Location] = {}
     for number in sorted(packs.sizes()):
-        for name, location in packs.records(number):
-            if name in wanted and name not in found and is_whole(packs, name, location):
-                found[name] = location
+        # Behind a header that the disk cannot read, no record can be found.
+        with suppress(OSError):
+            for name, location in packs.records(number):
+                if name in wanted and name not in found and is_whole(packs, name, location):
+                    found[name] = location
     return found
 
 
@@ -226,6 +240,9 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     for (value,) in rows(_UNREAD, (UNREAD.space,)):
         # The unreadable chunk may be readable later (`Store.retry`), so its pack is not cut.
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
+    for (value,) in rows(_NOTE, AWAY.key):
+        # What has come back was committed, though it is not in the index yet.
+        ends |= dict.fromkeys(grown(AWAY.form.decode(value), packs.sizes()), sys.maxsize)
     freed = packs.cut_tails(ends)
     if freed:
         _log.warning("the disk was full: what was never committed is gone", freed=freed)

@@ -137,9 +137,8 @@ class EmbeddedStore(Records):
         unknown = self._pending.without(ids)
         if not unknown:
             return unknown
-        rows = list(self._rows("id, pack", unknown, types=(bytes, int)))
-        gone = self._packs.gone({pack for _, pack in rows})
-        return unknown.difference(name for name, pack in rows if pack not in gone)
+        held, _ = self._held(unknown)
+        return unknown.difference(held)
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
@@ -147,22 +146,27 @@ class EmbeddedStore(Records):
         if not unknown:
             return unknown
         now_ms = self._wall.now_ms()
-        stale: dict[bytes, int] = {}
-        rows = list(self._rows("id, touched, pack", unknown, types=(bytes, int, int)))
-        gone = self._packs.gone({pack for _, _, pack in rows})
-        if gone:
+        held, lost = self._held(unknown)
+        if lost:
             # Somebody is about to rely on them, and not to send them again.
-            self._lose(self._find({name for name, _, pack in rows if pack in gone}))
-        for name, touched, pack in rows:
-            if pack in gone:
-                continue
-            unknown.discard(name)
-            if touched < now_ms - TOUCH_MS:
-                stale[name] = now_ms
+            self._lose(lost)
+        stale = {name: now_ms for name, touched in held.items() if touched < now_ms - TOUCH_MS}
         if stale:
             with self._touched_lock:
                 self._touched.update(stale)
-        return unknown
+        return unknown.difference(held)
+
+    def _held(self, ids: Collection[bytes]) -> tuple[dict[bytes, int], dict[bytes, Location]]:
+        """Return when indexed chunks were touched, and apart from them those of missing packs."""
+        rows = list(self._rows("id, touched, pack", ids, types=(bytes, int, int)))
+        gone = self._packs.gone({pack for _, _, pack in rows})
+        if not gone:
+            return {name: touched for name, touched, _ in rows}, {}
+        # Compaction may have moved them since, and removed their pack.
+        places = self._find([name for name, _, _ in rows])
+        lost = {name: at for name, at in places.items() if at.pack in gone}
+        held = places.keys() - lost.keys()
+        return {name: touched for name, touched, _ in rows if name in held}, lost
 
     @lent
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
@@ -197,10 +201,21 @@ class EmbeddedStore(Records):
         read, gone = self._read(ids)
         if gone:
             self._lose(gone)
-        if len(read) < len(set(ids)) and are_back(self, self._packs):
-            look_at_packs(self, self._database, self._packs, self._wall.now_ms())
+        if len(read) < len(set(ids)) and self._take_back():
             read, _ = self._read(ids)
         return [read[name] for name in ids if name in read]
+
+    def _take_back(self) -> bool:
+        """Index the packs that were missing and are back; return whether there are any."""
+        if not are_back(self, self._packs):
+            return False
+        with self._database.write_lock:
+            look_at_packs(self, self._database, self._packs, self._wall.now_ms())
+        return True
+
+    def _spared_packs(self) -> set[int]:
+        """Return the packs with chunks that are not in the index, and may enter it again."""
+        return self._unread_packs() | are_back(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         """See the contract."""
@@ -223,7 +238,7 @@ class EmbeddedStore(Records):
     def _lose(self, places: dict[bytes, Location]) -> None:
         """Remove chunks from the index that are not where it says, and record where that was."""
         self._require_lost(places)
-        self._pending.drop(places)
+        self._pending.lose(places)
         with self._database.transaction() as db:
             forget_locations(db, places)
             note_places(db, places)
@@ -296,15 +311,22 @@ class EmbeddedStore(Records):
         del backup_days
         self._check_disk()
         compaction = Compaction(
-            self._database, self._packs, self._pending.sync_packs, self.room, self._lose
+            self._database,
+            self._packs,
+            self._pending.sync_packs,
+            self.room,
+            self._lose,
+            self._spared_packs,
         )
         if dry_run:
             return compaction.estimate(garbage)
+        with suppress(UnavailableError):  # on a full disk, these packs are only spared
+            self.room.lend(self._take_back)
         compaction.seal(garbage)
         self.flush()
         with self._database.write_lock, self._pending.put_lock:
             # In these packs no chunk will be indexed any more, neither a pending nor a new one.
-            sealed = self._packs.sealed() - self._pending.packs - self._unread_packs()
+            sealed = self._packs.sealed() - self._pending.packs - self._spared_packs()
         done = compaction.run(sealed, garbage, goes_on)
         if not garbage:
             self._database.empty_log()

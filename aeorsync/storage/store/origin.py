@@ -52,8 +52,8 @@ _NUMBER: Final = slice(68, 72)
 
 _SIZES: Final = Note("packs", "sizes", packed(dict[int, int]))
 """Local record: the size of each pack when the store was last opened or closed."""
-_AWAY: Final = Note("packs", "away", packed(dict[int, int]))
-"""Local record: the packs that were missing or too short, each with the size it had then."""
+AWAY: Final = Note("packs", "away", packed(dict[int, int]))
+"""Local record: the packs that were missing or too short, each with its size at the last look."""
 _log = get_logger(__name__)
 
 
@@ -194,13 +194,17 @@ def look_at_packs(store: Records, database: Database, packs: Packs, now_ms: int)
                                                end of a pack is not here: it leaves the index, and
                                                `MISSING` says so until nothing is lacking
     one that was missing is back               its chunks are in the index again, also while the
-                                               node runs (`are_back`)
+                                               node runs (`are_back`). It may be half copied, so it
+                                               stays in `AWAY`, and nothing is appended to it
 
     The numbers of missing packs are never given to new ones, so a disk may come back at any time.
+    The caller holds the write lock, if anybody else may write.
     """
     sizes = packs.sizes()
-    known, away = _SIZES.read(store), _AWAY.read(store) or {}
-    back = {number for number, size in away.items() if sizes.get(number, 0) > size}
+    known, away = _SIZES.read(store), AWAY.read(store) or {}
+    back = grown(away, sizes)
+    for number in away:
+        packs.seal(number)
     least = dict(known or {})
     least[packs.indexed[0]] = max(packs.indexed[1], least.get(packs.indexed[0], 0))
     is_whole = all(sizes.get(number, 0) >= size for number, size in least.items())
@@ -208,24 +212,28 @@ def look_at_packs(store: Records, database: Database, packs: Packs, now_ms: int)
         return
     with database.transaction() as db:
         for number in back:
+            packs.reopen(number)
             found = dict(packs.records(number))
             insert_locations(db, found, now_ms, is_newest=False)
         lost = _forget(db, sizes)
-        away = {n: size for n, size in away.items() if n not in back}
-        away |= {number: sizes.get(number, 0) for number in lost}
+        away |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
             write_note(db, *MISSING.row(now_ms))
-        write_note(db, *_AWAY.row(away))
+        write_note(db, *AWAY.row(away))
         write_note(db, *_SIZES.row(sizes))
     if lost:
         _log.error("packs are missing or too short, and chunks with them", packs=sorted(lost))
 
 
-def are_back(store: Records, packs: Packs) -> bool:
-    """Whether packs that were missing or too short are longer now."""
-    away = _AWAY.read(store) or {}
-    sizes = packs.sizes() if away else {}
-    return any(sizes.get(number, 0) > size for number, size in away.items())
+def are_back(store: Records, packs: Packs) -> set[int]:
+    """Return the packs that were missing or too short, and have records the index lacks."""
+    away = AWAY.read(store)
+    return grown(away, packs.sizes()) if away else set()
+
+
+def grown(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
+    """Return the packs that are longer than `AWAY` says."""
+    return {number for number, size in away.items() if sizes.get(number, 0) > size}
 
 
 def note_packs(store: Records, packs: Packs) -> None:

@@ -266,6 +266,10 @@ class Packs:
             if number == self._number:
                 self._end = SEAL_SIZE
 
+    def reopen(self, number: int) -> None:
+        """Read a sealed pack from the file that has its name now."""
+        self._handles.pop(number, None)
+
     def sealed(self) -> set[int]:
         """Return the numbers of all sealed packs."""
         with self._append_lock:
@@ -478,6 +482,13 @@ class Pending:
         with self._lock:
             for name in names:
                 self._forget(name)
+
+    def lose(self, places: Mapping[bytes, Location]) -> None:
+        """Remove chunks that cannot be read, except those that were put again elsewhere."""
+        with self._lock:
+            for name, place in places.items():
+                if self._places.get(name) == place:
+                    self._forget(name)
 
     def _forget(self, name: bytes) -> None:
         place = self._places.pop(name, None)

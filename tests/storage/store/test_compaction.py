@@ -2,7 +2,7 @@
 
 import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -113,6 +113,50 @@ def test_a_damaged_chunk_is_not_copied(store: EmbeddedStore, tmp_path: Path) -> 
     assert LOST.all(store).keys() == {first.hex()}, "peers are asked for it"
     flip(pack, IN_THE_FIRST)
     assert store.retry([first]) == {first}, "the disk may have failed for a moment"
+
+
+def test_a_chunk_that_a_reader_cannot_read_during_a_compaction_keeps_its_pack(
+    store: EmbeddedStore,
+) -> None:
+    def read_badly() -> bool:
+        store.quarantine([KEPT[0].id])
+        return True
+
+    drop(store)
+    store.compact(0.2, read_badly)
+    assert store.retry([KEPT[0].id]) == {KEPT[0].id}
+
+
+def test_a_chunk_that_is_sent_again_stays_when_its_old_copy_is_found_damaged_once_more(
+    store: EmbeddedStore, tmp_path: Path
+) -> None:
+    def send_again(name: bytes, at: packs.Location) -> StoredChunk:
+        del store._packs.read
+        store.quarantine([KEPT[0].id])
+        store.put_chunks([KEPT[0]])
+        return store._packs.read(name, at)
+
+    drop(store)
+    flip(*pack_files(tmp_path), IN_THE_FIRST)
+    store._packs.read = send_again
+    compact(store)
+    commit_once(store)
+    assert has_all(store, *KEPT)
+
+
+@pytest.mark.parametrize("ask", [EmbeddedStore.touch, EmbeddedStore.missing])
+def test_a_chunk_that_moves_while_somebody_asks_for_it_is_held(
+    store: EmbeddedStore, ask: Callable[..., set[bytes]]
+) -> None:
+    def late(numbers: set[int]) -> set[int]:
+        del store._packs.gone
+        assert compact(store).packs == 1
+        return store._packs.gone(numbers)
+
+    drop(store)
+    store._packs.gone = late
+    assert ask(store, ids(KEPT)) == set()
+    assert (has_all(store, *KEPT), LOST.all(store)) == (True, {})
 
 
 def test_a_compaction_that_is_stopped_leaves_everything_readable(store: EmbeddedStore) -> None:

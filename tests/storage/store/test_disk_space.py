@@ -4,13 +4,13 @@ import errno
 import os
 import sqlite3
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
-from aeorsync.errors import FullError, UnavailableError
+from aeorsync.errors import AeorError, FullError, UnavailableError
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
@@ -129,6 +129,21 @@ def test_what_was_never_committed_goes_when_nothing_else_makes_room(
         assert (pack.stat().st_size, files(node)) == (end, {"/a": noise(MIB)})
         put(node, "/b", b"b")
         assert verify(node).count == 0
+
+
+def test_a_pack_that_was_put_back_is_not_cut_to_make_room(small: Path) -> None:
+    with closing(open_repository(small / "data")) as node:
+        put(node, "/a", noise(MIB))
+    [pack] = pack_files(small / "data")
+    away = pack.rename(small / "away")
+    open_repository(small / "data").close()
+    away.rename(pack)
+    fill(small / "others")
+    with suppress(AeorError):
+        open_repository(small / "data").close()
+    empty(small / "others")
+    with closing(open_repository(small / "data")) as node:
+        assert get(node, "/a") == noise(MIB)
 
 
 def test_what_a_quota_keeps_from_us_does_not_count_as_free(

@@ -13,6 +13,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import origin
 from aeorsync.storage.store.base import MISSING
 from aeorsync.storage.store.origin import CRASHED, DOUBT
+from tests.storage.stores import pack_files
 from tests.support.repositories import files, get, open_repository, put
 
 
@@ -118,6 +119,48 @@ def test_packs_that_were_only_away_are_back(days: Path) -> None:
     shutil.copytree(away, days / "data/packs", dirs_exist_ok=True)
     with opened(days / "data") as node:
         assert set(files(node).values()) == {b"/monday", b"/tuesday", b"/meanwhile"}
+
+
+@pytest.mark.parametrize("when", ["before a collection", "during one", "between two reads"])
+def test_a_pack_that_is_copied_back_into_a_running_node_is_taken_whole(
+    days: Path, when: str
+) -> None:
+    def finish() -> bool:
+        if pack.exists():
+            pack.write_bytes(whole)
+        return True
+
+    [pack] = pack_files(days / "data")
+    whole = pack.read_bytes()
+    pack.unlink()
+    with opened(days / "data") as node:
+        pack.write_bytes(whole if when == "before a collection" else whole[:20])
+        if when == "between two reads":
+            assert node.stored_chunks([chunk_id(b"/monday")]) == []
+            finish()
+        else:
+            node.store.compact(0.2, finish)
+        assert set(files(node).values()) == {b"/monday", b"/tuesday"}
+
+
+def test_a_pack_that_was_too_short_may_be_replaced_while_the_node_runs(days: Path) -> None:
+    [pack] = pack_files(days / "data")
+    whole = shutil.copy(pack, days / "whole")
+    pack.write_bytes(pack.read_bytes()[:-1])
+    with opened(days / "data") as node:
+        assert get(node, "/monday") == b"/monday"
+        whole.rename(pack)
+        assert get(node, "/tuesday") == b"/tuesday"
+
+
+def test_what_is_collected_after_its_pack_came_back_does_not_come_again(days: Path) -> None:
+    away = (days / "data/packs").rename(days / "away")
+    doubts(days / "data")
+    put_back(away, days / "data/packs")
+    with opened(days / "data") as node:
+        node.store.sweep((), [chunk_id(b"/monday")], 1 << 60)
+        put(node, "/meanwhile", b"meanwhile")
+        assert node.stored_chunks([chunk_id(b"/monday")]) == []
 
 
 def contents(folder: Path) -> dict[Path, bytes]:
