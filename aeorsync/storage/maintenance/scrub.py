@@ -85,7 +85,8 @@ def _scrub_nodes(
             try:
                 is_sound = node_id(repository.store.node(name)) == name
             except CorruptError:
-                continue  # a commit has removed it meanwhile
+                # Unless a commit has removed it meanwhile, its row cannot be read.
+                is_sound = bool(repository.store.missing_nodes([name]))
             found.damaged_nodes += not is_sound
         progress("nodes", found.nodes, 0)
 
@@ -99,8 +100,13 @@ def _look_at_files(
     """
     lost, start, done = set(found.damaged_chunks), b"", 0
     while True:
-        with repository.view() as view:
-            items = list(islice(view.live_items(start), _STEP))
+        try:
+            with repository.view() as view:
+                items = list(islice(view.live_items(start), _STEP))
+        except CorruptError:
+            if not found.damaged_nodes:
+                raise
+            break  # it is counted, and the damaged chunks are still to be fetched
         if not items:
             break
         check()

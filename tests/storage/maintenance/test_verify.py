@@ -1,10 +1,12 @@
 """Damage of every kind is named by its path; what is sound is left in peace."""
 
+import errno
+import os
 import shutil
 import sqlite3
 from contextlib import closing
 from pathlib import Path
-from unittest.mock import ANY
+from unittest.mock import ANY, patch
 
 import pytest
 
@@ -12,6 +14,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import from_key
 from aeorsync.core.tree.nodes import decode_node
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.maintenance.verify import Verified, verify
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, put_with_manifest, winner
@@ -118,6 +121,30 @@ def test_chunks_that_the_index_lost_are_found_in_the_packs(folder: Path) -> None
     assert (repaired.count, repaired.recovered > 60) == (0, True)
     with closing(open_repository(folder)) as node:
         assert get(node, "/big") == BIG
+
+
+def test_a_sector_that_cannot_be_read_does_not_end_a_repair(folder: Path) -> None:
+    def read(handle: int, size: int, at: int) -> bytes:
+        if at < bad < at + size:
+            raise OSError(errno.EIO, "Input/output error")
+        return pread(handle, size, at)
+
+    (bad,), pread = (
+        sql(folder, "SELECT at - 1 FROM chunks WHERE id = ?", chunk_id(SEVEN)),
+        os.pread,
+    )
+    damage(folder, chunk_id(SEVEN))
+    with patch.object(os, "pread", read):
+        assert paths(looked(folder, repair=True)) == ["/d3/f7"]
+
+
+@pytest.mark.parametrize("body", [b"other bytes", 7], ids=["changed", "unreadable"])
+def test_a_running_node_counts_a_damaged_tree_node(folder: Path, body: object) -> None:
+    with closing(open_repository(folder)) as node:
+        root = decode_node(node.store.node(node.head.root))
+    sql(folder, "UPDATE nodes SET body = ? WHERE name = ?", body, root.values[-1][:32])
+    with closing(open_repository(folder)) as node:
+        assert scrub(node).damaged_nodes == 1
 
 
 def test_garbage_that_is_damaged_is_told_apart(folder: Path) -> None:
