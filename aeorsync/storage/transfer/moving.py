@@ -23,7 +23,7 @@ from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundErro
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.identities import is_used
-from aeorsync.storage.store.base import BEFORE_ALL, UNREAD
+from aeorsync.storage.store.base import BEFORE_ALL, MISSING, UNREAD
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.movable import (
     ARRIVED,
@@ -61,10 +61,16 @@ class Move:
         """Copy what the target lacks.
 
         ``origin`` names the source for people. Raises `CorruptError` if something in it is
-        damaged, `FullError` if the disk of the target has too little space.
+        damaged or missing, `FullError` if the disk of the target has too little space.
         """
         if self._is_complete:
             return
+        if MISSING.read(self._source) is not None:
+            raise CorruptError(
+                "packs of the node were missing, so it was not moved; nothing was changed. Mount"
+                " their disk if it is away, start the node and wait until it is ready, then stop"
+                " it and run the same command again"
+            )
         ARRIVING.write(self._target, origin)
         size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
         self._target.room.require(size)

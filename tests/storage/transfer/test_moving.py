@@ -220,6 +220,15 @@ def test_damage_is_told_and_not_moved(shared: Open, folder: Open, tmp_path: Path
         assert node.head.seq
 
 
+def test_a_node_whose_packs_are_not_there_is_not_moved(
+    shared: Open, folder: Open, tmp_path: Path
+) -> None:
+    fill(folder)
+    (tmp_path / "node/packs").rename(tmp_path / "not mounted")
+    with pytest.raises(CorruptError, match="packs"):
+        move(folder, shared)
+
+
 def test_a_store_that_loses_records_never_gets_a_node(
     ends: tuple[Open, Open], monkeypatch: pytest.MonkeyPatch
 ) -> None:
