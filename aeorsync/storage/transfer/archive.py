@@ -97,9 +97,8 @@ class ArchiveWriter:
 
     def __init__(self, path: Path) -> None:
         """Begin an archive. Raises `ConflictError` if the file exists already."""
-        if path.exists():
-            raise ConflictError(f"{path} exists already; choose another name")
         self._path = path
+        self._require_free()
         self._staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.tmp")
         self._encoder = ArchiveEncoder()
         try:
@@ -128,6 +127,7 @@ class ArchiveWriter:
             sync_file(self._file.fileno())
             size = self._file.tell()
             self._file.close()
+            self._require_free()
             publish(self._staged, self._path)
         except OSError as error:
             if self._staged.exists():
@@ -155,6 +155,10 @@ class ArchiveWriter:
             self._file.close()
         with contextlib.suppress(OSError):
             self._staged.unlink(missing_ok=True)
+
+    def _require_free(self) -> None:
+        if self._path.exists():
+            raise ConflictError(f"{self._path} exists already; choose another name")
 
     def _write(self, data: bytes) -> None:
         try:

@@ -6,13 +6,14 @@ no file of that snapshot has.
 """
 
 from collections.abc import Callable, Collection, Generator, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 
-from aeorsync.core.chunks.manifest import pieces
+from aeorsync.core.chunks.manifest import data_references, pieces
 from aeorsync.core.merge import visible_versions
+from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import (
@@ -25,7 +26,6 @@ from aeorsync.core.versions import (
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, UnavailableError
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.runtime.redact import redact
-from aeorsync.storage.content.files import FileReader, Peeking
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
@@ -42,7 +42,6 @@ from aeorsync.storage.tree.views import NodeCache, View
 
 _PAGE_ITEMS = 500
 _PAGE_BYTES = 512 << 10
-_BATCH_BYTES = 8 << 20
 _CHUNKS = 64
 """Chunks that are borrowed from other nodes at a time."""
 
@@ -60,6 +59,7 @@ class Exported:
 class _Tree:
     name: str
     root: bytes
+    graves: bytes = EMPTY  # root of a snapshot's tombstones
     is_now: bool = False
 
 
@@ -133,7 +133,7 @@ def _find(repository: Repository, name: str) -> _Tree:
     if len(found) > 1:
         ids = ", ".join(snapshot.id for snapshot in found)
         raise BadRequestError(f"several snapshots are named {name}; name one by its id: {ids}")
-    return _Tree(found[0].name, bytes.fromhex(found[0].root))
+    return _Tree(found[0].name, *found[0].trees)
 
 
 @dataclass(slots=True)
@@ -147,11 +147,9 @@ class _Source:
     borrow: Callable[[Collection[bytes]], object] = len
     entries: int = 0
     chunks: int = 0
-    _reader: FileReader = field(init=False)
     _cache: NodeCache = field(init=False)
 
     def __post_init__(self) -> None:
-        self._reader = FileReader(Peeking(self.repository.store))
         self._cache = NodeCache(self.repository.store)
 
     def plan(
@@ -175,28 +173,29 @@ class _Source:
             base_name=below.name,
         )
         if base:
-            self.leave_out(below.root)
-        items = self.items(below.root, target.root, is_now=target.is_now)
-        return header, self._parts(_pages(items))
+            self.leave_out(below)
+        return header, self._parts(_pages(self.items(below.root, target)))
 
-    def leave_out(self, root: bytes) -> None:
+    def leave_out(self, tree: _Tree) -> None:
         """Mark every chunk of a tree as written, so that the export leaves it out."""
-        for key, data in self._items(EMPTY, root):
+        for key, data in self._items(EMPTY, tree):
             for content in _live_files(decode_entry(data)):
-                for name in self._needed(key, content):
-                    self.catalog.add(name)
+                with _naming(key):
+                    for name in self._needed(key, content):
+                        self.catalog.add(name)
             self.progress("base", 0, 0)
 
-    def items(self, base: bytes, root: bytes, *, is_now: bool) -> Iterator[tuple[bytes, bytes]]:
+    def items(self, base: bytes, tree: _Tree) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries that differ from those of the base, in tree order, with tombstones."""
-        yield from self._items(base, root)
-        if is_now and base == EMPTY:
+        yield from self._items(base, tree)
+        if tree.is_now and base == EMPTY:
             yield from self.view.tombstones(system=True)
 
-    def _items(self, base: bytes, root: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def _items(self, base: bytes, tree: _Tree) -> Iterator[tuple[bytes, bytes]]:
         read = self._cache.read
-        for key, _, new in diff(base, root, read, read):
-            data = new if new is not None else self._tombstone(key)
+        for key, _, new in diff(base, tree.root, read, read):
+            # The path may have been written again since a snapshot, which has its own tombstones.
+            data = new or merkle.get(tree.graves, read, key) or self._tombstone(key)
             if data is not None:
                 yield key, data
 
@@ -213,7 +212,8 @@ class _Source:
         for page in pages:
             for key, data in page:
                 for content in _live_files(decode_entry(data)):
-                    yield from self._chunks(key, content)
+                    with _naming(key):
+                        yield from self._chunks(key, content)
             yield page
             self.entries += len(page)
             self.progress("entries", self.entries, 0)
@@ -225,23 +225,22 @@ class _Source:
             if is_placed:
                 self.borrow([name for name in some if self.catalog.find(name) is None])
             for name in some:
-                yield from self._chunk(key, name, is_placed=is_placed)
+                if self.catalog.find(name) is None:
+                    chunk = self._chunk(key, name, is_placed=is_placed)
+                    self.catalog.add(name)
+                    self.chunks += 1
+                    yield chunk
 
-    def _chunk(self, key: bytes, name: bytes, *, is_placed: bool) -> Iterator[StoredChunk]:
-        if self.catalog.find(name) is not None:
-            return
+    def _chunk(self, key: bytes, name: bytes, *, is_placed: bool) -> StoredChunk:
+        """Return a chunk of the file at a key, checked; one of other nodes was borrowed before."""
         found = self.repository.store.peek([name])
         if not found and is_placed:
             found = self._borrowed(name)
-        try:
-            unpack(found[0])
-        except (IndexError, CorruptError) as error:
-            if is_placed and not found:
-                raise _elsewhere(key) from error
-            raise _damaged(key, f"chunk {name.hex()} is missing or damaged") from error
-        self.catalog.add(name)
-        self.chunks += 1
-        yield found[0]
+            if not found:
+                raise _elsewhere(key)
+        if not (found and is_sound(found[0])):
+            raise CorruptError(f"chunk {name.hex()} is missing or damaged")
+        return found[0]
 
     def _borrowed(self, name: bytes) -> list[StoredChunk]:
         """Return a chunk of another node; one that came damaged is borrowed once more."""
@@ -255,21 +254,29 @@ class _Source:
 
     def _needed(self, key: bytes, content: Content) -> Iterator[bytes]:
         """Yield the ids of a file's manifest pieces, then of its data chunks."""
-        try:
-            yield from pieces(content, self._reader.piece)
-            yield from (name for _, name, _ in self._reader.references(content))
-        except CorruptError as error:
-            raise _damaged(key, error.message) from error
+        is_placed = self.repository.placement.is_limited_at(key)
+
+        def piece(name: bytes) -> bytes:
+            if is_placed and self.repository.missing([name]):
+                self.borrow([name])
+            return bytes(unpack(self._chunk(key, name, is_placed=is_placed)))
+
+        yield from pieces(content, piece)
+        yield from (name for _, name, _ in data_references(content, piece))
 
 
 def _live_files(entry: Entry) -> list[Content]:
     return [v.content for v in entry.versions if v.kind == Kind.FILE and not v.deleted]
 
 
-def _damaged(key: bytes, text: str) -> CorruptError:
-    return CorruptError(
-        f"{_shown(key)} cannot be exported: {text}; nothing was written; see aeorsync verify"
-    )
+@contextmanager
+def _naming(key: bytes) -> Iterator[None]:
+    """Say which file is damaged."""
+    try:
+        yield
+    except CorruptError as error:
+        text = f"{_shown(key)} cannot be exported: {error.message}"
+        raise CorruptError(f"{text}; nothing was written; see aeorsync verify") from error
 
 
 def _elsewhere(key: bytes) -> UnavailableError:

@@ -83,7 +83,7 @@ def test_a_whole_store_comes_back_whole_and_once_and_the_two_go_on_as_one_cluste
     assert (get(source, "/d1/f1"), source.head.root) == (b"edited there", other.head.root)
 
 
-@patch.multiple(exporting, _PAGE_ITEMS=5, _BATCH_BYTES=400_000)
+@patch.object(exporting, "_PAGE_ITEMS", 5)
 @patch.object(importing, "_BATCH_BYTES", 400_000)
 def test_what_was_changed_on_both_sides_becomes_a_conflict_and_all_else_comes_page_by_page(
     source: Repository, other: Repository, tmp_path: Path
@@ -125,6 +125,19 @@ def test_a_snapshot_is_exported_as_it_was_and_a_patch_brings_what_differs_from_i
     assert files(other) == files(source)
 
 
+def test_a_patch_between_two_snapshots_deletes_what_was_made_again_after_both(
+    source: Repository, other: Repository, tmp_path: Path
+) -> None:
+    take_snapshot(source, "monday")
+    remove(source, "/d2/f2")
+    take_snapshot(source, "tuesday")
+    was = files(source)
+    put(source, "/d2/f2", b"of wednesday")
+    import_archive(other, write(source, tmp_path, snapshot="monday"))
+    import_archive(other, write(source, tmp_path, snapshot="tuesday", base="monday"))
+    assert files(other) == was
+
+
 def test_an_export_that_fails_leaves_no_file_and_replaces_none(
     source: Repository, tmp_path: Path
 ) -> None:
@@ -138,6 +151,15 @@ def test_an_export_that_fails_leaves_no_file_and_replaces_none(
     with pytest.raises(ConflictError, match="exists already"):
         write(memory_repository(), tmp_path)
     assert (tmp_path / "export").read_bytes() == b"precious"
+
+
+def test_a_file_that_takes_the_name_during_an_export_is_not_replaced(
+    source: Repository, tmp_path: Path
+) -> None:
+    file = tmp_path / "export"
+    with pytest.raises(ConflictError, match="exists already"):
+        export(source, file, now_ms=NOW, progress=lambda *_: file.write_bytes(b"precious"))
+    assert [one.read_bytes() for one in tmp_path.iterdir()] == [b"precious"]
 
 
 def test_system_entries_come_only_when_asked_for(
@@ -259,3 +281,19 @@ def test_what_other_nodes_keep_is_borrowed_again_if_it_comes_damaged_or_said_to_
     (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))
     import_archive(restored := memory_repository(), tmp_path / "all")
     assert (get(restored, "/away/film"), held(node), len(asked[1])) == (film, set(), 1)
+
+
+def test_a_large_file_whose_manifest_other_nodes_keep_is_borrowed_or_said_to_be_there(
+    node: Repository, other: Repository, tmp_path: Path
+) -> None:
+    def borrow(names: Collection[bytes]) -> None:
+        node.borrowed.borrow(other.stored_chunks([*names]))
+
+    put_with_manifest(other, "/away/film", BIG)
+    node.placement = Keeps()
+    node.apply([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
+    with pytest.raises(UnavailableError, match="other nodes keep it"):
+        write(node, tmp_path)
+    (tmp_path / "all").write_bytes(b"".join(stream(node, now_ms=1, borrow=borrow)))
+    import_archive(restored := memory_repository(), tmp_path / "all")
+    assert get(restored, "/away/film") == BIG
