@@ -5,6 +5,8 @@ import errno
 import os
 from unittest.mock import patch
 
+import pytest
+
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -176,6 +178,40 @@ def test_a_deleted_folder_that_holds_more_for_others_comes_again_and_is_no_probl
     assert a.sync().problems == a.sync().problems == ()
     b.sync()
     assert (a.names, b.held) == (["photos", "photos/may"], ["photos/may/1.raw"])
+
+
+@pytest.mark.parametrize("is_synced_between", [True, False])
+def test_files_that_were_synced_before_they_were_ignored_do_not_go_with_their_folder(
+    a: Person, b: Person, *, is_synced_between: bool
+) -> None:
+    share(b, a, "photos/may/1.raw", "photos/may/1.jpg", "photos/cache/1")
+    a.options = Options(exclude=("*.raw", "cache/"))
+    if is_synced_between:
+        a.sync()
+    a.delete("photos")
+    assert a.sync().problems == a.sync().problems == ()
+    b.sync()
+    assert b.held == ["photos/cache/1", "photos/may/1.raw"]
+
+
+def test_what_the_patterns_of_a_folder_took_back_in_goes_with_it(a: Person, b: Person) -> None:
+    a.write(FILE_NAME, "*.log\n")
+    a.write(f"d/{FILE_NAME}", "!*.log\n")
+    share(a, b, "d/e/1.log")
+    a.delete("d")
+    sync(a, b)
+    assert a.names == [FILE_NAME]
+
+
+def test_what_the_patterns_of_a_folder_newly_ignore_does_not_go_with_it(
+    a: Person, b: Person
+) -> None:
+    share(a, b, "d/1.raw")
+    a.write(f"d/{FILE_NAME}", "*.raw\n")
+    a.sync()
+    a.delete("d")
+    sync(a, b)
+    assert b.held == ["d/1.raw"]
 
 
 def test_an_empty_folder_goes_as_soon_as_the_last_ignored_file_in_it_is_gone(

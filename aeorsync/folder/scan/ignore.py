@@ -228,6 +228,10 @@ class Ignore(msgspec.Struct, frozen=True):
         """Whether a folder takes no part itself, though something in it may."""
         return not self._is_wanted(name, is_folder=True)
 
+    def takes(self, name: str, *, is_folder: bool) -> bool:
+        """Whether an entry of this folder takes part itself."""
+        return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.passes(name)))
+
     def _takes_out(self, name: str, *, is_folder: bool) -> bool:
         for level in self.excluded:
             if level.verdict(name, is_folder=is_folder):
@@ -307,9 +311,7 @@ class Selection:
         """Whether a path takes part."""
         folder, _, name = path.rpartition("/")
         rules = self._rules_of(folder)
-        if rules is None or rules.ignores(name, is_folder=is_folder):
-            return False
-        return not (is_folder and rules.passes(name))
+        return rules is not None and rules.takes(name, is_folder=is_folder)
 
     def enters(self, folder: str) -> bool:
         """Whether anything in a folder may take part."""

@@ -30,6 +30,7 @@ import stat
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
+from itertools import groupby
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -46,7 +47,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint, Flaw, Found, Trouble
 from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import Ignore
+from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, Look
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
@@ -400,15 +401,23 @@ class Comparison:
         yield from self._copies_gone(found, names)
 
     def _others(self, some: list[str], looks: list[Look], known: Known) -> Iterator[Found]:
+        has_patterns = bool(self._rules.salt)
+        ignored: list[tuple[str, Row]] = []
         for name, look in zip(some, looks, strict=True):
             row = known.pop(name, None)
             if row is not None and _is_as(row, look):
+                if has_patterns and self._rules.ignores(name, is_folder=False):
+                    ignored.append((name, row))
                 continue
             path = local.join(self._folder.path, name)
             if path not in self._copies and self._rules.ignores(name, is_folder=False):
                 self._forget(name, row)
             else:
                 yield from self._other(path, name, look, row)
+        if ignored and not self._rules.is_closed:
+            with self._shared.ledger.transaction():
+                for name, row in ignored:
+                    self._forget(name, row)
 
     def _other(self, path: str, name: str, look: Look, row: Row | None) -> Iterator[Found]:
         """Yield a file, symlink or special file that does not look as its row, or has none."""
@@ -545,11 +554,34 @@ class Comparison:
         return False
 
     def _gone_below(self, path: str) -> Iterator[Found]:
-        for below, was in self._shared.ledger.below(path):
-            yield self._missing(below, was)
-        for below, copy in self._shared.ledger.copies().items():
+        """Yield what was agreed in a folder that is gone; forget what is ignored by now."""
+        ledger, ignored = self._shared.ledger, list[str]()
+        for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
+            takes = self._took_part_in(folder)
+            for below, was in entries:
+                if takes(local.name(below), was.kind is Kind.DIRECTORY):
+                    yield self._missing(below, was)
+                else:
+                    ignored.append(below)
+        if ignored and not self._rules.is_closed:
+            ledger.forget(ignored)
+        for below, copy in ledger.copies().items():
             if local.is_inside(below, path):
                 yield from self._without(below, copy)
+
+    def _took_part_in(self, gone: str) -> Callable[[str, bool], bool]:
+        """Return what tells if a name, of a folder or not, takes part in a folder that is gone."""
+        rules, path = self._rules, self._folder.path
+        if not rules.salt:
+            return lambda *_: True
+        for name in gone.removeprefix(path).removeprefix("/").split("/"):
+            if rules.ignores(name, is_folder=True):
+                return lambda *_: False
+            rules, path = rules.enter(name, None), local.join(path, name)
+            if self._shared.ledger.agreed(local.join(path, FILE_NAME)) is not None:
+                # Its patterns went with it, and may have taken back in what was agreed.
+                return lambda *_: True
+        return lambda name, is_folder: rules.takes(name, is_folder=is_folder)
 
     def _copies_gone(
         self, found: Listing, names: AbstractSet[str] | None = None
