@@ -228,9 +228,13 @@ class Scan:
         names = sorted(named)
         for at in range(0, len(names), listing.SLICE):
             some = set(names[at : at + listing.SLICE])
-            if not own_files.NAMES.isdisjoint(some) and self._is_own(frame):
+            try:
+                if not own_files.NAMES.isdisjoint(some) and self._is_own(frame):
+                    return
+                found = listing.some(frame.folder.handle, some)
+            except OSError as error:
+                self._shared.refuse(frame.folder.path, error)
                 return
-            found = listing.some(frame.folder.handle, some)
             since = self._shared.clock.now_ns()
             comparison = Comparison(self._shared, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)

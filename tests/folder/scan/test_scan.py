@@ -153,6 +153,22 @@ def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(world: World) ->
     assert is_still(world)
 
 
+def test_a_path_that_the_disk_refuses_is_told_and_the_other_paths_go_on(world: World) -> None:
+    world.make("a/file", "b/other")
+    world.agree(world.scan())
+    real = listing.some
+
+    def refused(handle: int, names: Collection[str]) -> Listing:
+        if "file" in names:  # as in a folder of mode 644
+            raise PermissionError(13, "Permission denied")
+        return real(handle, names)
+
+    (world.path / "b/other").write_text("edited")
+    with patch.object(listing, "some", refused):
+        assert list(world.scan("a/file", "b/other")) == ["b/other"]
+    assert [(one.path, one.flaw) for one in world.troubles] == [("a", Flaw.UNREADABLE)]
+
+
 def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(world: World) -> None:
     world.make("file")
     world.agree(world.scan())
