@@ -279,6 +279,14 @@ def test_a_stand_in_that_was_renamed_or_deleted_deletes_nothing_for_others(
     assert (a.names, b.names) == (["plan.txt.nextcloud", "report.txt"], ["report.txt"])
 
 
+def test_a_name_of_one_character_can_have_a_stand_in(a: Person, b: Person) -> None:
+    share(a, b, "1/report.txt")
+    a.delete("1")
+    a.write("1.cloudf", "")
+    sync(a, b)
+    assert b.names == ["1", "1/report.txt"]
+
+
 def test_a_file_that_only_has_such_a_name_travels(a: Person, b: Person) -> None:
     share(a, b, "compose.yml", "compose.yml.nextcloud")
     assert are_equal(a, b)

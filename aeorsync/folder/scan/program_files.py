@@ -50,7 +50,7 @@ _ENDS: Final = tuple(end for _, end, _ in _STAND_INS)
 def is_stand_in(name: str, size: int) -> bool:
     """Whether a file of so many bytes only stands for one that is in another program's cloud."""
     return name.endswith(_ENDS) and any(
-        size <= most and name.startswith(begin) and name.endswith(end) and len(name) > len(end) + 1
+        size <= most and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
         for begin, end, most in _STAND_INS
     )
 
