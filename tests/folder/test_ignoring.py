@@ -214,6 +214,16 @@ def test_what_the_patterns_of_a_folder_newly_ignore_does_not_go_with_it(
     assert b.held == ["d/1.raw"]
 
 
+async def test_included_files_in_folders_are_sent_at_once_while_watching(
+    a: Person, b: Person
+) -> None:
+    a.options = Options(include=("*.txt",))
+    a.make("docs/deep/x.txt")
+    async with watched(a, b):
+        a.write("docs/deep/x.txt", "2")
+        await arrives(b, "docs/deep/x.txt", "2")
+
+
 def test_an_empty_folder_goes_as_soon_as_the_last_ignored_file_in_it_is_gone(
     a: Person, b: Person
 ) -> None:

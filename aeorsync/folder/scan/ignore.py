@@ -313,6 +313,12 @@ class Selection:
         rules = self._rules_of(folder)
         return rules is not None and rules.takes(name, is_folder=is_folder)
 
+    def ignores(self, path: str, *, is_folder: bool) -> bool:
+        """Whether a path takes no part, with all that is in it."""
+        folder, _, name = path.rpartition("/")
+        rules = self._rules_of(folder)
+        return rules is None or rules.ignores(name, is_folder=is_folder)
+
     def enters(self, folder: str) -> bool:
         """Whether anything in a folder may take part."""
         return self._rules_of(folder) is not None

@@ -252,8 +252,7 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
     given = Ignore.parse(options.include, options.exclude)
 
     def rules() -> Skip:
-        selection = Selection(root, given.without(ledger.journal.places.all()))
-        return lambda path, *, is_folder: not selection.takes(path, is_folder=is_folder)
+        return Selection(root, given.without(ledger.journal.places.all())).ignores
 
     def tell(trouble: Trouble) -> None:
         report(Problem(trouble.path, Why(trouble.flaw.value), trouble.message))

@@ -221,7 +221,8 @@ class Feed:
         if mask & Mask.IS_FOLDER:
             if mask & Mask.MOVED_FROM:
                 self._drop(path)
-            if mask & (Mask.MOVED_TO | Mask.CREATE):
+            may_be_read_now = mask & Mask.ATTRIB and path not in self._numbers
+            if mask & (Mask.MOVED_TO | Mask.CREATE) or may_be_read_now:
                 self._add(path)
         elif local.name(path) == FILE_NAME:
             # Folders may take part now that did not.

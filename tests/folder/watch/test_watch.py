@@ -5,7 +5,7 @@ import errno
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -104,6 +104,24 @@ async def test_folders_that_move_away_are_watched_no_more_and_the_others_are(
         for name in ("kept/a/b/x", "gone2/x"):
             write(root, name)
             await told(watch, name)
+
+
+async def test_a_folder_is_watched_once_it_may_be_read(root: SafeRoot) -> None:
+    write(root, "closed/deep/file")
+    (root.path / "closed").chmod(0)
+    walk = SafeRoot.walk
+
+    def as_a_user(root: SafeRoot, path: str) -> int:
+        if path and not (root.path / path).stat().st_mode & 0o400:
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return walk(root, path)
+
+    with patch.object(SafeRoot, "walk", as_a_user):
+        async with watching(root) as watch:
+            (root.path / "closed").chmod(0o755)
+            await told(watch, "closed")
+            write(root, "closed/deep/file", "y")
+            await told(watch, "closed/deep/file")
 
 
 async def test_of_names_that_are_not_utf_8_the_folder_that_holds_them_is_told(
