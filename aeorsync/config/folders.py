@@ -27,11 +27,13 @@ import json
 import os
 import re
 from collections.abc import Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, unquote
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.config import toml, values
 from aeorsync.config.table import SETTINGS
@@ -41,6 +43,7 @@ from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.suggestions import no_such
+from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.runtime.disk import durable
@@ -48,6 +51,9 @@ from aeorsync.runtime.disk import durable
 CONFIG_VARIABLE: Final = "AEORSYNC_CONFIG"
 FILE_NAME: Final = "aeorsync.toml"
 _DEFAULT_LIMIT: Final = DeleteLimit()
+_HEAD: Final = re.compile(r"^[ \t]*\[\[[ \t]*sync[ \t]*\]\]", re.MULTILINE)
+_ANY_HEAD: Final = re.compile(r"^[ \t]*\[", re.MULTILINE)
+_TEXT: Final = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
 
 KEYS: Final[Mapping[str, type]] = {
     "local": str,
@@ -136,21 +142,26 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
     """List one more folder in a file, which may be missing; what else it says stays to the letter.
 
     Returns the folder as it is listed. An entry of the same folder and path stays as it is; if the
-    server has another address now, that is replaced. Raises `StartupError` if the file cannot be
-    used or written, or the folder overlaps with another one.
+    server has another address now, only its ``remote`` and ``profile`` are replaced. Raises
+    `StartupError` if the file cannot be used or written, or the folder overlaps with another one.
     """
     file = file.resolve()
     listed = load(file) if file.exists() else ()
-    for one in listed:
-        if (one.local, one.remote) == (folder.local, folder.remote):
-            return one
-    before = file.read_text("utf-8") if listed or file.exists() else ""
     old = next((one for one in listed if one.local == folder.local), None)
-    if old is not None and old.remote.path == folder.remote.path and _table(old) in before:
-        text = before.replace(_table(old), _table(folder), 1)
+    if old is not None and old.remote == folder.remote:
+        return old
+    before = decode_text(file.read_bytes()) if file.exists() else ""
+    if old is not None and old.remote.path == folder.remote.path:
+        folder = replace(old, remote=folder.remote, profile=folder.profile or old.profile)
+        number, words = listed.index(old), _words(folder, ("remote", "profile"))
+        text = _with_words(before, number, words)
     else:
         _check_apart((*listed, folder), file)
-        text = f"{before.rstrip()}\n\n{_table(folder)}".lstrip()
+        number, words = len(listed), _words(folder, ("local", "remote", "profile", "direction"))
+        text = "\n".join((f"{before.rstrip()}\n\n[[sync]]".lstrip(), *_lines(words), ""))
+    if not _differs_only_by(text, before, number, words):
+        text = f"{file} is written in a way that cannot be added to; nothing was changed"
+        raise refused(f"{text}. Write into its sync {number + 1}: {', '.join(_lines(words))}")
     try:
         durable.make_folders(file.parent, mode=0o700)
         mode = file.stat().st_mode & 0o777 if file.exists() else 0o600
@@ -168,15 +179,53 @@ def require_apart(file: Path, local: Path) -> None:
     _check_apart((*others, SyncFolder(local, Remote("", ROOT))), file)
 
 
-def _table(folder: SyncFolder) -> str:
-    """Return the table of a folder, with the options that `add` knows."""
-    words = {"local": str(folder.local), "remote": _printed(folder.remote)}
-    if folder.profile is not None:
-        words["profile"] = folder.profile
-    if folder.direction is not Direction.BOTH:
-        words["direction"] = folder.direction.value
-    lines = [f"{name} = {_quoted(value)}" for name, value in words.items()]
-    return "\n".join(("[[sync]]", *lines, ""))
+def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
+    """Return what a table says of a folder under some keys; nothing for a default."""
+    words = {
+        "local": str(folder.local),
+        "remote": _printed(folder.remote),
+        "profile": folder.profile,
+        "direction": None if folder.direction is Direction.BOTH else folder.direction.value,
+    }
+    return {key: word for key in keys if (word := words[key])}
+
+
+def _lines(words: Mapping[str, str]) -> list[str]:
+    return [f"{key} = {_quoted(word)}" for key, word in words.items()]
+
+
+def _with_words(text: str, number: int, words: Mapping[str, str]) -> str:
+    """Return a file with other values in a table; a new key goes below the one before it."""
+    head = next(islice(_HEAD.finditer(text), number, None), None)
+    if head is None:
+        return text
+    following = _ANY_HEAD.search(text, head.end())
+    start, stop = head.end(), following.start() if following else len(text)
+    table, end, indent = text[start:stop], "\r\n" if "\r\n" in text else "\n", ""
+    at = 0
+    for key, word in words.items():
+        if found := re.search(rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TEXT}([^\r\n]*)", table):
+            at, indent = found.start(), found[1]
+            line, rest = f"{indent}{found[2]}{_quoted(word)}{found[3]}", table[found.end() :]
+        else:
+            line, rest = f"{end}{indent}{key} = {_quoted(word)}", table[at:]
+        table, at = table[:at] + line + rest, at + len(line)
+    return text[:start] + table + text[stop:]
+
+
+def _differs_only_by(text: str, before: str, number: int, words: Mapping[str, str]) -> bool:
+    """Whether a file means what it did before, but for some words in one table."""
+    import tomllib  # noqa: PLC0415  # takes a while, and many users have no such file
+
+    wanted = tomllib.loads(before)
+    tables = wanted.setdefault("sync", [])
+    if number == len(tables):
+        tables.append({})
+    tables[number].update(words)
+    try:
+        return tomllib.loads(text) == wanted
+    except ValueError:
+        return False
 
 
 def _printed(remote: Remote) -> str:

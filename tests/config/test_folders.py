@@ -162,3 +162,31 @@ def test_a_folder_whose_server_moved_gets_the_new_address(tmp_path: Path) -> Non
     with pytest.raises(StartupError, match="overlap"):
         require_apart(file, Path("/"))
     require_apart(file, Path("/a"))
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n"])
+@pytest.mark.parametrize(("old", "new"), [("", '  profile = "new"\n'), ("profile='old'\n", "")])
+def test_of_an_entry_written_by_hand_only_address_and_profile_change(
+    tmp_path: Path, old: str, new: str, end: str
+) -> None:
+    text = (
+        f"{table()}\n[[ sync ]]  # mine\n  remote = 'http://nas:1/b'  # at home\nNEW"
+        f"  local = '~/b'\n  exclude = [\n    '[ab]',\n  ]\n{old}[server]\nport = 1\n"
+    )
+    file = written(tmp_path, text.replace("NEW", "").replace("\n", end))
+    moved = listed(file, str(Path("~/b").expanduser()), "https://nas:2/b", profile="new")
+    assert (moved, moved.exclude) == (load(file)[1], ("[ab]",))
+    text = text.replace("'http://nas:1/b'", '"https://nas:2/b"').replace("'old'", '"new"')
+    assert file.read_bytes().decode() == text.replace("NEW", new).replace("\n", end)
+
+
+def test_an_entry_whose_lines_are_not_found_stays_and_the_user_is_told_what_to_write(
+    tmp_path: Path,
+) -> None:
+    text = "sync = [{local = '/a', remote = 'http://nas:1/a'}]\n"
+    file = written(tmp_path, text)
+    with pytest.raises(StartupError, match='remote = "https://nas:2/a"'):
+        listed(file, "/a", "https://nas:2/a")
+    with pytest.raises(StartupError, match='local = "/b"'):
+        listed(file, "/b", "https://nas:2/b")
+    assert file.read_text() == text
