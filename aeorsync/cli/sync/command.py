@@ -10,6 +10,7 @@ This module has the arguments and the help; `cli.sync.keeper` does the work.
 """
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Annotated, Final
 
 import msgspec
@@ -160,7 +161,12 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         profile=profile,
         private=private,
     )
-    is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_ and flags == Flags()
+    is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_
+    if is_word and flags != Flags():
+        if not Path(str(local)).is_dir():
+            text = f"aeorsync sync {local} takes no options of a folder; nothing was done"
+            raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
+        is_word = False
     if is_word:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
         refuse_with_others(f"aeorsync sync {local}", {**others, "--config": config, "--key": key})

@@ -61,7 +61,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger.database import RecordsError, RecordsLostError
+from aeorsync.folder.ledger.database import LedgerFile, RecordsError, RecordsLostError
 from aeorsync.folder.ledger.lock import KeeperLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
@@ -230,6 +230,12 @@ class FolderKeeper:
             if not (isinstance(error, BusyError) and self._place.is_running):
                 await self._stopped(State.OFFLINE if is_offline else State.STOPPED, reason, code)
             self._screen.ended(self._name, "stopped", code, reason)
+        except Exception as error:
+            # The command reports it only at its end, which watched folders beside it put off.
+            reason = f"{type(error).__name__}: {error}"
+            await self._stopped(State.STOPPED, reason, Exit.FAILED)
+            self._screen.ended(self._name, "stopped", Exit.FAILED, reason)
+            raise
         else:
             self._screen.ended(self._name, self._status.note.state.value, code, "")
         return code
@@ -462,11 +468,16 @@ def stand_in(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path]:
     folder. A folder that does not exist yet is replaced by an empty one.
     """
     if ledger.exists():
-        with (
-            closing(sqlite3.connect(ledger)) as old,
-            closing(sqlite3.connect(scratch / ledger.name)) as new,
-        ):
-            old.backup(new)
+        try:
+            with (
+                closing(sqlite3.connect(ledger)) as old,
+                closing(sqlite3.connect(scratch / ledger.name)) as new,
+            ):
+                old.backup(new)
+        except sqlite3.Error as error:
+            LedgerFile(ledger, only_reads=True).close()  # raises if the ledger itself is at fault
+            text = f"cannot copy {ledger} to {scratch} for the dry run: {error}"
+            raise StartupError(text, Exit.DATA_UNUSABLE) from error
     elif not root.exists():
         root = scratch / "empty"
         root.mkdir()

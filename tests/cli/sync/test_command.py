@@ -267,6 +267,12 @@ def test_a_plan_is_made_with_a_copy_of_the_ledger(sync: Call) -> None:
         assert db.execute("SELECT count(*) FROM agreed").fetchone() == (0,)
 
 
+def test_a_dry_run_tells_of_a_damaged_ledger(sync: Call) -> None:
+    sync("docs", URL)
+    Session.made[0].ledger.write_text("no database " * 100)
+    assert "move it away" in sync("docs", URL, "--dry-run", code=Exit.DAMAGED).out
+
+
 def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) -> None:
     sync("docs", URL)
     Session.made[0].ledger.touch()
@@ -361,6 +367,14 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(sync: Call, home
     sync("status", home / "b")
 
 
+def test_a_folder_that_a_bug_stops_says_so_itself_since_others_may_go_on(
+    sync: Call, home: Path
+) -> None:
+    Session.play = fails(ValueError("unforeseen"))
+    assert "stopped: ValueError" in sync("docs", URL, "--watch", code=Exit.FAILED).out
+    assert note_in(home).state is State.STOPPED
+
+
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -368,6 +382,7 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(sync: Call, home
         [],
         ["--all", "docs", URL],
         ["--all", "--direction", "pull"],
+        ["forget", URL, "--direction", "pull"],
         ["docs", URL, "--config", "x"],
     ],
 )
