@@ -150,8 +150,10 @@ class Claim:
         """Whether it is time for a new mark; each hour this is true once."""
         with self._turn:
             now = self._wall.monotonic()
-            is_due, self._due = now >= self._due, max(self._due, now + _EVERY_S)
-        return is_due
+            if now < self._due:
+                return False
+            self._due = now + _EVERY_S
+        return True
 
     def mark(self) -> None:
         """Write a new mark, and tell people if another copy of the database has one there."""

@@ -24,6 +24,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import ARRIVING
 from tests.storage.shared.places import LARGE, Place
 from tests.storage.stores import chunk, has_all, keep
+from tests.support.clock import FakeClock
 from tests.support.ports import NOBODY
 
 FRESH = chunk(LARGE.data[::-1])
@@ -266,3 +267,14 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> No
     place.bucket.delete(list(marks(place)))
     store = place.start()
     assert (len(marks(place)), store.objection(), has_all(store, LARGE)) == (1, None, True)
+
+
+def test_a_mark_is_due_every_hour_however_often_the_caretaker_asks(real: SharedStore) -> None:
+    clock = FakeClock()
+    marks = claim.Claim(real, real._postgres, Calls(Bucket()), clock)
+    due = []
+    for minute in range(150):
+        if marks.is_due():
+            due.append(minute)
+        clock.now += 60_000
+    assert due == [0, 60, 120]
