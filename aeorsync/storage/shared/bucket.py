@@ -235,11 +235,13 @@ def is_local(host: str) -> bool:
 def _see_it_off(line: socket) -> None:
     """Wait until the other end has all that the system has taken from us, which may be much."""
     # An answer ends that at once. Over TLS, other things may come before it.
-    heard = [] if isinstance(line, ssl.SSLSocket) else [line]
+    heard = select.poll()  # select() takes no descriptor above 1023
+    if not isinstance(line, ssl.SSLSocket):
+        heard.register(line, select.POLLIN)
     clock, look_s = SystemClock(), 0.001
     left, since = _unsent(line), clock.monotonic()
     while left:
-        if select.select(heard, [], [], look_s)[0]:
+        if heard.poll(1000 * look_s):
             return
         look_s, now = min(2 * look_s, 0.2), clock.monotonic()
         if (still := _unsent(line)) < left:

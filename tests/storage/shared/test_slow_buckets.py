@@ -1,11 +1,12 @@
 """A bucket may be slow, silent or full; whoever does not need it at once notices nothing."""
 
 import os
+import resource
 import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -61,6 +62,18 @@ def test_an_upload_may_take_long_as_long_as_it_goes_on(monkeypatch: pytest.Monke
         calls(url).put("packs/1", BODY)
         assert time.monotonic() - began > 1
         assert got[0] >= len(BODY)
+
+
+def test_a_process_with_a_thousand_open_connections_can_upload() -> None:
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with ExitStack() as stack:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        for _ in range(1024):
+            stack.enter_context(socket.socket())
+        with taking(10_000_000) as (url, got):
+            calls(url).put("packs/1", BODY)
+    assert got[0] >= len(BODY)
 
 
 def test_an_upload_ends_when_the_bucket_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
