@@ -78,8 +78,9 @@ def _encrypted(conninfo: str) -> str:
     # Variables like PGHOST and PGSERVICE count, too.
     usual = {one.keyword.decode(): (one.val or b"").decode() for one in Conninfo.get_defaults()}
     given = usual | {"sslmode": ""} | conninfo_to_dict(conninfo)
-    host = str(given["host"] or "")
-    if not given["service"] and (not host or host.startswith("/") or is_local(host)):
+    hosts = f"{given['host'] or ''},{given['hostaddr'] or ''}".split(",")
+    is_here = all(not host or host.startswith("/") or is_local(host) for host in hosts)
+    if is_here and not given["service"]:
         return conninfo
     own = {"sslmode": given["sslmode"] or "verify-full"}
     has_roots = bool(given.get("sslrootcert")) or _ROOTS.expanduser().exists()

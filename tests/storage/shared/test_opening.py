@@ -55,6 +55,21 @@ def test_a_server_on_another_machine_has_to_prove_its_name_and_this_machine_need
     assert PROVEN in _encrypted("dbname=aeorsync")
 
 
+@pytest.mark.parametrize(
+    "conninfo",
+    [
+        "host=127.0.0.1,db.example",
+        "host=/run/postgresql,db.example",
+        "host=localhost hostaddr=192.0.2.1",
+        "hostaddr=192.0.2.1",
+    ],
+)
+def test_so_it_has_as_a_standby_of_one_on_this_machine_or_named_by_its_address(
+    conninfo: str,
+) -> None:
+    assert PROVEN in _encrypted(conninfo)
+
+
 def test_the_authorities_of_the_system_count_unless_somebody_says_otherwise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
