@@ -2,7 +2,7 @@
 
 Every process asks for the lease of the caretaker again and again (`storage.shared.processes`). The
 one that has it runs links, tasks and timetable; the others forward to it what only it can answer.
-If it loses the lease, it restarts within its process, and is one of the others then. While the
+If it loses the lease, or fails to begin its work, it restarts within its process. While the
 database is away it goes on: nobody else can have the lease, and it can change nothing.
 """
 
@@ -62,7 +62,11 @@ class Caretaking:
             elif address is None and not self._is_working:
                 self._is_working = True
                 log.info("this process looks after the node")
-                await self._work()
+                try:
+                    await self._work()
+                except Exception:
+                    self._restart()  # or it would keep the lease, and do only a part of the work
+                    raise
             elif address is not None and self._is_working:
                 log.warning("another process looks after the node now", url=address)
                 self._restart()

@@ -1,0 +1,17 @@
+"""The process with the lease does the work of the caretaker, or makes way."""
+
+from contextlib import suppress
+from unittest.mock import AsyncMock, Mock
+
+from aeorsync.errors import UnavailableError
+from aeorsync.server.caretaking import Caretaking
+
+
+async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
+    store = Mock(has_lost=False, beat=Mock(side_effect=["http://another", None]))
+    work, restart = AsyncMock(side_effect=UnavailableError("the database went away")), Mock()
+    caretaking = Caretaking(Mock(), store, "http://this", work, restart)
+    await caretaking.look()
+    with suppress(UnavailableError):
+        await caretaking.look()
+    assert (work.await_count, restart.call_count) == (1, 1)
