@@ -36,7 +36,9 @@ _PLACES: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
     " FROM chunks LEFT JOIN small USING (id) WHERE id"
 )
-
+_FORGET: Final = (
+    "DELETE FROM chunks WHERE (id, pack) IN (SELECT * FROM unnest(%b::bytea[], %b::bigint[]))"
+)
 
 _USE: Final = """
 SELECT number, packs.size, sum(stored)::bigint AS used FROM packs JOIN chunks ON pack = number
@@ -210,15 +212,17 @@ class Chunks(Records):
         """
         if places and not is_lost(self._claim.look()):
             raise self._claim.doubt()
-        self._pending.drop(places)
+        # What was sent again or moved meanwhile is at another place, and stays.
+        self._pending.drop([name for name, at in places.items() if self._pending.get(name) == at])
 
         def work(db: Db) -> None:
-            names = [*places, *others]
+            db.execute(_FORGET, (list(places), [at.pack for at in places.values()]))
             for table in ("chunks", "small"):
-                db.execute(f"DELETE FROM {table} WHERE id = ANY(%b::bytea[])", (names,))  # noqa: S608
+                query = f"DELETE FROM {table} WHERE id = ANY(%b::bytea[])"  # noqa: S608
+                db.execute(query, (list(others),))
             for name, place in places.items():
                 write_note(db, *_UNREAD.at(name.hex()).row(place))
-            for name in names:
+            for name in (*places, *others):
                 write_note(db, LOST.space, name.hex(), b"")
 
         self._postgres.write(work)
@@ -269,7 +273,9 @@ class Chunks(Records):
     def flush(self) -> None:
         """See the contract."""
         is_drafting = self._is_drafting
-        synced = self._pending.choose(self._needed) if is_drafting else self._pending.sync()
+        self._index(self._pending.choose(self._needed) if is_drafting else self._pending.sync())
+
+    def _index(self, synced: Synced) -> None:
         if synced.small or synced.placed:
             now_ms = self._wall.now_ms()
             self._postgres.write(lambda db: write_chunks(db, synced, now_ms))

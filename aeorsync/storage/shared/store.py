@@ -239,6 +239,10 @@ class SharedStore(Moving, Chunks):
 
         self._postgres.write(work)
         self._heard_at = now
+        # An upload that broke off leaves packs in no index. They would be removed as garbage,
+        # while this process still tells who sends the file again that it has their chunks.
+        if (synced := self._pending.choose(())).placed:
+            self._index(synced)
         if url and found[0] is None and self._claim.is_due():
             threads.worker_pool().submit(self._renew_claim)
         return found[0]

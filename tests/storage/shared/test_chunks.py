@@ -4,6 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
+from aeorsync.core.lost_bytes import Place as Whose
 from aeorsync.errors import FullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
@@ -123,3 +124,38 @@ def test_wrong_bytes_that_come_once_are_no_damage(place: Place, store: SharedSto
     place.bucket.put(*place.objects(), b"x" * 2_000_000)
     store.quarantine([FIRST[0].id])
     assert store.missing(ids(FIRST[:2])) == {FIRST[0].id}
+
+
+def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read(
+    place: Place, store: SharedStore
+) -> None:
+    idle = place.start()
+    with patch("aeorsync.storage.shared.pending.PACK", SIZE):
+        idle.put_chunks(SECOND)
+    idle.beat()
+    place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")
+    compact(store)
+    keep(idle, *SECOND)
+    assert has_all(store, *SECOND)
+
+
+@pytest.mark.parametrize("is_same_process", [False, True])
+def test_who_finds_an_object_lost_leaves_what_was_sent_again_meanwhile(
+    place: Place, store: SharedStore, *, is_same_process: bool
+) -> None:
+    reader = place.start()
+    writer = reader if is_same_process else place.start()
+    place.bucket.delete(list(place.objects()))
+
+    def send_again() -> Whose:
+        looking.stop()
+        writer.put_chunks(FIRST[:1])
+        if not is_same_process:
+            writer.flush()
+        return Whose.OURS
+
+    looking = patch.object(reader._claim, "look", send_again)
+    looking.start()
+    reader.chunks(ids(FIRST[:1]))
+    writer.flush()
+    assert has_all(store, FIRST[0])
