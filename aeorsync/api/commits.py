@@ -413,7 +413,7 @@ def _check_names(
     folders: Sequence[Folder],
     puts: Iterable[tuple[TreePath, Vector | None]],
 ) -> None:
-    """Refuse paths that are listed twice, except files with a different base each time."""
+    """Refuse paths that are listed twice, except folders, and files with different bases."""
     puts = list(puts)
     if not deletes and len({path for path, _ in puts}.union(f.path for f in folders)) == (
         len(puts) + len(folders)
@@ -424,10 +424,7 @@ def _check_names(
         if change.path in gone:
             raise _twice(change.path)
         gone.add(change.path)
-    made: dict[TreePath, set[Vector | None]] = {}
-    for folder in folders:
-        if made.setdefault(folder.path, {None}) != {None}:
-            raise _twice(folder.path)
+    made: dict[TreePath, set[Vector | None]] = {folder.path: {None} for folder in folders}
     for path, base in puts:
         bases = made.setdefault(path, set())
         if bases and (base is None or base in bases or None in bases):
