@@ -52,6 +52,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import bridge
+from aeorsync.storage.changes.permissions import has_known
 from aeorsync.storage.changes.resolve import Copy, give_up, keep_both, no_conflict, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import Settlement, find_settlement
@@ -320,9 +321,10 @@ async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
 def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to decide where a policy says that nobody has to.
 
-    A file and a folder of one name are a conflict all the same.
+    A file and a folder of one name are a conflict all the same, if the caller may know of it.
     """
-    if not call.node.repository.policies.at(path).asks and not draft.has_inside(to_key(path)):
+    asks = call.node.repository.policies.at(path).asks
+    if not asks and not has_known(draft, path, call.caller.access):
         raise no_conflict(path)
 
 

@@ -533,3 +533,15 @@ def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
     exchange(call.repository, other)
     assert call.repository.head.root == other.head.root
     assert conflicts(call) == [one.path for one in other.conflicts()] == ["/auto/both"]
+
+
+def test_what_is_hidden_in_a_folder_gives_a_key_nothing_to_decide(
+    call: Browser, other: Repository
+) -> None:
+    say(call, "newest")
+    put(other, "/auto/both/hidden", b"theirs")
+    conflict(call, "/auto/both", "/auto/alone")
+    exchange(call.repository, other)
+    token = call.here.key(("/auto/both/hidden", "--------"), ("/auto/**", "crudl---"))
+    for path in ("/auto/alone", "/auto/both"):
+        assert settle(call, path, token, pick="winner").status_code == 404, path
