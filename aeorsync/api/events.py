@@ -219,12 +219,10 @@ async def _stream(
         yield reader.greeting()
         for event in [reader.reset()] if position == _LOST else await reader.past(past):
             yield event
-        while True:
+        # A turn checks the key. Nothing is sent between it and the read: a client can delay that.
+        while (turn := await watch.turn(waits=not reader.is_behind)) is not None:
             for event in chain(await reader.news(), reader.cycles(), reader.bulletins()):
                 yield event
-            turn = await watch.turn(waits=not reader.is_behind)
-            if turn is None:
-                return
             if turn.pulse is not None:
                 yield turn.pulse
             if turn.beat is not None:
@@ -243,7 +241,8 @@ class _Reader:
         self._teller = _teller(node)
         self._cycle = node.sync_stats.number
         self._bulletin = node.bulletins.number
-        self._position = node.repository.head.seq if position in {None, _LOST} else position
+        # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
+        self._position = node.repository.head.seq if position is None else position
 
     def greeting(self) -> bytes:
         """Return the first event; if the client does not want it, a comment with the position."""
@@ -286,7 +285,6 @@ class _Reader:
             return ()
         page = await self._teller.page(self._position)
         if page is None:
-            self._position = self._node.repository.head.seq
             return (self.reset(),)
         self._position = page.end
         return filter(None, map(self._wanted.choose, page.news))
@@ -327,7 +325,8 @@ class _Reader:
         return self._wanted.mark(seq, self._node.repository.epoch)
 
     def reset(self) -> bytes:
-        """Return the event that says that events were missed; no filter hides it."""
+        """Go to the end of the feed, and return the event that says so; no filter hides it."""
+        self._position = self._node.repository.head.seq
         reason = "events were missed that can no longer be told; list everything again"
         return self._print("reset", self._node.wall.now_ms(), {"reason": reason})
 

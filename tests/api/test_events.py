@@ -308,6 +308,19 @@ async def test_a_place_that_is_not_in_the_feed_means_to_list_again(there: Served
             assert await told(stream, 1) == [(CREATED, [f"/q/{at}"])], place
 
 
+@pytest.mark.parametrize("has_rules", [False, True])
+async def test_who_is_cut_off_before_its_reset_still_gets_one(
+    there: Served, *, has_rules: bool
+) -> None:
+    key = await asyncio.to_thread(key_of_a_user, there, "/**") if has_rules else None
+    async with there.listen(f"{EVENTS}?last_event_id=1-123", key) as stream:
+        last = (await stream.event()).mark
+    async with there.listen(f"{EVENTS}?last_event_id={last}", key) as stream:
+        await stream.event()
+        write(there, "/a")
+        assert (await stream.event()).kind == "reset"
+
+
 async def test_a_gap_in_the_feed_means_to_list_again(there: Served) -> None:
     write(there, "/a", "/b")
     assert file_events.read_page(there.repository, 0, 1) is not None
@@ -485,7 +498,35 @@ def opened(
     headers = [(name.lower().encode(), text.encode()) for name, text in fields.items()]
     scope = {"type": "http", "method": "GET", "path": path, "raw_path": path.encode()}
     scope |= {"query_string": b"", "headers": headers}
-    return asyncio.create_task(app(scope, asyncio.Event().wait, send))
+    sent: asyncio.Queue[Message] = asyncio.Queue()
+    if path == "/query":
+        scope |= {"method": "POST", "headers": [*headers, (b"accept", b"text/event-stream")]}
+        sent.put_nowait({"type": "http.request", "body": b"{}"})
+    return asyncio.create_task(app(scope, sent.get, send))
+
+
+@pytest.mark.usefixtures("pulse")
+@pytest.mark.parametrize("path", [EVENTS, "/query"])
+async def test_a_slow_client_hears_nothing_of_what_came_after_its_key_ended(
+    there: Served, path: str
+) -> None:
+    bodies: list[bytes] = []
+    reads = asyncio.Event()
+
+    async def take(message: Message) -> None:
+        bodies.append(message.get("body", b""))
+        if bodies[-1] == sse.EMPTY and any(b"ready" in body for body in bodies):
+            bodies.append(b"stuck")
+            await reads.wait()
+
+    key, record = await asyncio.to_thread(there.here.make_key)
+    stream = opened(there.here.app, key, take, path)
+    await until(lambda: b"stuck" in bodies)
+    await asyncio.wrap_future(there.here.node.accounts.save(replace(record, is_revoked=True)))
+    await asyncio.to_thread(write, there, "/later")
+    reads.set()
+    await stream
+    assert b"/later" not in b"".join(bodies)
 
 
 @pytest.mark.usefixtures("pulse")

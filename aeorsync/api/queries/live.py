@@ -99,13 +99,11 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
         client = _Client(call.node, question, call.share.owner)
         for event in await bridge.run(client.begin, last):
             yield event
-        while True:
+        # A turn checks the key. Nothing is sent between it and the read: a client can delay that.
+        while (turn := await watch.turn(waits=client.is_current)) is not None:
+            client.follow(watch.access)
             for event in await client.news():
                 yield event
-            turn = await watch.turn(waits=client.is_current)
-            if turn is None:
-                return
-            client.follow(watch.access)
             if turn.pulse is not None:
                 yield turn.pulse
             if turn.beat is not None:
