@@ -318,7 +318,7 @@ class Ear(Worker):
             self.wrong(f"the events begin anew: {event.get('data')}")
         mark = event.get("id")
         if mark:
-            row = int(mark.partition("-")[0])
+            row = int(mark.rpartition("-")[0])
             if row < self._row:
                 self.wrong(f"event {row} after {self._row}")
             self._row, self._last = row, mark
