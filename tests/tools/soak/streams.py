@@ -138,7 +138,7 @@ class Hearer:
         return wrong
 
     def _move(self, mark: str) -> None:
-        row = int(mark.partition("-")[0])
+        row = int(mark.rpartition("-")[0])
         if row < self._row:
             self.wrong.append(f"id {mark} after {self.mark}")
         self.mark, self._row = mark, row
