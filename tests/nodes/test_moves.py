@@ -78,6 +78,21 @@ def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_pat
         assert len(warned) == 1
 
 
+def test_no_srv_record_leads_around_a_filter(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        server = stack.enter_context(NameServer())
+        hub = stack.enter_context(NodeProcess(tmp_path / "hub", *SOON))
+        port = free_port()
+        hub.post("/sync/peers", address=f"http://127.0.0.1:{port}", sync_paths=["/public/**"])
+        edge = stack.enter_context(hub.admit(tmp_path / "edge", *SOON, port=port))
+        flags = ("--peers-srv", server.service, "--peers-srv-interval", "1")
+        b = stack.enter_context(hub.admit(tmp_path / "b", *SOON, *flags))
+        wait_until(lambda: b.members().get(edge.node_id, {}).get("name"))
+        server.records = [f"0 0 {edge.port} 127.0.0.1."]
+        wait_until(lambda: srv(b)["addresses"] and not srv(b)["silent"])
+        assert [one["node_id"] for one in b.peers()] == [hub.node_id]
+
+
 def test_one_living_seed_of_several_is_enough(tmp_path: Path) -> None:
     auth = ("--auth", f"file://{tmp_path}/identity")
     with ExitStack() as stack:
