@@ -13,8 +13,8 @@ no trace of the join, or all that it takes to finish it.
 """
 
 import asyncio
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from socket import gethostname
@@ -25,7 +25,7 @@ from msgspec import UNSET
 
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.links.registry import seen_back, tell_direction
-from aeorsync.cluster.member import Member
+from aeorsync.cluster.member import NO_TERMS, Member
 from aeorsync.cluster.members.join import (
     REFUSED,
     Dial,
@@ -35,7 +35,7 @@ from aeorsync.cluster.members.join import (
     token_for,
     with_code,
 )
-from aeorsync.cluster.peers.records import LinkRecord, parse_terms
+from aeorsync.cluster.peers.records import LinkRecord, news, parse_terms
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens
@@ -101,7 +101,8 @@ class Joiner:
     async def join(self, request: JoiningRequest, *, is_host: bool = False) -> JoiningReply:
         """Make one cluster of this node's and that of another node.
 
-        If this raises, nothing has changed on this node.
+        If this raises, nothing has changed on this node, except that a node which was told to join
+        and may have done so keeps its link.
 
         With ``is_host``, the other node joins this one's cluster if both are alone, and a node
         that is alone brings its files along without further consent.
@@ -212,13 +213,42 @@ class Joiner:
             direction=terms.direction and seen_back(terms.direction),
         )
         node_id = (await remote.clock(0)).node_id
-        await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(order))
-        # The other node restarts now, and can take nothing from here before that. Its address is
-        # the one that works from here, whatever it calls itself.
         terms = msgspec.structs.replace(terms, start_time=UNSET)
+        async with self._linked_ahead(address, terms, node_id):
+            await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(order))
+        # Its address is the one that works from here, whatever it has called itself meanwhile.
         await self.member.add_peer(address, terms, node_id)
         await _until_ready(remote)
         return JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
+
+    @asynccontextmanager
+    async def _linked_ahead(
+        self, address: str, terms: PeerTerms, node_id: int
+    ) -> AsyncIterator[None]:
+        """Store the terms of a link before its node joins, and take them back if it refuses.
+
+        Joining makes a link without filters, which a lost answer or a crash would leave so.
+        """
+        if terms == NO_TERMS:
+            yield
+            return
+        links = self.member.links
+        before = {link.record.id: link.record for link in links.all.values()}
+        await self.member.add_peer(address, terms, node_id)
+        stored = links.found(node_id).record
+        try:
+            yield
+        except AeorError as error:
+            # A node that is busy may be carrying out this very order, which was sent twice.
+            is_told = bool(error.told) and not isinstance(error, BusyError)
+            is_refused = is_told or isinstance(error, NotFoundError)
+            if is_refused and node_id not in await self.member.roster.present():
+                if stored.id in before:
+                    old = news(stored, msgspec.structs.asdict(before[stored.id]))
+                    await links.change(node_id, old, None)
+                else:
+                    await links.forget(node_id)
+            raise
 
 
 def _terms(request: JoiningRequest) -> PeerTerms:

@@ -28,6 +28,7 @@ from tests.support.nodes import (
     wait_until,
 )
 from tests.support.ports import free_port
+from tests.support.relay import Relay
 
 
 @pytest.fixture
@@ -214,6 +215,39 @@ def test_who_is_alone_takes_over_the_key_of_the_others(tmp_path: Path) -> None:
             assert (reply["node_id"], reply["is_restarting"]) == (c.node_id, False)
             await_links(c)
             wait_until(lambda: c.paths() == {"/x"} and root_of(a) == root_of(b) == root_of(c))
+
+
+class Forgetful(Relay):
+    """Breaks when a node answers the order to join."""
+
+    def _hold_back(self, size: int, *, is_forward: bool) -> None:
+        is_answer = not is_forward and size > len(b"HTTP/1.1 100 Continue\r\n\r\n")
+        if is_answer and b"POST /sync/joining" in (self.heard or b""):
+            self.cut()
+
+
+def test_a_node_that_is_told_to_join_has_its_filter_though_its_answer_is_lost(
+    tmp_path: Path, other: NodeProcess
+) -> None:
+    with pair(tmp_path, *SOON) as (a, _), Forgetful(other.port) as wire:
+        a.put("/secret")
+        a.put("/public/x")
+        only = {"sync_paths": ["/public/**"]}
+        # A refusal leaves no link, and one that was there as it was.
+        assert join(a, other, **only).json()["code"] == "WOULD_MERGE"
+        assert len(a.peers()) == 1
+        was = a.post("/sync/peers", address=other.url, excludes=["/old/**"])["node_id"]
+        assert join(a, other, **only).json()["code"] == "WOULD_MERGE"
+        link = a.peers()[1]
+        assert (link["node_id"], link["sync_paths"], link["excludes"]) == (was, None, ["/old/**"])
+        a.ask("DELETE", f"/sync/peers/{was}")
+
+        wire.heard = bytearray()
+        assert join(a, other, address=wire.url, merge=True, **only).status_code == 503
+        assert a.link(other)["sync_paths"] == ["/public/**"]
+        await_links(other)
+        wait_until(lambda: other.read("/public/x"))
+        assert other.read("/secret") is None
 
 
 # Names
