@@ -25,6 +25,7 @@ from aeorsync.storage.store.base import Store
 
 FILE_NAME: Final = "foreign.sqlite3"
 SCHEMA_VERSION: Final = 1
+_MAX_TURN: Final = 1 << 62
 _SCHEMA: Final = """
 -- How far each peer was followed.
 CREATE TABLE peers (
@@ -131,9 +132,11 @@ class AeordbPeerBook:
 
     def forget(self, link: int) -> None:
         """Delete everything about the peer of a link."""
-        with self._writing() as base:
-            for table in ("peers", "had", "given", "turns"):
-                base.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
+        self._delete(link, "peers", "had", "given", "turns")
+
+    def begin_anew(self, link: int) -> None:
+        """Delete all but the numbers of answers: the peer may still hold a token with one."""
+        self._delete(link, "peers", "had", "given")
 
     # States that the peer had
 
@@ -232,7 +235,10 @@ class AeordbPeerBook:
         """Record that the peer has applied an answer, and perhaps parts of later ones."""
         with self._writing() as base:
             told, _ = self._turns(link)
-            turns = (link, told, min(turn, told))
+            # After this file was lost, the peer's token is ahead. No later answer may get a number
+            # up to it, or the same token would confirm an answer that never arrived.
+            turn = min(turn, _MAX_TURN)
+            turns = (link, max(told, turn), turn)
             base.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
             base.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
 
@@ -262,6 +268,11 @@ class AeordbPeerBook:
             )
 
     # SQLite
+
+    def _delete(self, link: int, *tables: str) -> None:
+        with self._writing() as base:
+            for table in tables:
+                base.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
 
     def _turns(self, link: int) -> tuple[int, int]:
         row = self._one("SELECT told, acked FROM turns WHERE link = ?", link)

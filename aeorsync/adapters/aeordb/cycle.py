@@ -228,7 +228,7 @@ async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDif
         answer = _check(context, await context.remote.diff(None, current))
     if followed.listing and not await bridge.run(_has_any_of_it, context, answer):
         _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
-        await bridge.run(context.book.forget, context.link.id)
+        await bridge.run(context.book.begin_anew, context.link.id)
     return answer, True
 
 
@@ -312,7 +312,7 @@ def _has_any_of_it(context: AeordbContext, answer: AeordbDiff) -> bool:
 
 
 def _raw_key(path: str) -> bytes:
-    return to_key(TreePath(path)) if path.isprintable() else b""
+    return b"" if "\0" in path else to_key(TreePath(path))
 
 
 # Plan
@@ -563,7 +563,7 @@ def _followed(context: AeordbContext) -> Followed:
     ):
         # Another database answers there, or this node's was restored from an older copy and lacks
         # changes that were taken.
-        book.forget(link.id)
+        book.begin_anew(link.id)
         followed = None
     if followed is None:
         return Followed(node=context.node, filters=context.filters)

@@ -286,3 +286,33 @@ def test_what_a_pulled_file_needs_and_is_here_outlives_a_garbage_collection_mean
     world.theirs.put("/b", b"new")
     assert world.look().problem_count == 0
     assert files(world.ours) == {"/a": b"unused", "/b": b"new"}
+
+
+@pytest.mark.parametrize("is_file_lost", [False, True])
+def test_a_token_from_before_the_book_began_anew_deletes_nothing(*, is_file_lost: bool) -> None:
+    world = World()
+    world.do("put here", "/a")
+    world.settle()
+    if is_file_lost:
+        world.book = AeordbPeerBook()
+    else:
+        world.do("delete there", "/a")
+        world.do("collect", "")
+    put(world.ours, "/b", b"new")
+    with patch.object(world.theirs, "_apply"):
+        world.tick(is_cut_off=True)
+    world.settle()
+    assert get(world.ours, "/b") == b"new"
+    assert "/b" in world.theirs.tree
+
+
+def test_a_listed_file_that_cannot_be_fetched_is_not_deleted_whatever_its_name() -> None:
+    world, path = World(), "/9.41\N{NARROW NO-BREAK SPACE}AM.png"
+    world.theirs.put("/a", b"a")
+    world.theirs.put(path, b"old")
+    world.look()
+    world.theirs.put(path, b"new")
+    world.do("collect", "")
+    with patch.object(world, "chunks", return_value={}):
+        assert world.look().problem_count == 1
+    assert get(world.ours, path) == b"old"
