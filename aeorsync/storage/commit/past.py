@@ -5,8 +5,8 @@ It is kept like a deleted file, as a tombstone of its own that says when and whe
     /.aeordb-system/forks/replaced/<path>/<stamp>.<node>.<id of the version>[.deleted]
 
 So it replicates as all deletions do, and garbage collection spares its chunks. The node that
-writes the newer version writes it, in the same commit. Where that is a node of an older version,
-which keeps nothing, those do that hear of it within an hour. It goes once newer ones
+writes the newer version writes it, in the same commit. Where that node never had it, or is of an
+older version that keeps nothing, those do that hear of it within an hour. It goes once newer ones
 tell enough of its time (`core.thinning`), on each node by itself: no node can bring back by it
 what was deleted, so nobody has to wait for others.
 
@@ -83,13 +83,20 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
     return (
         place is not None
         and any(
-            heir.base == version.content.hash
+            _is_made_from(heir, version)
             and heir.updated - version.updated >= SHORTEST_MS
             and draft.now_ms - heir.updated < HOUR_MS
             for heir in after.versions
         )
         and draft.entry(place) is None
     )
+
+
+def _is_made_from(heir: Version, version: Version) -> bool:
+    """Whether a version directly follows another one; a node that never had that names no base."""
+    if heir.base or heir.deleted:
+        return heir.base == version.content.hash
+    return heir.vector == version.context
 
 
 def keep(draft: Draft, key: bytes, version: Version) -> None:
