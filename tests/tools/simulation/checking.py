@@ -68,7 +68,7 @@ def _check_saved_over(run: "Small", node: Node) -> None:
 
 
 def _check_past(run: "Small", nodes: list[Node]) -> None:
-    """What was replaced and is kept can be read on some node."""
+    """What was replaced and is kept can be read on some node, unless somebody threw it away."""
     with nodes[0].repository.view() as view:
         rows = list(view.tombstones(REPLACED_PATH, system=True))
     for key, data in rows:
@@ -78,6 +78,8 @@ def _check_past(run: "Small", nodes: list[Node]) -> None:
         if version.kind != Kind.FILE:
             continue
         there = [one for one in nodes if not one.repository.lacking([version.content])[0]]
+        if not there and run.has_forgotten:
+            continue
         require(there, f"no node has the bytes of {version.id}, which was replaced")
         if (data := run.read(there[0], version.content)) is not None:
             there[0].history.check_bytes(version, data)

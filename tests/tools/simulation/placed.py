@@ -195,7 +195,6 @@ class Placed(Small):
         burned: Nodes that are gone with their disks.
         settled: Files that have had two copies since all was in its place.
         later: What happens in the middle of the present step, and at how many moments from now.
-        has_forgotten: Whether somebody threw away what was deleted.
         steps: What may happen, by name.
     """
 
@@ -205,7 +204,6 @@ class Placed(Small):
         self.burned: set[int] = set()
         self.settled: set[Content] = set()
         self.later: list[tuple[int, Step]] = []
-        self.has_forgotten = False
         self.steps: dict[str, StepRun] = {}
         self._contents: dict[tuple[bytes, bool], frozenset[Content]] = {}
         super().__init__(schedule)

@@ -70,6 +70,7 @@ class Small:
         forks: What each fork began with, likewise as what is seen at each path.
         chunks: How many chunks were sent between nodes.
         thinned_at: When a node last thinned out past versions.
+        has_forgotten: Whether somebody threw away what was deleted or replaced.
         stowed: Files that a client has brought to a node in one of its lives, and not yet given a
             name there.
     """
@@ -85,6 +86,7 @@ class Small:
         self.forks: dict[str, dict[bytes, Seen]] = {}
         self.chunks = 0
         self.thinned_at = 0
+        self.has_forgotten = False
         if schedule.is_founded:
             self._begin_like(founded(schedule.nodes, self.founder()))
         else:
