@@ -76,7 +76,7 @@ def gc(
     """Collect garbage: forget chunks and tree nodes that nothing refers to, give space back.
 
     What was put during the last 36 hours is kept whatever refers to it, unless the disk is full.
-    With --deleted no file or old version can be restored but what other nodes or snapshots still have.
+    With --deleted, only other nodes and snapshots still have deleted files and old versions.
     """
     _work().gc(data, dry_run=dry_run, deleted=deleted, as_json=as_json)
 
