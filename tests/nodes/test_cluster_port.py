@@ -211,6 +211,9 @@ def test_an_administrator_changes_settings_at_once_and_for_good(tmp_path: Path) 
         node.environment["AEORSYNC_CLUSTER_TOKEN"] = "one of its own"
         node.start()
         let_in(port, "one of its own")
+        node.environment["AEORSYNC_CLUSTER_TOKEN"] = TOKEN
+        node.restart()
+        let_in(port)
 
 
 def test_a_new_sync_interval_reaches_the_links_of_a_running_node(tmp_path: Path) -> None:

@@ -33,8 +33,6 @@ from aeorsync.wire.limits import MAX_LOGIN_JSON
 
 MAX_CONNECTIONS: Final = 100
 _CLOSE_S: Final = 5.0
-
-
 AUTH_S: Final = 60.0
 """Time for the first message."""
 MESSAGE_S: Final = 120.0
@@ -42,18 +40,14 @@ MESSAGE_S: Final = 120.0
 REFUSAL_S: Final = 1.0
 """Pause before a wrong token is refused, so that guessing takes long."""
 _OWNER: Final = b"cluster port"
-
-Handler = Callable[[wire.Asked], Awaitable[wire.Answer | None]]
-
-
 MAX_PEERS: Final = 32
 MAX_TOKEN: Final = 1_000
 MAX_INTERVAL_S: Final = 3600
-
-
 _CHANGES: Final = Note("cluster port", "settings", packed(dict[str, tuple[Any, Any]]))
 """The other value of each setting, and the one that it replaces."""
 _log = get_logger(__name__)
+
+Handler = Callable[[wire.Asked], Awaitable[wire.Answer | None]]
 
 
 class ClusterPort:
@@ -295,13 +289,13 @@ def _checked(change: AdminChange) -> tuple[dict[str, object], list[str]]:
 
 
 def with_changes(settings: Settings, repository: Repository) -> Settings:
-    """Return the settings of this node with the changes that hold. Blocking."""
-    held = {
-        name: value
-        for name, (value, replaced) in (_CHANGES.read(repository) or {}).items()
-        if getattr(settings, name) == replaced
-    }
-    return msgspec.structs.replace(settings, **held)
+    """Return the settings of this node with the changes that hold; forget the others. Blocking."""
+    changes = _CHANGES.read(repository) or {}
+    held = {name: both for name, both in changes.items() if getattr(settings, name) == both[1]}
+    if held != changes:
+        with suppress(AeorError):  # a full disk; the next start tries again
+            _CHANGES.write(repository, held)
+    return msgspec.structs.replace(settings, **{name: both[0] for name, both in held.items()})
 
 
 def save_changes(settings: Settings, repository: Repository, values: dict[str, object]) -> None:

@@ -15,9 +15,11 @@ other nodes of the cluster.
 """
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from codecs import BOM_UTF8
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from functools import partial
+from itertools import count, islice
 from typing import Any, Final
 
 import msgspec
@@ -49,11 +51,6 @@ _LONGEST: Final = 200
 _UNUSUAL: Final = re.compile(r"[^a-zA-Z0-9.-]+")
 """What is not shown in the name of a file; some systems could not keep it."""
 _FACTS: Final = ("name", "type", "value")
-
-
-Edit = Callable[[Draft], object]
-
-
 MAX_SENDERS: Final = 1_000
 MAX_NAME: Final = 200
 """Characters of a node's id."""
@@ -62,6 +59,8 @@ _SENDERS: Final = Notes("cluster port senders", packed(tuple[int, int]))
 _OWN: Final = Note("cluster port own", "last", packed(tuple[bytes, int]))
 """What the last snapshot of this node was made of, and its number."""
 _log = get_logger(__name__)
+
+Edit = Callable[[Draft], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +71,7 @@ class RecordFile:
     text: bytes  # the record without blanks
     identity: bytes  # what tells it from other records
     entry: Entry
-    author: int  # the mark of who wrote it
+    version: Version  # the one that is shown; no node of dnsplane sees those in conflict with it
 
 
 def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
@@ -110,7 +109,7 @@ class RecordFiles:
     def read(self, view: View) -> list[RecordFile]:
         """Return the records of a view; files that hold none are logged and left out."""
         found = list(self._read(view))
-        texts = {visible_versions(one.entry).winner.content.hash: one for one in found}
+        texts = {one.version.content.hash: one for one in found}
         some = islice(texts.items(), MAX_KNOWN)
         self._known = {name: (one.text, one.identity) for name, one in some}
         return found
@@ -126,25 +125,20 @@ class RecordFiles:
             except BadRequestError as error:
                 _log.warning("file holds no record", path=path, reason=error.message)
             else:
-                yield RecordFile(path, text, identity, entry, version.author)
+                yield RecordFile(path, text, identity, entry, version)
 
     def _record_in(self, version: Version) -> tuple[bytes, bytes]:
         if version.content.size > 2 * MAX_RECORD:
             raise BadRequestError(f"it has more than {2 * MAX_RECORD} bytes")
-        text, identity, _ = parse_record(b"".join(self.repository.read(version.content)))
+        data = b"".join(self.repository.read(version.content))
+        text, identity, _ = parse_record(data.removeprefix(BOM_UTF8))
         return text, identity
 
 
-def last_change(view: View) -> int | None:
-    """Return when a record was last written or deleted, in seconds since the Unix epoch.
-
-    None if there never was any.
-    """
-    own = view.entry(to_key(FOLDER))
-    inside = (*view.walk(FOLDER), *view.tombstones(FOLDER))
-    entries = [decode_entry(data) for _, data in inside] + ([] if own is None else [own])
-    stamps = [version.stamp for entry in entries for version in entry.versions]
-    return hlc.wall_ms(max(stamps)) // 1000 if stamps else None
+def last_change(view: View) -> int:
+    """Return when a file in `FOLDER` last changed, in seconds since the Unix epoch."""
+    entries = (decode_entry(data) for _, data in (*view.walk(FOLDER), *view.tombstones(FOLDER)))
+    return hlc.wall_ms(max(one.stamp for entry in entries for one in entry.versions)) // 1000
 
 
 def take_snapshot(
@@ -154,8 +148,8 @@ def take_snapshot(
 
     Blocking; durable on return.
 
-    ``at_s`` is when they were last changed, in seconds since the Unix epoch; None for now. Returns
-    how many files changed.
+    ``at_s`` is when they were last changed, in seconds since the Unix epoch; without one after
+    that, it is now. Returns how many files changed.
 
     Raises:
         BadRequestError: One is not a record; nothing was changed.
@@ -170,22 +164,29 @@ def take_snapshot(
             for identity, (plain, name) in sent.items()
             if identity not in known or known[identity].text != plain
         ]
-    edits += [_deletion(one) for one in held if one.author == mark and one.identity not in sent]
+    own = [one for one in held if one.version.author == mark]
+    edits += [partial(_delete, one) for one in own if one.identity not in sent]
     for start in range(0, len(edits), MAX_COMMIT):
-        some = _all_of(edits[start : start + MAX_COMMIT])
+        some = partial(_all_of, edits[start : start + MAX_COMMIT])
         repository.commit(some, Intent(author=mark)).result()
     return len(edits)
 
 
 def _place(view: View, known: RecordFile | None, name: str) -> tuple[TreePath, Vector]:
-    """Return where a record goes, and what was seen of that path."""
+    """Return where a record goes, and what it replaces there."""
     if known is not None:
-        return known.path, known.entry.context
-    path = join(FOLDER, name)
-    entry = view.entry(to_key(path))
-    # What is there and holds no record was not understood, so it is not replaced.
-    is_free = entry is None or not visible_versions(entry).is_live
-    return path, entry.context if entry is not None and is_free else ()
+        return known.path, _seen(known)
+    path, numbers = join(FOLDER, name), count(2)
+    # Somebody may have put another record into the file of that name, or what is none.
+    while (entry := view.entry(to_key(path))) is not None and visible_versions(entry).is_live:
+        path = join(FOLDER, f"{name.removesuffix(_SUFFIX)}-{next(numbers)}{_SUFFIX}")
+    return path, () if entry is None else entry.context
+
+
+def _seen(record: RecordFile) -> Vector:
+    """Return what a node of dnsplane may have seen of a file: nothing that lost a conflict."""
+    is_disputed = visible_versions(record.entry).losers
+    return record.version.context if is_disputed else record.entry.context
 
 
 def _writing(
@@ -193,33 +194,26 @@ def _writing(
 ) -> Edit:
     text = msgspec.json.format(plain, indent=2) + b"\n"
     content = repository.store_small(text, is_ours=False)
-    mtime = None if at_s is None else at_s * 1_000_000_000
+    mtime = at_s * 1_000_000_000 if at_s is not None and at_s > 0 else None
     state = FileState(content, "application/json", mtime=mtime)
     return lambda draft: put_file(draft, path, state, Conditions(base=seen))
 
 
-def _deletion(record: RecordFile) -> Edit:
-    def edit(draft: Draft) -> None:
-        # Who has changed it since then wants to keep it.
-        if draft.entry(to_key(record.path)) == record.entry:
-            delete_one(draft, record.path, None)
-
-    return edit
+def _delete(record: RecordFile, draft: Draft) -> None:
+    # Who has changed it since then wants to keep it.
+    if draft.entry(to_key(record.path)) == record.entry:
+        delete_one(draft, record.path, _seen(record))
 
 
-def _all_of(edits: Iterable[Edit]) -> Edit:
-    def edit(draft: Draft) -> None:
-        for one in edits:
-            one(draft)
-
-    return edit
+def _all_of(edits: Sequence[Edit], draft: Draft) -> None:
+    for edit in edits:
+        edit(draft)
 
 
 class Senders:
     """The numbers of snapshots. Blocking; one caller at a time."""
 
     def __init__(self, files: RecordFiles) -> None:
-        """Keep the numbers in local records of the repository that has the files."""
         self._files = files
         self._repository = files.repository
 
@@ -255,11 +249,13 @@ class Senders:
         Its number is a time, so it also grows in a copy of the data folder that is restored.
         """
         with self._repository.view() as view:
-            at_s = last_change(view)
-            if at_s is None:
+            records: dict[bytes, bytes] = {}
+            for one in self._files.read(view):
+                records.setdefault(one.identity, one.text)  # the file that a snapshot changes
+            deleted = (from_key(key) for key, _ in view.tombstones(FOLDER))
+            if not (records or any(path.endswith(_SUFFIX) for path in deleted)):
                 return Snapshot("", 0, 0, ())
-            records = {one.identity: one.text for one in self._files.read(view)}
-            mark, node = view.mark(FOLDER), view.head.node
+            at_s, mark, node = last_change(view), view.mark(FOLDER), view.head.node
         known, seq = _OWN.read(self._repository) or (b"", 0)
         if known != mark:
             seq = max(seq + 1, now_ms)

@@ -1,16 +1,18 @@
 """Records of dnsplane and the files that hold them."""
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import msgspec
 import pytest
 
 from aeorsync.adapters.dnsplane.messages import Snapshot
-from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, take_snapshot
+from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, Senders, take_snapshot
 from aeorsync.errors import BadRequestError
+from aeorsync.storage.changes import operations
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock
-from tests.support.repositories import files, memory_repository, put
+from tests.support.repositories import entry_at, files, memory_repository, pull, put
 
 A = b'{"name":"a.example.","type":"A","value":"192.0.2.1","ttl":60}'
 LONGER = A.replace(b"60", b"90")
@@ -111,3 +113,66 @@ def test_the_time_of_an_answer_is_that_of_the_last_change() -> None:
     assert last.timestamp_unix == written_at + 3600
     assert last.records == ()
     repository.close()
+
+
+def test_a_file_that_somebody_gave_another_record_keeps_it(repository: Repository) -> None:
+    take(repository, "x", A)
+    (path,) = (path for path in files(repository) if path.endswith(".json"))
+    put(repository, path, B)
+    take(repository, "x", A)  # it has not pulled since
+    assert sorted(held(repository)) == [A, B]
+    take(repository, "x")
+    assert held(repository) == [B]
+
+
+@pytest.mark.parametrize("later", [(), (A,)], ids=["deleted", "changed"])
+def test_a_snapshot_takes_nothing_that_is_in_conflict_with_its_record(
+    repository: Repository, later: tuple[bytes, ...]
+) -> None:
+    take(repository, "x", A)
+    (path,) = (path for path in files(repository) if path.endswith(".json"))
+    with closing(memory_repository(9)) as other:
+        pull(other, repository)
+        put(other, path, B)
+        take(repository, "x", A.replace(b"60", b"70"))
+        take(repository, "x", LONGER)
+        pull(repository, other)
+    assert held(repository) == [LONGER]
+    take(repository, "x", *later)
+    assert take(repository, "x", *later) == 0
+    kept = [one.content for one in entry_at(repository, path).versions if not one.deleted]
+    assert B in [b"".join(repository.read(one)) for one in kept]
+    assert held(repository) == list(later or [B])
+
+
+def test_a_folder_that_never_had_a_record_makes_nobody_delete_theirs(
+    repository: Repository,
+) -> None:
+    put(repository, "/dnsrecords/README.txt", b"Records go here.")
+    put(repository, "/dnsrecords/first.json", b"{")
+    senders = Senders(RecordFiles(repository))
+    assert senders.own_snapshot(1).node_id == ""
+    take(repository, "x", A)
+    repository.commit(lambda draft: operations.delete(draft, FOLDER, recursive=True)).result()
+    assert senders.own_snapshot(2).node_id
+
+
+def test_a_record_that_was_saved_on_windows_stays_a_record(repository: Repository) -> None:
+    put(repository, "/dnsrecords/mine.json", b"\xef\xbb\xbf" + A + b"\r\n")
+    assert held(repository) == [A]
+
+
+def test_of_two_files_with_one_record_that_which_is_changed_is_sent(
+    repository: Repository,
+) -> None:
+    put(repository, "/dnsrecords/a.json", A)
+    put(repository, "/dnsrecords/copy.json", A)
+    take(repository, "x", LONGER)
+    assert held(repository) == [LONGER]
+
+
+@pytest.mark.parametrize("at_s", [0, -62_135_596_800])
+def test_a_snapshot_without_a_real_time_is_dated_now(repository: Repository, at_s: int) -> None:
+    take_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
+    (path,) = (path for path in files(repository) if path.endswith(".json"))
+    assert entry_at(repository, path).versions[0].mtime > 0
