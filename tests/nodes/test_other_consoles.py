@@ -114,6 +114,27 @@ def let_in(node: NodeProcess, password: str | None = None) -> dict[str, Any]:
     return {"hostname": host(node), "verify_tls": False, "authorization": login}
 
 
+def test_the_own_route_is_skipped_like_those_that_are_there(nodes: Pair) -> None:
+    a, _ = nodes
+    before = done(a, "cluster_get_routes")
+    reply = done(a, "cluster_set_routes", routes=[host(a), *before])
+    assert (reply["set"], reply["skipped"]) == ([], [host(a), *before])
+
+
+def test_a_wish_that_fails_leaves_no_link_that_gives_everything(tmp_path: Path) -> None:
+    with pair(tmp_path, "--topology", "explicit") as (a, b):
+        b.change(a, label="west wing")
+        assert "Successfully" in done(b, "update_node", hostname="west wing")["message"]
+        wait_until(lambda: a.members()[b.node_id]["addresses"])
+        a.told("DELETE", f"/sync/peers/{b.node_id}")
+        refused = operate(a, "configure_cluster", connections=[{"url": b.url}, {}])
+        assert (refused.status_code, a.peers()) == (400, [])
+        b.stop()
+        wish = {"database": "dev", "table": "docs", "subscribe": True, "publish": True}
+        assert operate(a, "add_node", url=b.url, subscriptions=[wish]).status_code == 503
+        assert all(one["sync_paths"] == ["/dev/docs/**"] for one in a.peers())
+
+
 def test_a_cluster_is_built_and_taken_apart(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "a", *SOON, "--name", "one") as a,

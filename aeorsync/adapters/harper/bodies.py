@@ -84,13 +84,11 @@ class UpdateNode(ClusterNodeTerms, frozen=True, tag_field="operation", tag="upda
     """Changes what is exchanged with a node, or adds it; other subscriptions stay."""
 
 
-class RemoveNode(
-    msgspec.Struct,
-    frozen=True,
-    tag_field="operation",
-    tag="remove_node",
-    forbid_unknown_fields=True,
-):
+class _Order(msgspec.Struct, frozen=True, tag_field="operation", forbid_unknown_fields=True):
+    """What the other operations have in common."""
+
+
+class RemoveNode(_Order, frozen=True, tag="remove_node"):
     """Removes a node from the cluster, for ever.
 
     Attributes:
@@ -100,23 +98,11 @@ class RemoveNode(
     hostname: str
 
 
-class ShowCluster(
-    msgspec.Struct,
-    frozen=True,
-    tag_field="operation",
-    tag="cluster_status",
-    forbid_unknown_fields=True,
-):
+class ShowCluster(_Order, frozen=True, tag="cluster_status"):
     """Shows the links of this node."""
 
 
-class ConfigureCluster(
-    msgspec.Struct,
-    frozen=True,
-    tag_field="operation",
-    tag="configure_cluster",
-    forbid_unknown_fields=True,
-):
+class ConfigureCluster(_Order, frozen=True, tag="configure_cluster"):
     """Links this node to these nodes, and to no others.
 
     Attributes:
@@ -138,13 +124,7 @@ class Route(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     port: Annotated[int, Meta(ge=1, le=65535)]
 
 
-class SetRoutes(
-    msgspec.Struct,
-    frozen=True,
-    tag_field="operation",
-    tag="cluster_set_routes",
-    forbid_unknown_fields=True,
-):
+class SetRoutes(_Order, frozen=True, tag="cluster_set_routes"):
     """Links this node to other nodes of its cluster.
 
     Attributes:
@@ -154,23 +134,11 @@ class SetRoutes(
     routes: Annotated[list[str | Route], _MOST]
 
 
-class GetRoutes(
-    msgspec.Struct,
-    frozen=True,
-    tag_field="operation",
-    tag="cluster_get_routes",
-    forbid_unknown_fields=True,
-):
+class GetRoutes(_Order, frozen=True, tag="cluster_get_routes"):
     """Lists where the linked nodes answer."""
 
 
-class DeleteRoutes(
-    msgspec.Struct,
-    frozen=True,
-    tag_field="operation",
-    tag="cluster_delete_routes",
-    forbid_unknown_fields=True,
-):
+class DeleteRoutes(_Order, frozen=True, tag="cluster_delete_routes"):
     """Removes the links to nodes that answer there.
 
     Attributes:

@@ -6,6 +6,7 @@ URL (``wss://host:port``), or host and port for the scheme of this node.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
@@ -58,19 +59,13 @@ from aeorsync.wire.dates import print_date
 from aeorsync.wire.peers import JoiningRequest, PeerTerms
 
 Work = Callable[[Call, Any], Awaitable[object]]
-
-_MAX_BODY: Final = 1 << 20
-
-
-_LOOKED_AT: Final = 1000
-"""Changes among which the last one of each node is searched."""
-
-
-_PORTS = {"http": 80, "https": 443}
-_SOCKETS = {"http": "ws", "https": "wss"}
 AnyRoute: TypeAlias = str | Route
 
-
+_MAX_BODY: Final = 1 << 20
+_LOOKED_AT: Final = 1000
+"""Changes among which the last one of each node is searched."""
+_PORTS: Final = {"http": 80, "https": 443}
+_SOCKETS: Final = {"http": "ws", "https": "wss"}
 _WAYS: Final = {
     (True, True): Direction.BOTH,
     (True, False): Direction.PULL,
@@ -119,15 +114,15 @@ async def remove_node(call: Call, order: RemoveNode) -> Done:
 
 async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
     """Link this node to some nodes, and to no others."""
-    all_terms = [(one, to_terms(one.subscriptions)) for one in order.connections]
+    all_terms = [(one, _name(one), to_terms(one.subscriptions)) for one in order.connections]
     kept: set[int | None] = set()
     failed: dict[str, AeorError] = {}
-    for one, terms in all_terms:
+    for one, name, terms in all_terms:
         try:
             kept.add(await _connect(call, one, terms))
         except AeorError as error:
-            failed[_name(one)] = error
-            kept.add(await find_node(call, _name(one)))
+            failed[name] = error
+            kept.add(await find_node(call, name))
     if failed and len(failed) == len(all_terms):
         raise next(iter(failed.values()))
     for peer in call.node.member.peers():
@@ -145,13 +140,13 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
         parse_start(order.start_time, node.wall.now_ms())
     known = await find_node(call, name)
     await _check_shard(call, order, known)
-    address = parse_address(complete(order.url or order.hostname, scheme_of(call)))
-    link = None if known is None else link_to(node, known)
+    place = order.url or order.hostname  # a node that is known may be named by what is no address
     # It answers only if it belongs to this cluster.
-    is_there = known is not None and await node.member.identify(address) == known
-    if order.authorization is not None and not is_there:
+    if order.authorization is not None and (
+        known is None or await node.member.identify(_address(call, place)) != known
+    ):
         request = JoiningRequest(
-            address=address,
+            address=_address(call, place),
             key=_key(order.authorization),
             verify_tls=order.verify_tls,
             start_time=UNSET if order.start_time is None else order.start_time,
@@ -165,10 +160,11 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
             " password; nothing was changed"
         )
     else:
-        if link is None:
+        if link_to(node, known) is None:
             fact = (await bridge.run(node.member.roster.facts.all)).get(known)
-            told = fact.addresses[0] if fact is not None and fact.addresses else address
-            await node.member.add_peer(told, node_id=known)
+            told = fact.addresses[0] if fact is not None and fact.addresses else None
+            # With its terms at once, since it stays if the node does not answer.
+            await node.member.add_peer(told or _address(call, place), terms, known)
         node_id = (await node.member.agree(known, terms)).node_id
     if revoked:
         await bridge.run(node.member.roster.revocations.add, revoked, call.intent)
@@ -278,17 +274,16 @@ def _time(at_ms: int) -> str | None:
 
 async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
     """Link to nodes; links that are there stay as they are."""
-    member = call.node.member
-    made: list[AnyRoute] = []
-    skipped: list[AnyRoute] = []
-    wanted = [(one, _address(call, one)) for one in order.routes]
-    for route, address in wanted:
-        if any(peer.address == address for peer in member.peers()):
-            skipped.append(route)
-        else:
-            await member.add_peer(address)
-            made.append(route)
-    return RoutesSet("cluster routes successfully set", made, skipped)
+    reply = RoutesSet("cluster routes successfully set", [], [])
+    for route, address in [(one, _address(call, one)) for one in order.routes]:
+        is_new = _link_at(call, address) is None
+        try:
+            if is_new:
+                await call.node.member.add_peer(address)
+        except ConflictError:  # it is this node: all nodes are often given the same list
+            is_new = False
+        (reply.set if is_new else reply.skipped).append(route)
+    return reply
 
 
 async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
@@ -298,34 +293,18 @@ async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
 
 async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
     """Remove links."""
-    member = call.node.member
-    gone: list[AnyRoute] = []
-    skipped: list[AnyRoute] = []
-    wanted = [(one, _address(call, one)) for one in order.routes]
-    for route, address in wanted:
-        known = next((peer for peer in member.peers() if peer.address == address), None)
-        if known is None:
-            skipped.append(route)
-        else:
-            await member.remove_peer(known.node_id)
-            gone.append(route)
-    return RoutesDeleted("cluster routes successfully deleted", gone, skipped)
+    reply = RoutesDeleted("cluster routes successfully deleted", [], [])
+    for route, address in [(one, _address(call, one)) for one in order.routes]:
+        if link := _link_at(call, address):
+            await call.node.member.remove_peer(link.node_id)
+        (reply.deleted if link else reply.skipped).append(route)
+    return reply
 
 
-_WORK: Final[dict[type[msgspec.Struct], Work]] = {
-    bodies.AddNode: add_node,
-    bodies.SetNode: add_node,
-    bodies.UpdateNode: update_node,
-    bodies.RemoveNode: remove_node,
-    bodies.ConfigureCluster: configure_cluster,
-    bodies.ShowCluster: cluster_status,
-    bodies.SetRoutes: set_routes,
-    bodies.GetRoutes: get_routes,
-    bodies.DeleteRoutes: delete_routes,
-}
-
-
-_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
+def _link_at(call: Call, address: str) -> PeerState | None:
+    """Return the link to an address, whether or not either spells out the port of its scheme."""
+    route, peers = _route(call, address), call.node.member.peers()
+    return next((one for one in peers if _route(call, one.address) == route), None)
 
 
 def _address(call: Call, route: AnyRoute) -> str:
@@ -347,6 +326,19 @@ def _route(call: Call, address: str) -> AnyRoute:
 
 # The endpoint
 
+_WORK: Final[dict[type[msgspec.Struct], Work]] = {
+    bodies.AddNode: add_node,
+    bodies.SetNode: add_node,
+    bodies.UpdateNode: update_node,
+    RemoveNode: remove_node,
+    ConfigureCluster: configure_cluster,
+    ShowCluster: cluster_status,
+    SetRoutes: set_routes,
+    GetRoutes: get_routes,
+    DeleteRoutes: delete_routes,
+}
+_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
+
 
 class _Named(msgspec.Struct, frozen=True):
     """What all bodies have."""
@@ -358,13 +350,7 @@ class _Named(msgspec.Struct, frozen=True):
     "POST",
     "/operations",
     request=bodies.Operation,
-    reply=(
-        bodies.Done,
-        bodies.ClusterConnections,
-        bodies.RoutesSet,
-        bodies.RoutesDeleted,
-        list[str | bodies.Route],
-    ),
+    reply=(Done, ClusterConnections, RoutesSet, RoutesDeleted, list[str | Route]),
     errors=(NotFoundError, ConflictError, RemovedError),
 )
 async def operate(call: Call) -> Json[object]:
@@ -399,10 +385,11 @@ async def find_node(call: Call, name: str) -> int | None:
     for peer in node.member.peers():
         known.setdefault(peer.node_id, set()).update(_spellings((peer.address,)))
     found = [one for one in known.keys() - removed if name in known[one]]
-    if not found and (address := _url(name, scheme_of(call))):
+    if not found:
         # It may answer at an address of which this node has not heard yet.
-        answering = await node.member.identify(address)
-        found = [one for one in known.keys() - removed if one == answering]
+        with suppress(BadRequestError):
+            answering = await node.member.identify(_address(call, name))
+            found = [one for one in known.keys() - removed if one == answering]
     if len(found) > 1:
         raise BadRequestError(f"{len(found)} nodes are called {name:.80}; say the port, too")
     return next(iter(found), None)
@@ -413,13 +400,6 @@ def _spellings(addresses: tuple[str, ...]) -> Iterator[str]:
     for address in addresses:
         parts = urlsplit(address)
         yield from (address, parts.netloc, parts.hostname or "")
-
-
-def _url(name: str, scheme: str) -> str | None:
-    try:
-        return parse_address(complete(name, scheme))
-    except AeorError:
-        return None
 
 
 def link_to(node: Node, node_id: int) -> PeerState | None:

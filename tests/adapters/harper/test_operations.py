@@ -1,11 +1,20 @@
 """Tables of Harper are folders here; what a link cannot do is refused."""
 
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from aeorsync.adapters.harper.bodies import Subscription
-from aeorsync.adapters.harper.operations import merged, of_link, to_terms
+from aeorsync.adapters.harper.bodies import DeleteRoutes, GetRoutes, Subscription
+from aeorsync.adapters.harper.operations import (
+    delete_routes,
+    get_routes,
+    merged,
+    of_link,
+    to_terms,
+)
 from aeorsync.cluster.peers.records import Direction
 from aeorsync.errors import BadRequestError
 
@@ -52,3 +61,11 @@ def test_an_update_leaves_other_folders_as_they_were() -> None:
         IMAGES,
     ]
     assert merged(None, [DOCS]) == [DOCS]
+
+
+async def test_a_route_without_a_port_is_deleted_as_it_is_shown() -> None:
+    call = Mock(request=SimpleNamespace(scope={"scheme": "http"}))
+    call.node.member.peers.return_value = [SimpleNamespace(node_id=2, address="https://proxy")]
+    call.node.member.remove_peer = AsyncMock()
+    shown = await get_routes(call, GetRoutes())
+    assert (await delete_routes(call, DeleteRoutes(shown))).deleted == ["wss://proxy:443"]
