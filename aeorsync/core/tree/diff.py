@@ -10,26 +10,25 @@ exchanges as the peer's tree has levels, and reads O(differences * height) nodes
 clock nor a network. Our tree may change between two steps: each reported difference was one at the
 time of the comparison.
 
-The peer may lie. So each node is checked against its name, its position in the tree (level, range
-of its keys, number of items below) and the two rules by which a tree is cut (`core.tree.merkle`).
-What passes is part of the one tree that has this root. Names are hashes and levels decrease, so a
-descent always ends.
+The peer may lie. So each node is checked against its name, and by `core.tree.check`. What passes
+is part of the one tree that has this root. Names are hashes and levels decrease, so a descent
+always ends.
 """
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import islice, pairwise
+from itertools import islice
 from typing import Final, TypeAlias
 
-from aeorsync.core.hashing import HASH_SIZE, node_id
-from aeorsync.core.tree.merkle import MAX_ITEMS, MAX_KEY_BYTES, is_boundary, scan
+from aeorsync.core.hashing import node_id
+from aeorsync.core.tree.check import TreePosition, children, node_problem
+from aeorsync.core.tree.merkle import scan
 from aeorsync.core.tree.nodes import (
     EMPTY,
     MAX_LEVEL,
     Node,
     Reader,
-    child_count,
     child_id,
     decode_node,
     encode_node,
@@ -39,7 +38,6 @@ from aeorsync.errors import BadRequestError, CorruptError
 Difference: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """(key, our value, their value); None where there is none."""
 
-_REFERENCE: Final = HASH_SIZE + 8
 _ROOT_LEVEL: Final = MAX_LEVEL + 1
 
 
@@ -144,23 +142,6 @@ class _Walk:
 
 
 @dataclass(frozen=True, slots=True)
-class TreePosition:
-    """The position of a tree node, and the properties that follow from it."""
-
-    name: bytes  # its id
-    level: int | None = None  # its level; None for a root, whose level is not known beforehand
-    after: bytes | None = None  # all its keys are greater; None at the left edge of the tree
-    last: bytes | None = None  # its last key; None for a root
-    count: int | None = None  # how many items lie below; None for a root
-    is_edge: bool = True  # whether nothing of its tree is to the right of it
-
-    @property
-    def start(self) -> bytes:
-        """The least key that may lie in it."""
-        return b"" if self.after is None else self.after + b"\0"
-
-
-@dataclass(frozen=True, slots=True)
 class Ours:
     """Our own tree, as it is now."""
 
@@ -245,7 +226,7 @@ class Descent:
         node = check_node(body, place)
         if node.level == 0:
             return _compare(node, place, ours)
-        return self._enter(children(node, place), ours)
+        return self._enter(children(place, node), ours)
 
     def _enter(self, places: list[TreePosition], ours: Ours) -> Iterator[Difference]:
         held = [ours.first_key(place) for place in places]
@@ -272,70 +253,12 @@ def check_node(body: bytes, place: TreePosition) -> Node:
         node = decode_node(body)
     except CorruptError as error:
         raise BadRequestError(error.message) from error
-    problem = next(_problems(node, body, place), None)
+    problem = node_problem(place, node)
+    if problem is None and encode_node(node) != body:
+        problem = "its bytes are not canonical"
     if problem is not None:
         raise BadRequestError(f"a tree node breaks the rules: {problem}")
     return node
-
-
-def children(node: Node, place: TreePosition) -> list[TreePosition]:
-    """Return the positions of the children of a checked node above level 0, left to right."""
-    afters = [place.after, *node.keys[:-1]]
-    end = len(node.keys) - 1
-    return [
-        TreePosition(
-            child_id(ref),
-            node.level - 1,
-            after,
-            last,
-            child_count(ref),
-            is_edge=place.is_edge and at == end,
-        )
-        for at, (after, last, ref) in enumerate(zip(afters, node.keys, node.values, strict=True))
-    ]
-
-
-def _problems(node: Node, body: bytes, place: TreePosition) -> Iterator[str]:
-    keys = node.keys
-    if not keys:
-        yield "it is empty"
-        return
-    if place.level not in {None, node.level}:
-        yield "it is of another level than its place"
-    if any(key >= following for key, following in pairwise(keys)):
-        yield "its keys do not ascend"
-    if (place.after is not None and keys[0] <= place.after) or place.last not in {None, keys[-1]}:
-        yield "its keys lie outside its place"
-    if encode_node(node) != body:
-        yield "its bytes are not canonical"
-    yield from _cut_problems(node, is_edge=place.is_edge)
-    yield from _count_problems(node, place)
-
-
-def _count_problems(node: Node, place: TreePosition) -> Iterator[str]:
-    below = len(node.keys)
-    if node.level:
-        if any(len(ref) != _REFERENCE or not child_count(ref) for ref in node.values):
-            yield "a reference is malformed"
-        if place.level is None and below == 1:
-            yield "it is a root with a single child"
-        below = sum(map(child_count, node.values))
-    if place.count not in {None, below}:
-        yield "another number of items lies below it than its parent says"
-
-
-def _cut_problems(node: Node, *, is_edge: bool) -> Iterator[str]:
-    """Yield each rule of `core.tree.merkle` that the end of the node breaks."""
-    keys = node.keys
-    key_bytes = sum(map(len, keys))
-    if len(keys) > MAX_ITEMS or key_bytes - len(keys[-1]) >= MAX_KEY_BYTES:
-        yield "it is too large"
-        return
-    if any(is_boundary(node.level, key) for key in keys[:-1]):
-        yield "it goes on past a boundary"
-    is_full = len(keys) == MAX_ITEMS or key_bytes >= MAX_KEY_BYTES
-    if not (is_edge or is_full or is_boundary(node.level, keys[-1])):
-        yield "it ends where no node ends"
 
 
 def _compare(node: Node, place: TreePosition, ours: Ours) -> Iterator[Difference]:

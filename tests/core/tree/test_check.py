@@ -45,7 +45,7 @@ def test_each_broken_rule_is_named(word: str) -> None:
 @pytest.mark.parametrize("first", [0, 90])
 def test_a_node_cut_elsewhere_is_named(first: int) -> None:
     leaf = Node(0, [b"%06d" % n for n in range(first, first + 90)], [b"v"] * 90)
-    place = TreePosition(b"", 0, None, leaf.keys[-1], 90, is_rightmost=first > 0)
+    place = TreePosition(b"", 0, None, leaf.keys[-1], 90, is_edge=first > 0)
     assert node_problem(place, leaf) in {
         "it goes on where a node must end",
         "it ends where no node may end",

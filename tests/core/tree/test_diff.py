@@ -6,9 +6,10 @@ from random import Random
 import pytest
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.tree.diff import Descent, Ours, TreePosition, check_node, children
+from aeorsync.core.tree.check import TreePosition, children
+from aeorsync.core.tree.diff import Descent, Ours, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, child_count, child_id, encode_node
+from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, encode_node
 from aeorsync.errors import BadRequestError
 from tests.core.tree.shelves import Shelf, differences
 
@@ -90,7 +91,7 @@ def test_a_node_that_is_gone_costs_what_is_below_it_and_nothing_else() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
     tree, descent = Ours(EMPTY, shelf.read), Descent(theirs)
     found = [*descent.begin(tree), *descent.take(theirs, shelf.nodes[theirs], tree)]
-    lost = children(shelf.read(theirs), TreePosition(theirs))[0]
+    lost = children(TreePosition(theirs), shelf.read(theirs))[0]
     assert descent.wanted(10)[0] == lost.name
     descent.forget(lost.name)
     while names := descent.wanted(10):
@@ -162,15 +163,3 @@ def test_one_node_in_two_places_is_refused() -> None:
     descent = Descent(node_id(body))
     with pytest.raises(BadRequestError, match="two places"):
         descent.take(node_id(body), body, Ours(EMPTY, lambda _: EMPTY_NODE))
-
-
-def test_every_node_of_an_honest_tree_fits() -> None:
-    shelf = Shelf()
-    waiting = [TreePosition(shelf.grow({f"{i:x}".encode(): b"v" for i in range(1_500)}))]
-    while waiting:
-        place = waiting.pop()
-        node = check_node(shelf.nodes[place.name], place)
-        if node.level:
-            waiting += children(node, place)
-            assert sum(child_count(ref) for ref in node.values) == (place.count or 1_500)
-            assert all(child_id(ref) in shelf.nodes for ref in node.values)

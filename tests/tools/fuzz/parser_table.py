@@ -68,6 +68,7 @@ from aeorsync.core.replication.consistency import parse_level
 from aeorsync.core.text import decode_text
 from aeorsync.core.tree import diff as tree_diff
 from aeorsync.core.tree import nodes
+from aeorsync.core.tree.check import TreePosition
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.model import remote
@@ -181,7 +182,7 @@ ITEMS: Final = PACK([(b"a", ENTRIES[0]), (b"a\0b", ENTRIES[1])])
 
 
 def check_node(data: bytes) -> nodes.Node:
-    return tree_diff.check_node(data, tree_diff.TreePosition(hashing.node_id(data), is_edge=True))
+    return tree_diff.check_node(data, TreePosition(hashing.node_id(data)))
 
 
 def check_piece(data: bytes) -> bytes:
