@@ -31,6 +31,7 @@ SECRET_NAMES: Final = frozenset(
 )
 TEXT_MAX: Final = 16_384
 DEPTH_MAX: Final = 4
+_KEY_MAX: Final = 4096
 
 # API keys, refresh tokens, credentials of a request, and secrets in a URL: the first word stays
 # and the secret after it is masked.
@@ -49,6 +50,11 @@ def redact(text: str) -> str:
     if len(text) > TEXT_MAX:
         text = f"{text[:TEXT_MAX]}..."
     return printable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_masked, _SECRET.sub(_masked, text))))
+
+
+def shown_key(key: bytes) -> str:
+    """Return a key of the tree as a path for people, whatever bytes it holds."""
+    return redact("/" + key[:_KEY_MAX].decode("utf-8", "replace").replace("\0", "/"))
 
 
 def _masked(found: re.Match[str]) -> str:

@@ -19,13 +19,12 @@ from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows
 from aeorsync.core.start_times import is_older
 from aeorsync.core.versions import Content, Entry, Kind, Version, parse_entry
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
-from aeorsync.runtime.redact import redact
+from aeorsync.runtime.redact import shown_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import KIB, MAX_FILE, MAX_PAGE
 from aeorsync.wire.sync import Item
 
-_MAX_SHOWN: Final = 4096
 RECORD: Final = 64 * KIB
 """Most bytes of a record in the system namespace; anything larger there is a file of a fork."""
 _EVERYTHING: Final = Filter()
@@ -94,7 +93,7 @@ def make_plan(
                 try:
                     item = _read_item(repository, view, known, key, data, wanted)
                 except AeorError as error:
-                    problems.append(Problem(_shown(key), error.message))
+                    problems.append(Problem(shown_key(key), error.message))
                 else:
                     if item is not None:
                         news.append(item)
@@ -164,7 +163,7 @@ def without_spoiled(plan: Plan, spoiled: Spoiled, chunks: int = 0, size: int = 0
         if reason is None:
             news.append(item)
         else:
-            problems.append(Problem(_shown(item.key), reason))
+            problems.append(Problem(shown_key(item.key), reason))
     return Complete(news, problems, chunks, size)
 
 
@@ -224,8 +223,3 @@ def _check_link_target(version: Version) -> None:
         target = version.target.encode()
         if (content_hash(target), len(target)) != (version.content.hash, version.content.size):
             raise BadRequestError("the target of the link does not match its hash")
-
-
-def _shown(key: bytes) -> str:
-    """Return a key as a printable path, whatever bytes it has."""
-    return redact("/" + key[:_MAX_SHOWN].decode("utf-8", "replace").replace("\0", "/"))

@@ -15,8 +15,8 @@ from aeorsync.core.hashing import node_id
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.progress import Progress, quiet
+from aeorsync.runtime.redact import shown_key
 from aeorsync.storage.content.files import FileReader, LostChunkError, Peeking
-from aeorsync.storage.maintenance.verify import shown_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import BEFORE_ALL
 

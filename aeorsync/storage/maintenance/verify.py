@@ -40,7 +40,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.runtime.redact import redact
+from aeorsync.runtime.redact import shown_key
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.content.files import FileReader, Peeking
 from aeorsync.storage.repository import Repository
@@ -407,8 +407,3 @@ def _lost(place: TreePosition) -> str:
         return "the whole tree"
     first = "the first entry" if place.after is None else f"what follows {shown_key(place.after)}"
     return f"from {first} to {shown_key(place.last)}"
-
-
-def shown_key(key: bytes) -> str:
-    """Return a key as a path for people; the key may hold any bytes."""
-    return redact("/" + key.decode("utf-8", "replace").replace("\0", "/"))

@@ -25,7 +25,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, UnavailableError
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.runtime.redact import redact
+from aeorsync.runtime.redact import shown_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
@@ -275,14 +275,14 @@ def _naming(key: bytes) -> Iterator[None]:
     try:
         yield
     except CorruptError as error:
-        text = f"{_shown(key)} cannot be exported: {error.message}"
+        text = f"{shown_key(key)} cannot be exported: {error.message}"
         raise CorruptError(f"{text}; nothing was written; see aeorsync verify") from error
 
 
 def _elsewhere(key: bytes) -> UnavailableError:
     return UnavailableError(
-        f"{_shown(key)} cannot be exported: other nodes keep it; nothing was written. While this"
-        " node runs and reaches them, POST /versions/export sends everything"
+        f"{shown_key(key)} cannot be exported: other nodes keep it; nothing was written. While"
+        " this node runs and reaches them, POST /versions/export sends everything"
     )
 
 
@@ -297,7 +297,3 @@ def _pages(items: Iterator[tuple[bytes, bytes]]) -> Iterator[Items]:
             page, size = [], 0
     if page:
         yield page
-
-
-def _shown(key: bytes) -> str:
-    return redact("/" + key.decode("utf-8", "replace").replace("\0", "/"))
