@@ -122,8 +122,9 @@ def test_what_an_old_server_forgot_is_not_given_up_for_it(
     assert a.texts == {"old": "old", name: "after"}
 
 
+@pytest.mark.parametrize("yes", [ANY, Options(agreed=frozenset("x"))], ids=["flag", "terminal"])
 def test_who_only_takes_is_asked_whether_a_server_that_forgot_is_right(
-    a: Person, b: Person, host: Host, loop: asyncio.Runner
+    a: Person, b: Person, host: Host, loop: asyncio.Runner, yes: Options
 ) -> None:
     a.write("x", "old")
     a.sync()
@@ -132,10 +133,10 @@ def test_who_only_takes_is_asked_whether_a_server_that_forgot_is_right(
     a.sync()
     b.sync(PULL)
     loop.run(host.put_back())
-    with pytest.raises(MassDeletionError, match="1 replaced"):
+    with pytest.raises(MassDeletionError, match="1 replaced") as asked:
         b.sync(PULL)
-    assert b.texts == {"x": "new"}
-    b.sync(replace(ANY, direction=Direction.PULL))
+    assert (b.texts, asked.value.paths) == ({"x": "new"}, {"x"})
+    b.sync(replace(yes, direction=Direction.PULL))
     assert b.texts == {"x": "old"}
 
 

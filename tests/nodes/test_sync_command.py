@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -12,8 +13,9 @@ from urllib.parse import quote
 
 import pytest
 
+from aeorsync.cli.sync import keeper
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import aeorsync
+from tests.nodes.conftest import Run, aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay
@@ -156,6 +158,28 @@ def test_a_mass_deletion_stops_without_a_terminal(two: Two) -> None:
     assert other.once().returncode == 32
     assert other.once("--max-delete", "100%").returncode == 0
     assert look(one.root).tree == look(other.root).tree
+
+
+def test_a_yes_at_the_terminal_deletes_no_more_than_was_asked_about(
+    run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    words, asked = ("sync", ".", f"{node.url}/{tmp_path.name}"), []
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    write_files(Path())
+    run(*words)
+
+    def answer(question: str) -> bool:
+        asked.append(re.findall(r"\d+ of 40", question)[0])
+        shutil.rmtree("d3", ignore_errors=True)  # while the person reads
+        return len(asked) != 2
+
+    monkeypatch.setattr(keeper, "is_somebody_there", lambda: True)
+    monkeypatch.setattr(keeper, "agrees", answer)
+    for name in ("d0", "d1", "d2"):
+        shutil.rmtree(name)
+    assert b"deleted there" not in run(*words, code=Exit.MASS_DELETION).stdout
+    assert run(*words).stdout.count(b".txt") == 40
+    assert asked == ["30 of 40", "40 of 40", "40 of 40"]
 
 
 def test_a_folder_that_is_gone_stops_and_deletes_nothing(two: Two) -> None:

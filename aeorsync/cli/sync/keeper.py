@@ -67,7 +67,6 @@ from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Offline, Online, Outcome, Report
-from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.folder.model.remote import Scope
 from aeorsync.folder.observe.changes import OtherClusterError, is_known_by
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
@@ -84,7 +83,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-NO_LIMIT: Final = DeleteLimit(100)
 # The first match counts, because some of these classes are subclasses of others.
 _CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
@@ -301,19 +299,17 @@ class FolderKeeper:
                 await bridge.run(self._places.tidy, self._place, self._status.note)
 
             outputs = [] if is_once else await bridge.run(_own_output, root)
-
-            def sync(limit: DeleteLimit) -> FolderSync:
-                path = self._folder.remote.path
-                options = self._folder.options(limit, dry_run=self._how.dry_run)
-                options = replace(options, exclude=(*options.exclude, *outputs))
-                return FolderSync(root, client, path, options, ledger, private=private)
-
-            try:
-                return await self._passes(sync(self._folder.max_delete), is_once=is_once)
-            except MassDeletionError as error:
-                if not await self._agrees(error):
-                    raise
-            return await self._passes(sync(NO_LIMIT), is_once=True)
+            options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
+            options = replace(options, exclude=(*options.exclude, *outputs))
+            path = self._folder.remote.path
+            while True:
+                sync = FolderSync(root, client, path, options, ledger, private=private)
+                try:
+                    return await self._passes(sync, is_once=is_once)
+                except MassDeletionError as error:
+                    if not await self._agrees(error):
+                        raise
+                    options = replace(options, agreed=options.agreed | error.paths)
 
     async def _open_private(self, client: FolderClient, *, waits: bool) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""

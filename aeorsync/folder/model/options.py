@@ -63,6 +63,8 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         exclude: Patterns in gitignore syntax of what takes no part, besides `.aeorsyncignore`.
         delete_local: Whether a path that is deleted on the server is deleted here.
         delete_remote: Whether a path that is deleted here is deleted on the server.
+        agreed: Files that a single run may delete or replace beyond `max_delete`; if there is one
+            more, all of them count again.
         dry_run: Whether to report what would be done, and change nothing.
         rescan_s: While watching, seconds between scans of the whole folder.
         debounce_s: While watching, seconds for which a burst of local changes is collected.
@@ -74,6 +76,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     delete_local: bool = True
     delete_remote: bool = True
     max_delete: DeleteLimit = msgspec.field(default_factory=DeleteLimit)
+    agreed: frozenset[str] = frozenset()
     dry_run: bool = False
     rescan_s: float = 300.0
     debounce_s: float = 0.03

@@ -35,9 +35,17 @@ _HELD_TEXT: Final = (
 
 
 class MassDeletionError(ConflictError):
-    """A pass would delete more than it may; nothing was changed."""
+    """A pass would delete more than it may; nothing was changed.
+
+    Attributes:
+        paths: The files that the message counts; see `Options.agreed`.
+    """
 
     code = "MASS_DELETION"
+
+    def __init__(self, message: str, paths: Iterable[str] = ()) -> None:
+        super().__init__(message)
+        self.paths = frozenset(paths)
 
 
 def release(ledger: Ledger) -> int:
@@ -98,11 +106,13 @@ def check_deletions(ledger: Ledger, options: Options, plan: Plan, unseen: Contai
         (_gone_here(ledger, plan), "here", "on the server"),
         (_gone_there(plan), "on the server", "here"),
     ):
-        count = len(set(gone) - released)
-        if not limit.allows(count, known):
+        paths = set(gone) - released
+        count = len(paths)
+        if not limit.allows(count, known) and not paths <= options.agreed:
             raise MassDeletionError(
                 f"{count} of {known} files would be deleted {where}, because they are"
-                f" gone {other}; the limit is {limit}. {_ADVICE}"
+                f" gone {other}; the limit is {limit}. {_ADVICE}",
+                paths,
             )
     if not (options.dry_run and released):  # a release ends the doubt once it is used
         _require_trust(ledger, options, plan, unseen)
@@ -176,22 +186,26 @@ def _require_trust(ledger: Ledger, options: Options, plan: Plan, unseen: Contain
     """Raise if a server that has never seen our versions would cost one of them. Blocking."""
     if not ledger.journal.doubt:
         return
-    if not options.max_delete.is_none:
+    is_trusted = options.max_delete.is_none
+    if not is_trusted:
         arriving = {take.told.content for take in plan.take}
         files = [step.path for step in plan.remove if step.here.kind is not Kind.DIRECTORY]
         lost = [path for path in files if path in unseen]
         gone = [path for path in lost if _content(ledger, path) not in arriving]
         takes = [take for take in plan.take if take.path in unseen and not take.is_held]
-        replaced = [take for take in takes if take.here is not None]
-        if gone or replaced:
+        replaced = [take.path for take in takes if take.here is not None]
+        paths = {*gone, *replaced}
+        if not paths <= options.agreed:
             raise MassDeletionError(
                 f"{len(gone)} files would be deleted here and {len(replaced)} replaced by"
                 " other versions, because the server has never seen what is here: it may be"
                 " another one, or was put back to an older copy, or the key may see less than"
-                f" before. {_ADVICE}"
+                f" before. {_ADVICE}",
+                paths,
             )
+        is_trusted = bool(paths)
     waits = not all(row for _, row in ledger.pending())
-    if (options.max_delete.is_none or not waits) and not options.dry_run:
+    if (is_trusted or not waits) and not options.dry_run:
         ledger.journal.doubt = None
 
 

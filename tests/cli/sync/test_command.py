@@ -1,4 +1,4 @@
-"""`aeorsync sync` around a session that only plays: words, exit codes, notes, questions."""
+"""`aeorsync sync` around a session that only plays: words, exit codes, notes."""
 
 import asyncio
 import json
@@ -10,10 +10,8 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Self
-from unittest.mock import Mock
 
 import pytest
-import typer
 
 from aeorsync.cli.sync import command, keeper
 from aeorsync.cli.sync.keeper import SyncOptions
@@ -280,26 +278,6 @@ def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) ->
     with pytest.raises(AssertionError):
         keeper.run([command.named(str(home / "docs"), URL, command.Flags())], SyncOptions())
     assert not (home / "docs").exists()
-
-
-def test_a_mass_deletion_asks_at_a_terminal_and_goes_on_only_if_told_to(
-    sync: Call, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    confirm = Mock(return_value=False)
-
-    async def play(session: Session, _report: Report) -> Outcome:
-        if str(session.options.max_delete) != "100%":
-            raise MassDeletionError("60 of 100 files would be deleted here")
-        return Outcome(deleted_local=60)
-
-    Session.play = play
-    monkeypatch.setattr(keeper, "is_somebody_there", lambda: True)
-    monkeypatch.setattr(typer, "confirm", confirm)
-    sync("docs", URL, code=Exit.MASS_DELETION)
-    confirm.return_value = True
-    sync("docs", URL)
-    assert [str(session.options.max_delete) for session in Session.made] == ["50%", "50%", "100%"]
-    assert ["60 of 100" in one.args[0] for one in confirm.call_args_list] == [True, True]
 
 
 @pytest.mark.parametrize(
