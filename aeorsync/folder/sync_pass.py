@@ -364,7 +364,7 @@ class Pass:
             scan = self._new_scan()
             founds = list(scan.all())
             told: list[Trouble] = []
-            if scan.temps:
+            if scan.temps and not self._options.dry_run:
                 # By what is agreed, the sweep knows whose the files are that were set aside.
                 self._sweep(scan)
                 told = list(self._troubles)
@@ -402,7 +402,7 @@ class Pass:
         is_swept = False
         if not pair.swept and self._look.paths is None:
             pair.swept = True
-            if scan.temps:
+            if scan.temps and not self._options.dry_run:
                 self._sweep(scan)
                 is_swept = True
         # After `_sweep`, which finds out by the agreed state whose the temporary files are.

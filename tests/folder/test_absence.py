@@ -335,6 +335,8 @@ def test_deletions_that_were_not_to_travel_do_not_travel_later(
     if is_older:
         with Ledger(a.ledger) as ledger:
             ledger.journal.deletions = None  # it did not note that
+    dry = a.sync(Options(dry_run=True))
+    assert (dry.changes, dry.deleted_local, dry.deleted_remote) == (1, 0, 0)
     sync(a, b)
     assert a.texts == b.texts == {"x": "x", "y": "y"}
 

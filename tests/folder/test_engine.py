@@ -9,7 +9,9 @@ import pytest
 
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk import temp_names
 from aeorsync.folder.download.pull import pull
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Deleted, Mended, Planned, Side, Why
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
@@ -209,6 +211,15 @@ def test_a_dry_run_says_what_it_would_do_and_does_nothing(a: Person, b: Person) 
     assert {event.path for event in b.events if isinstance(event, Planned)} == {"here", "there"}
     assert b.names == ["here"]
     assert a.sync().changes == 0
+
+
+def test_a_dry_run_leaves_the_temporary_files_of_a_sync_that_runs(a: Person) -> None:
+    a.sync()
+    with Ledger(a.ledger) as ledger:
+        arriving = a.path / temp_names.staged(ledger.journal.tag)
+    arriving.write_text("half")
+    assert not a.sync(Options(dry_run=True)).problems
+    assert arriving.exists()
 
 
 # Problems

@@ -97,7 +97,7 @@ def generation_key(ledger: Ledger, scope: Scope) -> str:
 def find_out(ledger: Ledger, options: Options, age: Age) -> Renewal:
     """Return what has to be forgotten. Blocking."""
     now = deletions(options)
-    before = now if options.dry_run else ledger.journal.deletions or _told_before(ledger)
+    before = ledger.journal.deletions or _told_before(ledger)
     return Renewal(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
 
 
