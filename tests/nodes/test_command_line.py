@@ -75,6 +75,7 @@ def test_paths_are_made_moved_copied_linked_deleted_and_restored(
     assert (facts["kind"], facts["target"]) == ("symlink", "a")
     assert b"blake3" in run("stat", "/ops/b").stdout
     run("rm", "/ops/sub", code=Exit.FAILED)
+    run("rm", "-ry", "/ops/b/", code=Exit.NOT_FOUND)
     run("rm", "-r", "/ops/sub", code=Exit.USAGE)
     run("rm", "-ry", "/ops/sub", "/ops/other")
     done = run("rm", "/ops/b", "/ops/nope", code=Exit.FAILED)

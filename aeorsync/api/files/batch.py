@@ -34,7 +34,7 @@ class BatchChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     Attributes:
         op: ``restore`` brings back what was deleted last at the path; of a folder only itself.
-        path: With what.
+        path: With what; with a slash at its end, only a folder is deleted or moved.
         to: Of a move: the new path.
         recursive: Of a deletion: a folder goes with all that is in it.
     """
@@ -131,12 +131,14 @@ def _begin(
 
 
 async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[Kept]]:
-    path = paths.parse(change.path)
+    path, is_folder = paths.parse(change.path), change.path.endswith("/")
     if change.op == "delete":
-        deleting = await changes.prepare_delete(call, path, recursive=change.recursive)
+        deleting = await changes.prepare_delete(
+            call, path, recursive=change.recursive, is_folder=is_folder
+        )
         return lambda draft: deleting(draft)[1]
     operation = await (
-        changes.prepare_move(call, path, paths.parse(change.to))
+        changes.prepare_move(call, path, paths.parse(change.to), is_folder=is_folder)
         if change.op == "move"
         else trash.prepare_restore(call, path)
     )

@@ -16,7 +16,7 @@ from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
 from aeorsync.cli.private.opening import Look, on_paths
 from aeorsync.config.settings import Exit
-from aeorsync.errors import AeorError, ConflictError
+from aeorsync.errors import AeorError, ConflictError, NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
@@ -259,6 +259,8 @@ async def _delete(
             if fork is None and await wholes.is_whole(client, one.path):
                 await wholes.delete(client, one.path, recursive=recursive)
             else:
+                if one.is_folder and not (await client.stat(one.path, fork=fork)).is_folder:
+                    raise NotFoundError(f"{one.path} is not a folder")
                 await client.delete(one.path, recursive=recursive, fork=fork)
         except AeorError as error:
             if len(wanted) == 1 or error.retry:

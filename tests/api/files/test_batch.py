@@ -19,12 +19,14 @@ def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
     assert statuses(
         call,
         {"op": "delete", "path": "/a"},
+        {"op": "delete", "path": "/b/", "recursive": True},
+        {"op": "move", "path": "/b/", "to": "/folder"},
         {"op": "delete", "path": "/none"},
         {"op": "delete", "path": "/d"},
         {"op": "delete", "path": "/f", "recursive": True},
         {"op": "move", "path": "/b", "to": "/d/e"},
         {"op": "move", "path": "/c", "to": "/new/c"},
-    ) == [200, 404, 400, 200, 409, 200]
+    ) == [200, 404, 404, 404, 400, 200, 409, 200]
     assert listed(call, depth=-1) == ["/b", "/new/c", "/d/e"]
     restores = ({"op": "restore", "path": path} for path in ("/a", "/never"))
     assert statuses(call, *restores) == [200, 404]
