@@ -149,7 +149,9 @@ class AsyncPrivateFolder(PrivatePast):
         """Keep one version; with a ``name``, also an empty one, save the others beside it."""
         conflict = await self._unchanged(path, if_match, consistency)
         own, versions = conflict.path, conflict.versions
-        folder = next((one for one in versions if one.kind == "directory"), None)
+        folder = next(
+            (one for one in versions if one.kind == "directory" and not one.deleted), None
+        )
         stays = folder if folder and name is not None else _picked(conflict, pick or "winner")
         there = await self._present(own)
         if there is None or there.is_folder or (folder and stays is not folder):

@@ -123,7 +123,9 @@ def keep_both(
         raise no_conflict(path)
     stood = (sight.winner, *sight.losers)
     if has_content and pick is None:
-        chosen = next((one for one in stood if one.kind == Kind.DIRECTORY), None)
+        chosen = next(
+            (one for one in stood if one.kind == Kind.DIRECTORY and not one.deleted), None
+        )
     else:
         chosen = choose(path, entry, pick or "winner")
         if has_content and chosen.kind != Kind.DIRECTORY:

@@ -342,6 +342,16 @@ def test_of_a_file_and_a_folder_of_one_name_both_are_kept(client, diary, folder)
     assert (contents(diary), diary.conflicts()) == ({"a": None, "a/in": b"in", "b": b"file"}, [])
 
 
+def test_a_folder_that_was_deleted_does_not_take_the_name_from_a_file(diary, folder):
+    path = f"{folder}/a"
+    seen = diary.put(path, b"old").etag
+    for act in (diary.delete, diary.mkdir, diary.delete):
+        act(path)
+    assert diary.put(path, b"edited", base=seen).conflict
+    diary.keep_both(path, "b")
+    assert (contents(diary), diary.conflicts()) == ({"a": b"edited"}, [])
+
+
 @pytest.mark.parametrize("many", [0, 100])
 @pytest.mark.parametrize("sides", [1, 2])
 def test_a_deleted_file_that_a_node_puts_back_is_forged(

@@ -156,6 +156,19 @@ def test_an_edit_goes_on_under_the_name_only_if_its_deletion_is_picked(
     assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
 
 
+def test_a_deleted_folder_is_not_what_stays(node: Repository, other: Repository) -> None:
+    put(node, "/f/old", b"old")
+    exchange(node, other)
+    put(other, "/f/in", b"in")
+    do(node, operations.delete, "/f", recursive=True)
+    put(third := memory_repository(9), "/f", b"file")
+    exchange(node, other)
+    exchange(node, third)
+    assert keep(node, "/f", "g") == ["/g"]
+    assert winner(node, "/f").kind == Kind.DIRECTORY
+    assert not winner(node, "/f").deleted
+
+
 def test_where_the_client_may_not_make_the_copy_nothing_changes(node: Repository) -> None:
     conflict(node, "/f")
     with pytest.raises(NotFoundError, match="/g cannot be made with this key"):
