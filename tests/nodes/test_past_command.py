@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.cli.files import get, target_folder
 from aeorsync.client import Client
 from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -98,6 +99,26 @@ def test_a_folder_is_fetched_as_it_was_also_after_it_was_renamed(run: Run, tmp_p
     assert b"+edited" in run("diff", path, "--at", "yesterday").stdout
     run("restore", path, "--at", "yesterday")
     assert run("cat", path).stdout == b"first\nof yesterday\n"
+
+
+@pytest.mark.parametrize("step", ["listed", "made"])
+def test_what_is_written_while_a_folder_is_fetched_is_not_taken_for_its_past(
+    run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
+    folder, real = f"/raced-{step}", getattr(get, step)
+    run("put", "-", f"{folder}/a", give=b"then")
+    time.sleep(1.1)
+    moment = datetime.now().astimezone().isoformat(timespec="milliseconds")
+
+    def after_writes(*given: object) -> object:
+        for name in "ab":
+            node.put(f"{folder}/{name}", b"later")
+        return real(*given)
+
+    monkeypatch.setattr(get, step, after_writes)
+    monkeypatch.setattr(target_folder, "LARGE", 1)
+    run("get", folder, "--at", moment, "-o", "then")
+    assert {one.name: one.read_bytes() for one in Path("then").iterdir()} == {"a": b"then"}
 
 
 def test_one_file_is_never_deleted_by_asking_for_its_past(run: Run) -> None:

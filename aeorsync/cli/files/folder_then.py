@@ -1,8 +1,10 @@
 """Tells what a folder had in it at a moment, and where to read that; for ``aeorsync get --at``."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from aeorsync.cli.files.transfer_report import Report
+from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import MomentChange
 from aeorsync.core.private.layout import SUFFIX
@@ -17,21 +19,46 @@ class FolderThen:
     """What was different in a folder at a moment.
 
     Attributes:
-        changes: How, by path.
+        path: The folder.
+        at: The moment.
+        changes: How it was different, by path.
         unknown: Paths of which nobody knows.
         private: Private folders that were different; nodes tell nothing of them from above.
-        places: Where to read what was at a path that is different now, and the id of its version.
+        places: Where to read each file of then, and the id of its version.
     """
 
+    path: str
+    at: int
     changes: dict[str, MomentChange] = field(default_factory=dict)
     unknown: list[str] = field(default_factory=list)
     private: list[str] = field(default_factory=list)
     places: dict[str, tuple[str, str]] = field(default_factory=dict)
 
+    async def ask(self, client: AsyncClient) -> None:
+        """Add what is different by now; stop if it was no folder."""
+        after, inside = None, f"{self.path.rstrip('/')}/"
+        while True:
+            page = await client.restore(self.path, at=self.at, dry_run=True, after=after)
+            self.changes.update((one.path, one) for one in page.changes)
+            self.unknown += page.unknown
+            # Asked for a path in one, they tell all.
+            self.private = [root for root in page.private if root.startswith(inside)]
+            own, after = self.changes.get(self.path), page.next
+            if after is None or (own is not None and own.kind != "directory"):
+                return
+
     async def apply(
         self, client: AsyncClient, scope: Scope, found: dict[str, RemoteState], report: Report
     ) -> None:
-        """Turn the present contents of the folder into those of then."""
+        """Turn the contents of the folder, as they were listed, into those of then."""
+        await self.ask(client)  # the listing has what was written since the first time
+        bare: Callable[[str], str] = str
+        if as_private(client):
+            from aeorsync.core.private.seals import bare  # noqa: PLC0415  # loads the ciphers
+        for inside, state in found.items():
+            if state.version:
+                path = scope.absolute(inside)
+                self.places[path] = path, bare(state.version)
         for path in self.unknown:
             if found.pop(scope.relative(path) or "", None) is not None:
                 report.problems.append((path, "what it was then is not kept; it was not fetched"))
@@ -59,23 +86,12 @@ class FolderThen:
 
 async def folder_at(client: AsyncClient, path: str, at: int) -> FolderThen | None:
     """Return what was different in a folder at a moment; None if no folder was there."""
-    then, after = FolderThen(), None
-    while True:
-        page = await client.restore(path, at=at, dry_run=True, after=after)
-        then.changes.update((one.path, one) for one in page.changes)
-        then.unknown += page.unknown
-        # Asked for a path in one, they tell all.
-        then.private = [root for root in page.private if root.startswith(f"{path.rstrip('/')}/")]
-        after = page.next
-        own = then.changes.get(path)
-        if own is not None and own.kind != "directory":
-            return None
-        if after is None:
-            break
-    if own is None:
-        try:
-            is_folder = (await client.stat(path)).is_folder
-        except NotFoundError:
-            is_folder = any(one.version for one in then.changes.values())
-        return then if is_folder else None
-    return then
+    then = FolderThen(path, at)
+    await then.ask(client)
+    if path in then.changes:
+        return then if then.changes[path].kind == "directory" else None
+    try:
+        is_folder = (await client.stat(path)).is_folder
+    except NotFoundError:
+        is_folder = any(one.version for one in then.changes.values())
+    return then if is_folder else None
