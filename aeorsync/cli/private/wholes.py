@@ -11,19 +11,13 @@ from itertools import groupby
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
-from aeorsync.client.call import place
 from aeorsync.client.model import Copied, Undeleted
-from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.roots import Roots, has_rules
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.core.private.layout import KDF, KEYS, SIGN, SIGN_TYPE, SUFFIX
-from aeorsync.errors import (
-    BadRequestError,
-    ConflictError,
-    NotFoundError,
-    PreconditionError,
-)
+from aeorsync.core.private.layout import KDF, SIGN, SIGN_TYPE, SUFFIX
+from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
 async def is_whole(client: AsyncClient, path: str) -> bool:
@@ -43,23 +37,26 @@ async def refuse_sign(client: AsyncClient, path: str) -> None:
 async def move(client: AsyncClient, root: str, goal: str) -> int:
     """Give a private folder another path; return how many public links went along."""
     await _require_room(client, goal)
-    # What rules hide looks as if it were missing, so no request tells whether they hide anything.
-    keys = await client.call("GET", place("/files", f"{root}{SUFFIX}/{KEYS}") + "/")
-    if all("effective_permissions" in one for one in keys["items"]):
-        # Opening it writes the sign.
-        steps = ["mv", root + SUFFIX, goal + SUFFIX], ["rm", root], ["private", "list", goal]
-        by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
-        raise CommandError(
-            f"{root} was not moved: this API key or its user has rules, and what they hide would"
-            " stay behind, where no passphrase opens it. Take a key without rules, or if they hide"
-            f" nothing of it: {by_hand}",
-            Exit.NODE_REFUSED,
-        )
+    # Opening it writes the sign.
+    steps = ["mv", root + SUFFIX, goal + SUFFIX], ["rm", root], ["private", "list", goal]
+    await _require_all_of_it(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, goal + SUFFIX)
     await put_sign(client, goal)
     if await Roots(client).is_sign(root):
         await client.delete(root)
     return links
+
+
+async def _require_all_of_it(client: AsyncClient, root: str, verb: str, *steps: list[str]) -> None:
+    """Refuse a key that may leave a part behind; ``steps`` are the commands that do it anyway."""
+    if await has_rules(client, root):
+        by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
+        raise CommandError(
+            f"{root} was not {verb}: this API key or its user has rules, and what they hide would"
+            " stay behind, where no passphrase opens it. Take a key without rules, or if they hide"
+            f" nothing of it: {by_hand}",
+            Exit.NODE_REFUSED,
+        )
 
 
 async def copy(client: AsyncClient, root: str, goal: str) -> Copied:
@@ -83,11 +80,9 @@ async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
             f" changed. Settle them first: aeorsync conflicts list {root}. To delete it all the"
             f" same: aeorsync rm -r {root}{SUFFIX} {root}"
         )
-    # The sign first: a key that may only write in the folder is refused before anything is gone.
+    await _require_all_of_it(client, root, "deleted", ["rm", "-r", root + SUFFIX, root])
     with suppress(NotFoundError):
         await client.delete(root)
-    if await client.exists(root):
-        raise NotFoundError(f"{root}: this key may not delete it; nothing was changed")
     await client.delete(root + SUFFIX, recursive=True)
 
 

@@ -22,13 +22,12 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from aeorsync.client.asynchronous import AsyncClient
-from aeorsync.client.call import place
 from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.roots import Roots, has_rules
 from aeorsync.client.private.server import visible_of, written_again
 from aeorsync.client.private.store import Store, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
@@ -81,16 +80,15 @@ async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
         DeniedError: Rules bind the API key.
     """
     is_aside = await Roots(node).has_keys(root + _OLD)
+    opened = root + _OLD if is_aside else root
     try:
-        key, member = await vault.unlock(node, root + _OLD if is_aside else root, passphrase)
+        key, member = await vault.unlock(node, opened, passphrase)
     except PassphraseError as error:
         if not is_aside:
             raise
         text = f"a renewal of {root} was interrupted; to finish it, give the passphrase of before"
         raise PassphraseError(text) from error
-    # What rules hide looks as if it were missing, so no request tells whether they hide anything.
-    listing = await node.call("GET", place("/files", member.path.rpartition("/")[0]) + "/")
-    if any("effective_permissions" in one for one in listing["items"]):
+    if await has_rules(node, opened):
         raise DeniedError(
             f"this API key or its user has rules, which may hide a part of {root}, and that part"
             " would be lost. Nothing was changed. It takes an API key without rules"

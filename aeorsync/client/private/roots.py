@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from aeorsync.client.call import place
 from aeorsync.client.calls.changes import pages
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.reading import ReadCalls
@@ -102,6 +103,18 @@ async def roots_in(calls: QueryCalls, folder: str) -> list[str]:
         found = calls.query(folder, glob=f"/**/*{literal(tail)}")
         return [one.path.removesuffix(tail) async for one in found]
     return []
+
+
+async def has_rules(calls: ReadCalls, root: str) -> bool:
+    """Whether rules bind the API key or its user, as they do for all but root.
+
+    What rules hide looks as if it were missing, so no request tells whether they hide anything of
+    the private folder at this root.
+    """
+    with suppress(NotFoundError, DeniedError):
+        keys = await calls.call("GET", place("/files", f"{store_of(root)}/{layout.KEYS}") + "/")
+        return all("effective_permissions" in one for one in keys["items"])
+    return True
 
 
 def _kdf(root: str) -> str:

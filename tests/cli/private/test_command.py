@@ -32,7 +32,7 @@ def test_who_is_invited_works_with_just_the_printed_rules_until_removed(run, roo
     run("restore", f"{root}/SECRET dir", **bob)
     run("history", f"{root}/SECRET link", **bob)
     run("restore", root, "--at", "0s", "--dry-run", **bob)
-    run("rm", "-ry", root, code=Exit.NOT_FOUND, **bob)
+    run("rm", "-ry", root, code=Exit.NODE_REFUSED, **bob)
     run("private", "renew", root, "-y", code=Exit.NODE_REFUSED, AEORSYNC_NEW_PASSPHRASE="x", **bob)
     run("get", root, "-o", "back", **bob)
     assert look(here / "back").tree == look(here / "from").tree

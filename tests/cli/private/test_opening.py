@@ -2,9 +2,11 @@
 
 import shutil
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
+from aeorsync.cli.files import target_folder
 from aeorsync.config.settings import Exit
 from aeorsync.core.private.layout import SIGN
 from tests.client.private.conftest import chunks_of, contents, hidden, plant
@@ -34,7 +36,8 @@ def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wir
     fill(here / "from", 4_500_000)  # more than is read at once
     text, copy = f"{root}/SECRET dir/SECRET.txt", f"{root}/SECRET copy"
     run("put", "from", root)
-    run("get", root, "-o", "back")
+    with patch.object(target_folder, "LARGE", 1):  # each is read by its version
+        run("get", root, "-o", "back", "--at", "0s")
     assert look(here / "back").tree == look(here / "from").tree
     run("snapshots", "create", "monday")
     run("put", "-", text, give=b"SECRET new")
@@ -213,10 +216,12 @@ def test_nothing_plain_is_put_where_one_was_before_its_parent_moved(run, client,
     run("put", "-", f"{above}/plain/x", give=b"x")
 
 
-def test_a_key_that_may_not_see_all_of_it_does_not_move_it(run, client, root, diary):
+def test_a_key_that_may_not_see_all_of_it_neither_moves_nor_deletes_it(run, client, root, diary):
     diary.put(f"{root}/sub/a", b"a")
     rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
     key = told(run("keys", "create", "part", *rules, "--json"))["key"]
+    refused = run("rm", "-ry", root, code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
+    assert f"aeorsync rm -r {root}.private {root}".encode() in refused.stderr
     done = run("mv", root, f"{root}2", code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
     assert (client.read(root), diary.read(f"{root}/sub/a")) == (SIGN, b"a")
     for step in done.stderr.decode().partition("nothing of it: ")[2].split("&&"):
