@@ -15,7 +15,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.keys import owner
+from aeorsync.api.accounts.keys import own_keys, owner
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms
@@ -253,7 +253,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         raise ConflictError("this code is for a node: aeorsync start --join ADDRESS --join-token")
 
     async def make() -> Admission:
-        kept = await bridge.run(_maker, node, terms)
+        kept = await bridge.run(_known_to_maker, node, terms)
         name = _name(guest.name)
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
@@ -278,13 +278,17 @@ def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
     return access.may_near(terms.path, Op.CREATE, Op.UPDATE) and access.may_write_somewhere()
 
 
-def _maker(node: Node, terms: Terms) -> list[KeyRecord]:
-    """Return the keys that work now; refuse if that of the code's maker is not among them."""
+def _known_to_maker(node: Node, terms: Terms) -> list[KeyRecord]:
+    """Return the working keys that the code's maker may know of; refuse if its own has ended."""
     now = node.wall.now_ms()
-    kept = [one for one in node.accounts.all() if one.usable(now)]
-    if terms.maker is not None and all(one.key_id != terms.maker for one in kept):
-        raise UnauthorizedError("the key that this code was made with has ended")
-    return kept
+    known = node.accounts.all()
+    if terms.maker is not None:
+        maker = node.accounts.by_id(terms.maker)
+        if maker is None or not maker.usable(now):
+            raise UnauthorizedError("the key that this code was made with has ended")
+        if maker.user_id != ROOT or maker.is_limited:
+            known, _ = own_keys(node, maker.key_id, maker.user_id)
+    return [one for one in known if one.usable(now)]
 
 
 def _record(node: Node, terms: Terms, label: str) -> KeyRecord:
@@ -320,7 +324,7 @@ def _name(said: str) -> str:
 
 
 def _free(name: str, kept: Iterable[KeyRecord]) -> str:
-    """Return a label that no other key has: ``laptop``, else ``laptop 2`` and so on."""
+    """Return a label that none of some keys has: ``laptop``, else ``laptop 2`` and so on."""
     taken, number = {one.label for one in kept}, 1
     label = name
     while label in taken:

@@ -147,6 +147,13 @@ def test_machines_of_one_name_get_keys_of_different_names(call: Browser) -> None
     assert Guest(call, invite(call)["code"]).come(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
 
 
+def test_the_name_of_a_machine_tells_of_no_key_that_its_inviter_may_not_see(call: Browser) -> None:
+    come(call, path="/")
+    ada = call.here.make_user(rules=(KeyRule("**", "crudl---"),))
+    for key in (call.here.key(("**", "crudl---")), call.here.make_key(user_id=ada.user_id)[0]):
+        assert [come(call, key, path="/")["label"] for _ in range(2)] == ["laptop", "laptop 2"]
+
+
 def test_a_limited_key_invites_to_no_more_than_it_may_and_no_other_user_or_node(
     call: Browser,
 ) -> None:
