@@ -228,6 +228,8 @@ class Accounts:
 
         def operation(keys: Edit[KeyRecord]) -> tuple[int, int]:
             idle = [name for name in useless if _is_idle(keys, name, now_ms)]
+            if idle:
+                idle = sorted(set(idle) - _between(_records(keys), set(idle)))
             for name in idle:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
@@ -292,6 +294,24 @@ def _is_idle(keys: Edit[KeyRecord], name: str, now_ms: int) -> bool:
         return False
     changed = keys.changed_at(name) if record.is_revoked else record.expires_at
     return now_ms - changed > KEPT_MS
+
+
+def _between(records: Sequence[KeyRecord], idle: set[str]) -> set[str]:
+    """Return the idle keys by which one key that stays descends from another.
+
+    Without them the first would not know the last, nor revoke it. A very long row goes all the
+    same, or who replaces a key by its own child every day would run out of keys.
+    """
+    makers = {str(record.key_id): str(record.made_by) for record in records}
+    found: set[str] = set()
+    for name in makers.keys() - idle:
+        row, maker = list[str](), makers[name]
+        while maker in idle and len(row) < MAX_KEYS // 2:
+            row.append(maker)
+            maker = makers[maker]
+        if maker in makers and maker not in idle:
+            found.update(row)
+    return found
 
 
 def no_key() -> NotFoundError:

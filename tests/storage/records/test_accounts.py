@@ -11,9 +11,16 @@ from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.records import json_records
-from aeorsync.storage.records.accounts import SESSION_SHAPE, USER_SHAPE, Accounts, new_root_key
+from aeorsync.storage.records.accounts import (
+    KEPT_MS,
+    SESSION_SHAPE,
+    USER_SHAPE,
+    Accounts,
+    new_root_key,
+)
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import put_record
+from tests.support.clock import FakeClock
 from tests.support.repositories import exchange
 
 READ = (KeyRule("/docs/**", "-r--l---"),)
@@ -228,3 +235,18 @@ def test_a_folder_among_the_records_is_left_out(a: Peer, user: UserRecord) -> No
     assert [one.user_id for one in a.users.all()] == [user.user_id]
     with pytest.raises(ConflictError):
         a.users.add(ada()).result(30)
+
+
+def test_a_key_between_two_that_stay_is_not_swept_so_the_first_still_takes_the_last_along(
+    a: Peer, clock: FakeClock
+) -> None:
+    chain = [None]
+    for _ in range(5):
+        chain.append(a.add(new_root_key(clock.now)[1], chain[-1]).result(30).key_id)
+    _, first, second, third, fourth, last = chain
+    a.revoke([second, third, last]).result(30)
+    clock.now += KEPT_MS + 1000
+    assert a.sweep(clock.now).result(30) == (0, 1)
+    assert a.revoke([first], with_made=True).result(30) == {first, fourth}
+    clock.now += KEPT_MS + 1000
+    assert a.sweep(clock.now).result(30) == (0, 4)
