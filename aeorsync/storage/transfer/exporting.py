@@ -24,6 +24,7 @@ from aeorsync.core.versions import (
     encode_entry,
 )
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, UnavailableError
+from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.runtime.redact import shown_key
 from aeorsync.storage.repository import Repository
@@ -45,6 +46,8 @@ _PAGE_BYTES = 512 << 10
 _CHUNKS = 64
 """Chunks that are borrowed from other nodes at a time."""
 
+log = get_logger(__name__)
+
 
 @dataclass(frozen=True, slots=True)
 class Exported:
@@ -53,6 +56,7 @@ class Exported:
     entries: int
     chunks: int
     size: int
+    forgotten: int  # deletions that a patch lacks, since the node has forgotten them
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +95,7 @@ def export(
                 else:
                     writer.entries(part)
         size = writer.finish()
-    return Exported(source.entries, source.chunks, size)
+    return Exported(source.entries, source.chunks, size, source.forgotten)
 
 
 def stream(
@@ -119,6 +123,8 @@ def stream(
                 yield encoder.chunk(part)
             else:
                 yield encoder.entries(part)
+        if source.forgotten:
+            log.warning("a patch lacks deletions that are forgotten", count=source.forgotten)
         yield encoder.end()
 
 
@@ -147,6 +153,7 @@ class _Source:
     borrow: Callable[[Collection[bytes]], object] = len
     entries: int = 0
     chunks: int = 0
+    forgotten: int = 0
     _cache: NodeCache = field(init=False)
 
     def __post_init__(self) -> None:
@@ -198,6 +205,8 @@ class _Source:
             data = new or merkle.get(tree.graves, read, key) or self._tombstone(key)
             if data is not None:
                 yield key, data
+            elif self.view.entry(key) is None:
+                self.forgotten += 1
 
     def _tombstone(self, key: bytes) -> bytes | None:
         entry = self.view.entry(key)

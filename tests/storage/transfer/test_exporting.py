@@ -9,6 +9,7 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import Entry, encode_entry
@@ -136,6 +137,19 @@ def test_a_patch_between_two_snapshots_deletes_what_was_made_again_after_both(
     import_archive(other, write(source, tmp_path, snapshot="monday"))
     import_archive(other, write(source, tmp_path, snapshot="tuesday", base="monday"))
     assert files(other) == was
+
+
+def test_a_patch_tells_of_deletions_that_it_lacks_since_they_are_forgotten(
+    source: Repository, tmp_path: Path
+) -> None:
+    take_snapshot(source, "monday")
+    remove(source, "/empty")
+    remove(source, "/big")
+    source.forget([(b"big", entry_at(source, "/big"))]).result(30)
+    assert export(source, tmp_path / "patch", now_ms=NOW, base="monday").forgotten == 1
+    with capture_logs() as logged:
+        list(stream(source, now_ms=NOW, base="monday"))
+    assert [one["count"] for one in logged] == [1]
 
 
 def test_an_export_that_fails_leaves_no_file_and_replaces_none(
