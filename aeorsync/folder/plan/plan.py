@@ -291,12 +291,20 @@ class _Facts(NamedTuple):
                 return ""
 
     def _agreed_base(self) -> str:
-        if self.agreed is None:
+        agreed, reported = self.agreed, self.reported
+        if agreed is None:
             return ""
-        if self.reported is not None and is_same(self.reported.state, self.agreed.state):
-            # The agreed version was committed again meanwhile, and has another ETag.
-            return self.reported.base
-        return self.agreed.base
+        if reported is None:
+            return agreed.base
+        # The agreed version may have been committed again meanwhile, and have another ETag.
+        if is_same(reported.state, agreed.state):
+            return reported.base
+        again = {
+            loser.version: loser.etag
+            for loser in reported.losers
+            if not loser.deleted and (loser.kind, loser.content) == (agreed.kind, agreed.content)
+        }
+        return agreed.base if agreed.version in again else next(iter(again.values()), agreed.base)
 
 
 def _kept(path: str, reason: Reason | None) -> Problem:
