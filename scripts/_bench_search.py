@@ -59,7 +59,6 @@ class Words:
 def make_index(path: Path, names: int, texts: int) -> None:
     """Fill an index without a node."""
     index, words, every = Index(path), Words(), names // texts
-    index.put((), (), (b"", None), b"")  # a new index takes nothing before the first path
     for start in range(0, names, GROUP):
         rows = []
         for number in range(start, min(start + GROUP, names)):
@@ -68,7 +67,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
         index.put(rows, (), None, b"")
     while wanted := index.wanted(1, GROUP):
         for one in wanted:
-            index.take(one.text, words.draw(750).encode())
+            index.take(0, words.draw(750).encode())
             index.read(one.text, "text")
     held = index.counts().entries
     index.close()

@@ -17,7 +17,8 @@ import zstandard
 FILE_NAME: Final = "search.sqlite3"
 HARD: Final = 1
 """When a text is due that was not read in a moment: at once, but after all new ones."""
-_VERSION: Final = 3
+_VERSION: Final = 4
+"""Goes up with the schema, and when files are read in another way."""
 _BUSY_S: Final = 10.0
 _CACHE_KIB: Final = 32 << 10
 _LOG_PAGES: Final = 8 << 10
@@ -34,7 +35,7 @@ CREATE INDEX by_text ON entries (text) WHERE text IS NOT NULL;
 CREATE INDEX with_text ON entries (id) WHERE text IS NOT NULL;
 CREATE TABLE texts (
     id     INTEGER PRIMARY KEY AUTOINCREMENT,
-    hash   BLOB NOT NULL UNIQUE,                -- of the content: equal files have one text
+    hash   BLOB NOT NULL UNIQUE,                -- of the content, then its kinds.Kind
     state  INTEGER NOT NULL,                    -- State
     due    INTEGER NOT NULL DEFAULT 0,          -- when to read it, milliseconds
     reason TEXT,                                -- why it could not be read
@@ -72,7 +73,7 @@ class Wanted(msgspec.Struct, frozen=True, array_like=True):
 
     text: int  # its id
     key: bytes  # key of a path that has it
-    hash: bytes
+    hash: bytes  # as in ``texts``
     due: int  # when it was to be read; 0 for a new one, or `HARD`
 
 
@@ -123,7 +124,7 @@ def _check_version(database: sqlite3.Connection) -> None:
         database.executescript(_SCHEMA)
     elif version != _VERSION:
         text = f"it is of version {version}, this is {_VERSION}"
-        raise sqlite3.NotSupportedError(text)
+        raise sqlite3.OperationalError(text)
 
 
 @contextmanager
@@ -141,7 +142,8 @@ def reading(path: Path) -> Iterator[sqlite3.Connection]:
 def is_broken(error: sqlite3.Error) -> bool:
     """Whether an error means that the file has to be begun anew."""
     code = getattr(error, "sqlite_errorcode", None)
-    return isinstance(error, sqlite3.NotSupportedError) or (code or 0) & 0xFF in _BROKEN
+    # Without a code, SQLite could read it, and Python or this module found fault with it.
+    return isinstance(error, sqlite3.OperationalError) if code is None else code & 0xFF in _BROKEN
 
 
 def remove(path: Path) -> None:
@@ -158,5 +160,7 @@ def size(path: Path) -> int:
 
 def text_of(head: str | None, rest: bytes | None) -> str:
     """Return the whole text that a row of ``texts`` has; empty if it was not read."""
-    tail = "" if rest is None else zstandard.ZstdDecompressor().decompress(rest).decode()
-    return (head or "") + tail
+    try:
+        return (head or "") + (zstandard.decompress(rest).decode() if rest else "")
+    except (zstandard.ZstdError, UnicodeDecodeError) as error:
+        raise sqlite3.OperationalError(error) from error

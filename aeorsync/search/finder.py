@@ -28,6 +28,7 @@ import msgspec
 
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, Rules
+from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.search.database import text_of
 from aeorsync.search.ranking import (
@@ -69,14 +70,12 @@ _READING: Final = 100
 """As how many of them one counts that had to be read; one that fits makes up for it."""
 _LONG: Final = 4 << 10
 """Bytes of a text that may be read to find out whether it fits."""
+_MOST: Final = 100
+"""Alternatives of a hint; more of them would cost more than they spare."""
 
 FoundIn = Literal["name", "content"]
 Looks = Literal["both", "name", "content"]
 LOOKS: Final[tuple[Looks, ...]] = get_args(Looks)
-
-
-_MOST: Final = 100
-"""Alternatives of a hint; more of them would cost more than they spare."""
 
 
 class Question(msgspec.Struct, frozen=True):
@@ -133,7 +132,7 @@ class Finder:
     def content(self, text: int) -> bytes:
         """Return the hash of the content that a text was read from."""
         [[content]] = self._index.execute("SELECT hash FROM texts WHERE id = ?", (text,))
-        return bytes(content)
+        return bytes(content[:HASH_SIZE])
 
     def snippet(self, found: Found) -> Snippet:
         """Return what shows that a file fits."""
@@ -231,7 +230,8 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
         yield f'"{in_token(folder)}"'
     bounds = access.bounds(Op.READ)
     if ROOT not in bounds:
-        yield _any(token for path in bounds for token in (_within(path), *_ways(path)))
+        within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
+        yield _any([*within, *(way for path in bounds for way in _ways(path))])
     for rules in access.layers:
         looks = set(_looks(rules))
         if "" not in looks and len(looks) <= _MOST:
@@ -261,10 +261,6 @@ def _look(outline: bytes) -> str:
 
 def _is_fixed(name: bytes) -> bool:
     return b"\0" not in name
-
-
-def _within(path: str) -> str:
-    return f'"{in_token(to_key(TreePath(path)))}"'
 
 
 def _ways(path: str) -> Iterator[str]:

@@ -10,9 +10,10 @@ does no harm. Reading has no effect on the store: what is damaged or missing her
 quarantined nor fetched.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
+from contextlib import suppress
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -37,14 +38,10 @@ STEP_BYTES: Final = 4 * MIB
 """Bytes of files after which a step ends."""
 LATER_MS: Final = 3_600_000
 """After this time, a file is looked at again whose content is not here."""
-SOON_MS: Final = 10_000
-"""The same for a file that changes just now."""
 GLANCE_S: Final = 1.0
 """Seconds of processor time that a new text gets. If it needs more, it is read again when no new
 one is left, for `HARD_S` and as long again for each MiB."""
 HARD_S: Final = 5.0
-EDITION: Final = 2
-"""Goes up when more kinds of files have a text; then the whole tree is looked at again."""
 HIDDEN: Final = b".aeordb-"
 """Names at the root that begin like this are not listed, nor found."""
 
@@ -58,7 +55,6 @@ class Position(msgspec.Struct, frozen=True, array_like=True):
     root: bytes = b""
     # Key up to which the tree was walked; None once it was walked to its end.
     walked: bytes | None = None
-    edition: int = 0  # the `EDITION` of the program that took all of this in
 
 
 class Follower:
@@ -69,43 +65,31 @@ class Follower:
         self._worker = worker
         self._wall = wall
         self._reader = FileReader(Peeking(repository.store))
-        # How much of the tree the index has; None before the first step.
-        self.position: Position | None = None
+        self.position: Position | None = None  # as of the last step
         self.counts = Counts()  # what there is in the index, as of the last time it was counted
         # Whether all paths and texts have been taken in once, since the start.
         self.was_whole = False
 
     def step(self) -> bool:
         """Do a small part of what there is to do; return False if there is nothing."""
-        if self._worker.has_lost_file():
-            self.position = None
-        position = self.position or self._known() or self._begin()
-        head = self._repository.head
+        self._worker.stop_if_file_is_lost()
+        # Asked each time: the process begins a new index where it finds none that it can use.
+        kept = self._worker.call("position")
+        position = self._begin() if kept is None else msgspec.msgpack.decode(kept, type=Position)
+        self.position = position
         if position.walked is not None:
             self._walk(position, position.walked)
         elif not self._repository.has_feed_since(position.epoch, position.seq):
             self._compare(position)
-        elif position.seq < head.seq:
+        elif position.seq < self._repository.head.seq:
             self._follow(position)
         else:
-            return self._read_texts() or bool(self._worker.call("tidy"))
+            return self._read_texts(position.seq) or bool(self._worker.call("tidy"))
         return True
 
     def count(self) -> None:
         """Count what there is in the index."""
         self.counts = msgspec.convert(self._worker.call("counts"), Counts)
-
-    def _known(self) -> Position | None:
-        """Return the position that an earlier run reached."""
-        kept = self._worker.call("position")
-        if kept is None:
-            return None
-        position = msgspec.msgpack.decode(kept, type=Position)
-        if position.edition != EDITION:
-            return None
-        self.position = position
-        self.count()
-        return self.position
 
     def _begin(self) -> Position:
         self.was_whole = False
@@ -119,7 +103,7 @@ class Follower:
         is_whole = last is None and view.head.seq == position.seq
         reached = Position(position.epoch, position.seq, view.head.root if is_whole else b"", last)
         rows = [_row(key, data) for key, data in items if _is_found(key)]
-        self._put(rows, (), reached, (after, last))
+        self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
     def _follow(self, position: Position) -> None:
         """Take in the next changes of the feed."""
@@ -135,13 +119,10 @@ class Follower:
     def _compare(self, position: Position) -> None:
         """Take in what differs from the tree that the index has."""
         if position.root:
-            try:
+            with suppress(CorruptError):  # the old tree is not kept any more
                 self._take_differences(position.root)
-            except CorruptError:  # the old tree is not kept any more
-                pass
-            else:
                 return
-        self.position = self._begin()
+        self._walk(self._begin(), b"")
 
     def _take_differences(self, old: bytes) -> None:
         with self._repository.view() as view:
@@ -161,40 +142,30 @@ class Follower:
                 gone.append(key)
             else:
                 rows.append(_row(key, data))
-        self._put(rows, gone, Position(self._repository.epoch, *reached), None)
+        position = Position(self._repository.epoch, *reached)
+        self._worker.call("put", rows, gone, None, msgspec.msgpack.encode(position))
 
-    def _put(
-        self,
-        rows: Sequence[tuple[bytes, bytes]],
-        gone: Sequence[bytes],
-        position: Position,
-        span: tuple[bytes, bytes | None] | None,
-    ) -> None:
-        position = msgspec.structs.replace(position, edition=EDITION)
-        is_kept = self._worker.call("put", rows, gone, span, msgspec.msgpack.encode(position))
-        self.position = position if is_kept else None  # else begin anew
-
-    def _read_texts(self) -> bool:
-        """Read the next texts; return whether there were any."""
-        rows: list[Any] = self._worker.call("wanted", self._wall.now_ms(), TEXTS)
+    def _read_texts(self, seq: int) -> bool:
+        """Read the next texts of an index that has all up to ``seq``; return if there were any."""
+        rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS)
         wanted = msgspec.convert(rows, list[Wanted])
         read = 0
         self.was_whole = self.was_whole or not wanted
         for one in wanted:
-            read += self._read_text(one)
+            read += self._read_text(one, seq)
             if read >= STEP_BYTES:
                 break
         return bool(wanted)
 
-    def _read_text(self, wanted: Wanted) -> int:
+    def _read_text(self, wanted: Wanted, seq: int) -> int:
         """Have one text read; return the bytes that this took, or more if it took long."""
-        path = paths.from_key(wanted.key)
         with self._repository.view() as view:
-            sight = view.sight(path)
+            sight = view.sight(paths.from_key(wanted.key))
         version = None if sight is None else sight.winner
-        kind = None if version is None else kinds.kind_of(paths.name(path), version.media_type)
-        if version is None or kind is None or version.content.hash != wanted.hash:
-            self._postpone(wanted, SOON_MS)  # the feed tells of it in a moment
+        kind = None if version is None else _kind_of(wanted.key, version)
+        if version is None or kind is None or _text_hash(version, kind) != wanted.hash:
+            if view.head.seq == seq:  # else the next step finds the change in the feed
+                self._postpone(wanted)
         elif kind in kinds.missing():
             self._worker.call("fail", wanted.text, kind, State.LIBRARY)
         elif version.content.size > kinds.most_bytes(kind) and kind not in kinds.BY_PARTS:
@@ -208,11 +179,13 @@ class Follower:
         is_hard = wanted.due == HARD
         work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else GLANCE_S
         try:
+            at = 0
             for piece in self._reader.read(content, 0, size):
-                self._worker.call("take", wanted.text, piece)
+                self._worker.call("take", at, piece)
+                at += len(piece)
             self._worker.call("read", wanted.text, kind, work_s=work_s)
         except CorruptError:
-            self._postpone(wanted, LATER_MS)
+            self._postpone(wanted)
             return 0
         except LostWorkerError as error:
             if self._worker.is_closed:
@@ -224,8 +197,8 @@ class Follower:
             return STEP_BYTES
         return STEP_BYTES if is_hard else size
 
-    def _postpone(self, wanted: Wanted, pause_ms: int) -> None:
-        self._worker.call("postpone", wanted.text, self._wall.now_ms() + pause_ms)
+    def _postpone(self, wanted: Wanted) -> None:
+        self._worker.call("postpone", wanted.text, self._wall.now_ms() + LATER_MS)
 
 
 def _is_found(key: bytes) -> bool:
@@ -235,10 +208,16 @@ def _is_found(key: bytes) -> bool:
 def _row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
     """Return a path for `search.index.Index.put`."""
     version = visible_versions(decode_entry(data)).winner
-    return key, version.content.hash if _has_text(key, version) else b""
+    kind = _kind_of(key, version)
+    return key, b"" if kind is None else _text_hash(version, kind)
 
 
-def _has_text(key: bytes, version: Version) -> bool:
+def _kind_of(key: bytes, version: Version) -> kinds.Kind | None:
     if version.kind != Kind.FILE or not version.content.size:
-        return False
-    return kinds.kind_of(key.rpartition(b"\0")[2].decode(), version.media_type) is not None
+        return None
+    return kinds.kind_of(key.rpartition(b"\0")[2].decode(), version.media_type)
+
+
+def _text_hash(version: Version, kind: kinds.Kind) -> bytes:
+    """Return what files have in common that have one text: the same bytes, read the same way."""
+    return version.content.hash + kind.encode()

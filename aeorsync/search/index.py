@@ -27,6 +27,10 @@ SELECT id, (SELECT key FROM entries WHERE text = texts.id), hash, due FROM texts
 WHERE state = ? AND due = 0 ORDER BY id DESC LIMIT ?
 """
 _PUT_OFF: Final = _NEWEST.replace("due = 0 ORDER BY id DESC", "due <= ? ORDER BY due")
+_UNUSED: Final = """
+SELECT head, rest FROM texts
+WHERE id = ? AND NOT EXISTS (SELECT 1 FROM entries WHERE text = texts.id)
+"""
 
 
 class Index:
@@ -35,7 +39,7 @@ class Index:
     def __init__(self, path: Path) -> None:
         """Open it, or begin a new one."""
         self._db = open_writer(path)
-        self._taken = 0, bytearray()
+        self._taken = bytearray()
         self._compress = zstandard.ZstdCompressor(3).compress
         with self._change():
             for kind in set(KINDS) - set(missing()):
@@ -62,19 +66,13 @@ class Index:
         gone: Sequence[bytes],
         span: tuple[bytes, bytes | None] | None,
         position: bytes,
-    ) -> bool:
+    ) -> None:
         """Take in what is at some paths now.
 
-        Returns False, and does nothing, if this is a new index, and paths that come before these
-        are not in it: the one of the caller was damaged or of another version, and is gone.
-
-        ``rows`` has the key of each, and the hash of its content if it has a text; at ``gone``
+        ``rows`` has the key of each, and the ``hash`` of its text if it has one; at ``gone``
         nothing is. In ``span``, from after its first key up to its second, ``rows`` is all that is
         there. ``position`` is where the reader of the tree stands then.
         """
-        is_first = span is not None and not span[0]
-        if not is_first and self.position() is None:
-            return False
         with self._change():
             if span is not None:
                 known = {key for key, _ in rows}
@@ -84,29 +82,25 @@ class Index:
             for key, content in rows:
                 self._put(key, content)
             self._db.execute("REPLACE INTO notes VALUES (?, ?)", (_POSITION, position))
-        return True
 
     def wanted(self, now_ms: int, limit: int) -> list[Wanted]:
         """Return texts that have to be read now: the newest, else those that were put off."""
         new = self._db.execute(_NEWEST, (State.WAITING, limit)).fetchall()
         rows = new or self._db.execute(_PUT_OFF, (State.WAITING, now_ms, limit)).fetchall()
-        lost = [text for text, key, *_ in rows if key is None]
         with self._change():
-            for text in lost:
+            for text, *_ in rows:
                 self._forget(text)
         return [Wanted(*row) for row in rows if row[1] is not None]
 
-    def take(self, text: int, piece: bytes) -> None:
-        """Take the next bytes of a file, for `read`; those of another file are dropped."""
-        if text != self._taken[0]:
-            self._taken = text, bytearray()
-        self._taken[1].extend(piece)
+    def take(self, at: int, piece: bytes) -> None:
+        """Take the bytes of a file from an offset on, for `read`."""
+        self._taken[at:] = piece
 
     def read(self, text: int, kind: Kind) -> None:
         """Read the text of the file that was taken; one that cannot be read is noted as such."""
-        (_, data), self._taken = self._taken, (0, bytearray())
+        data, self._taken = bytes(self._taken), bytearray()
         try:
-            found = read_text(kind, bytes(data))
+            found = read_text(kind, data)
         except MemoryError:
             self.fail(text, "it takes too much memory to read")
             return
@@ -141,10 +135,7 @@ class Index:
         rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_TIDY,)).fetchall()
         with self._change():
             for [text] in rows:
-                if not self._db.execute(
-                    "SELECT 1 FROM entries WHERE text = ?", (text,)
-                ).fetchone():
-                    self._forget(text)
+                self._forget(text)
                 self._db.execute("DELETE FROM loose WHERE text = ?", (text,))
         return len(rows) == _TIDY
 
@@ -205,14 +196,11 @@ class Index:
             self._db.execute("INSERT OR IGNORE INTO loose VALUES (?)", (text,))
 
     def _forget(self, text: int) -> None:
-        """Remove a text. The table of words has to be told again what it had of it."""
-        row = self._db.execute(
-            "SELECT state, head, rest FROM texts WHERE id = ?", (text,)
-        ).fetchone()
+        """Remove a text if no path has it. The table of words has to be told what it had of it."""
+        row = self._db.execute(_UNUSED, (text,)).fetchone()
         if row is None:
             return
-        found = text_of(row[1], row[2])
-        if row[0] == State.READ and found.strip():
+        if (found := text_of(*row)).strip():
             self._db.execute(
                 "INSERT INTO words (words, rowid, tokens) VALUES ('delete', ?, ?)",
                 (text, spaced(fold(found))),

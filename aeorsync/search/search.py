@@ -133,12 +133,21 @@ class Search:
             raise UnavailableError(f"the index of the search does not run: {self._problem}")
 
     def read(self, work: Callable[[sqlite3.Connection], T]) -> T | None:
-        """Read from the index; None if there is none that can be read. Blocking."""
+        """Read from the index; None if it is just being begun. Blocking.
+
+        Raises `UnavailableError` if it cannot be read; one that is damaged is removed.
+        """
         try:
             with database.reading(self._path) as index:
                 return work(index)
-        except sqlite3.Error:
-            return None
+        except sqlite3.Error as error:
+            if database.is_broken(error):
+                database.remove(self._path)
+                text = "the index of the search was damaged; search again, which makes it anew"
+                raise UnavailableError(text) from error
+            if self._whole < 0:
+                return None
+            raise UnavailableError(f"the index of the search cannot be read: {error}") from error
 
     @property
     def indexed(self) -> float:
@@ -157,7 +166,9 @@ class Search:
 
     def state(self) -> SearchState:
         """Tell how the index stands. Blocking."""
-        counts = self._follower.counts
+        counts, failures = self._follower.counts, None
+        with suppress(UnavailableError):
+            failures = self.read(_failures)
         is_begun = self._path.exists()
         indexed = self.indexed if is_begun else 0.0
         return SearchState(
@@ -167,7 +178,7 @@ class Search:
             files=counts.entries,
             texts=counts.texts,
             unread=counts.failed,
-            failures=self.read(_failures) or [],
+            failures=failures or [],
             missing=kinds.lacks(),
             problem=self._problem,
         )
@@ -194,6 +205,8 @@ class Search:
             self._counted = began
         if not goes_on and self._follower.position is not None:
             self._whole = self._follower.position.seq
+        elif not self.was_whole:
+            self._whole = -1
         async with self._stepped:
             self._stepped.notify_all()
         if goes_on:

@@ -77,11 +77,6 @@ class Worker:
             self._file = self._file or _identity(self.path)
             return result
 
-    @property
-    def is_running(self) -> bool:
-        """Whether the process runs."""
-        return self._process is not None
-
     def stop(self) -> str:
         """End the process; what it has not finished is done again.
 
@@ -108,13 +103,11 @@ class Worker:
         finally:
             self._lock.release()
 
-    def has_lost_file(self) -> bool:
-        """Whether the file was removed or replaced since the last call; then begin a new one."""
-        if self._file is None or _identity(self.path) == self._file:
-            return False
-        self.stop()
-        self._file = None
-        return True
+    def stop_if_file_is_lost(self) -> None:
+        """End a process whose file was removed or replaced, so that the next call begins anew."""
+        if self._file is not None and _identity(self.path) != self._file:
+            self.stop()
+            self._file = None
 
     def _running(self) -> subprocess.Popen[bytes]:
         if self.is_closed:

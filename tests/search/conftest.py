@@ -48,12 +48,11 @@ class OwnWorker:
         with self._turn:
             self.index.close()
 
-    def has_lost_file(self) -> bool:
-        was_lost, self.is_lost = self.is_lost, False
-        if was_lost:
+    def stop_if_file_is_lost(self) -> None:
+        if self.is_lost:
+            self.is_lost = False
             self.index.close()
             del self.index
-        return was_lost
 
 
 class Kept:

@@ -1,10 +1,12 @@
 """The index is what the tree is, whatever happened to either of them."""
 
+import random
+
 import pytest
 
 from aeorsync.core.paths import parse
 from aeorsync.search import follower
-from aeorsync.search.database import Counts
+from aeorsync.search.database import Counts, text_of
 from aeorsync.search.follower import LATER_MS
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.changes.operations import delete, rename
@@ -55,9 +57,8 @@ def test_a_walk_goes_on_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPa
     kept.follower.step()
     kept.begin_again()
     kept.follower.step()
-    position = kept.follower.position
-    assert position is not None
-    assert position.walked == b"7.txt"
+    kept.follower.count()
+    assert kept.follower.counts.entries == 8
 
 
 def test_deletions_and_renames_are_followed_without_reading_again(kept: Kept) -> None:
@@ -79,6 +80,28 @@ def test_equal_files_are_read_once(kept: Kept) -> None:
     assert kept.worker.calls.count("read") == 1
     assert len(kept.find("equal")) == 5
     assert kept.follower.counts == Counts(entries=5, texts=1)
+
+
+def test_a_file_is_read_as_its_own_name_says_whatever_an_equal_one_is_called(kept: Kept) -> None:
+    kept.take_in({"/a.xlsx": samples.docx("word"), "/hidden.html": b"<tag>"})
+    change(kept, lambda draft: rename(draft, parse("/a.xlsx"), parse("/a.docx")))
+    kept.take_in({"/open.txt": b"<tag>"})
+    assert (kept.find("word"), kept.find("tag")) == (["/a.docx"], ["/open.txt"])
+
+
+def test_a_file_that_is_renamed_just_before_it_is_read_is_found(
+    kept: Kept, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def rename_first(name: str, *arguments: object) -> object:
+        if name == "wanted":
+            monkeypatch.undo()
+            change(kept, lambda draft: rename(draft, parse("/a.txt"), parse("/b.txt")))
+        return call(name, *arguments)
+
+    call = kept.worker.call
+    monkeypatch.setattr(kept.worker, "call", rename_first)
+    kept.take_in({"/a.txt": b"word"})
+    assert kept.find("word") == ["/b.txt"]
 
 
 def test_of_a_conflict_the_winner_counts(kept: Kept) -> None:
@@ -104,37 +127,27 @@ def test_a_feed_that_was_cut_leads_to_a_comparison(kept: Kept) -> None:
     assert kept.worker.calls.count("read") == 1
 
 
-def test_an_index_that_somebody_removed_is_begun_anew(kept: Kept) -> None:
+@pytest.mark.parametrize("harm", ["removed", "damaged", "of another version"])
+def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: Kept, harm: str) -> None:
     kept.take_in({"/a.txt": b"text"})
+    kept.worker.index._db.execute("PRAGMA user_version=1")
     kept.worker.index.close()
-    for file in kept.path.parent.glob(f"{kept.path.name}*"):
-        file.unlink()
-    kept.worker.is_lost = True
+    del kept.worker.index  # the process ended, and begins again
+    if harm == "removed":
+        kept.path.unlink()
+    elif harm == "damaged":
+        kept.path.write_bytes(b"no database" * 1000)
     kept.follow()
     assert kept.find("text") == ["/a.txt"]
 
 
-@pytest.mark.parametrize("harm", ["damaged", "of another version"])
-def test_an_index_that_had_to_be_replaced_while_nobody_used_it_gets_all_files_again(
-    kept: Kept, harm: str
-) -> None:
-    kept.take_in({"/a.txt": b"text"})
-    if harm == "damaged":
-        kept.worker.index.close()
-        kept.path.write_bytes(b"no database" * 1000)
-    else:
-        kept.worker.index._db.execute("PRAGMA user_version=1")
-        kept.worker.index.close()
-    del kept.worker.index  # the process ended, and begins again
-    kept.take_in({"/b.txt": b"text"})
-    assert kept.find("text") == ["/a.txt", "/b.txt"]
-
-
 def test_a_content_that_is_not_here_is_looked_for_later_and_nothing_else_happens(
-    kept: Kept,
+    kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    version = put(kept.repository, "/a.txt", b"text " * 10)
-    [name] = [name for _, name, _ in kept.repository.references(version.content)]
+    monkeypatch.setattr("aeorsync.storage.content.files._READ_BATCH", 1)
+    text = f"text {random.Random(0).randbytes(300_000).hex()}"
+    version = put(kept.repository, "/a.txt", text.encode())
+    *_, name = [name for _, name, _ in kept.repository.references(version.content)]
     [chunk] = kept.repository.stored_chunks([name])
     kept.repository.store.sweep((), [name], 1 << 60)
     kept.follow()
@@ -147,6 +160,8 @@ def test_a_content_that_is_not_here_is_looked_for_later_and_nothing_else_happens
     kept.clock.now += LATER_MS
     kept.follow()
     assert kept.find("text") == ["/a.txt"]
+    [row] = kept.worker.index._db.execute("SELECT head, rest FROM texts")
+    assert len(text_of(*row)) == len(text)  # without the pieces of the first try
 
 
 def test_a_file_that_cannot_be_read_or_is_too_large_for_it_is_counted_and_named(
@@ -171,20 +186,6 @@ def test_pdfs_are_read_once_their_library_is_there(
     kept.begin_again()
     kept.follow()
     assert kept.follower.counts.failed == 1  # it was read, and is no PDF
-
-
-def test_files_are_read_whose_kind_an_earlier_edition_did_not_know(
-    kept: Kept, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    put(kept.repository, "/a.txt", b"text")
-    monkeypatch.setattr(follower, "EDITION", 0)
-    monkeypatch.setattr(follower.kinds, "kind_of", lambda *_: None)
-    kept.follow()
-    assert kept.find("text", looks="content") == []
-    monkeypatch.undo()
-    kept.begin_again()
-    kept.follow()
-    assert kept.find("text", looks="content") == ["/a.txt"]
 
 
 def test_records_of_the_system_are_not_found(kept: Kept) -> None:

@@ -1,15 +1,20 @@
 """The index is kept in step without being in the way."""
 
 import asyncio
+import random
+import sqlite3
 import threading
 from pathlib import Path
 
 import pytest
 
+from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.search import search
+from aeorsync.search.finder import Finder, Place, Question
 from aeorsync.search.search import Search
+from aeorsync.search.words import parse_question
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.commit.writer import Committed
 from tests.search.conftest import Kept, OwnWorker
@@ -71,6 +76,32 @@ async def test_the_process_ends_when_nothing_happens_and_comes_back_with_the_nex
     found.close()
     task.cancel()
     assert (state.files, state.indexed) == (1, 1.0)
+
+
+@pytest.mark.parametrize(
+    "harm",
+    [
+        "UPDATE names_data SET block = x'ffffffff' WHERE id > 10",
+        "UPDATE texts SET rest = x'00'",
+        "UPDATE texts SET head = CAST(x'ff' AS TEXT)",
+    ],
+)
+async def test_damage_that_only_a_search_comes_upon_has_the_index_made_anew(
+    kept: Kept, tmp_path: Path, harm: str
+) -> None:
+    def work(index: sqlite3.Connection) -> list[str]:
+        question = Question(parse_question("word"), "both", b"", EVERYTHING, lambda *_: True)
+        finder = Finder(index, question)
+        return [finder.snippet(one).text[:4] for one in finder.page(Place(), 1)[0]]
+
+    kept.take_in({"/a.txt": b"word " + random.Random(0).randbytes(9000).hex(" ", 4).encode()})
+    kept.worker.index._db.execute(harm)
+    found = made(kept, tmp_path)
+    with pytest.raises(UnavailableError, match="damaged"):
+        found.read(work)
+    kept.worker.is_lost = True
+    kept.follow()
+    assert found.read(work) == ["word"]
 
 
 async def test_an_index_that_does_not_run_finds_no_nothing(

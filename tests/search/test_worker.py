@@ -30,11 +30,11 @@ def pid(worker: Worker) -> int:
 
 
 def test_it_runs_only_once_it_is_called_and_lets_others_go_first(worker: Worker) -> None:
-    assert not worker.is_running
+    assert worker._process is None
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"")
     assert os.getpriority(os.PRIO_PROCESS, pid(worker)) >= 10
-    for _ in range(5):
-        worker.call("take", 1, b"word " * 50_000)
+    for at in range(5):
+        worker.call("take", at * 250_000, b"word " * 50_000)
     worker.call("read", 1, "text")
     assert worker.call("counts") == [1, 1, 0, 0]
 
@@ -50,13 +50,15 @@ def test_after_a_crash_or_a_call_that_took_too_long_all_is_as_it_was(worker: Wor
         worker.call("counts", patience_s=0.05)
     assert worker.call("position") == b"here"
     assert pid(worker) != before
-    assert not worker.has_lost_file()
 
 
 def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: Worker) -> None:
     worker.call("put", [(b"a.txt", b"")], (), (b"", None), b"here")
+    before = pid(worker)
+    worker.stop_if_file_is_lost()
+    assert pid(worker) == before
     worker.path.unlink()
-    assert worker.has_lost_file()
+    worker.stop_if_file_is_lost()
     assert worker.call("position") is None
     worker.close()
     with pytest.raises(LostWorkerError, match="shutting down"):
@@ -72,7 +74,7 @@ def test_a_small_file_that_unpacks_to_much_costs_only_itself(worker: Worker) -> 
     with ZipFile(file, "w", ZIP_DEFLATED, compresslevel=1) as made:
         made.writestr("content.xml", b"<a>" + b" " * (50 << 20) + b"</a>")
     for text, data in (1, file.getvalue()), (2, samples.odt("a word")):
-        worker.call("take", text, data)
+        worker.call("take", 0, data)
         with suppress(LostWorkerError):
             worker.call("read", text, "office")
     counts = worker.call("counts")
