@@ -40,15 +40,19 @@ _PAGES: Final = [
     *("cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
 ]
 """Code pages that are guessed."""
-_STATED: Final = re.compile(r"(?:utf-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-).*")
-"""Codecs for texts; Python has others as well, such as base64 and zlib."""
+_STATED: Final = re.compile("utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-")
+"""Codecs that a file is believed; Python has others as well, such as base64 and zlib."""
+_MEANT: Final = {"iso8859-1": _USUAL, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
+"""The larger code pages that programs write under these names, and browsers read."""
 _NOISE: Final = 0.02
 """Largest part of control characters in a text."""
 _WRONG: Final = "\ufffd"
 _DOUBT: Final = 2
 """In UTF-8, letters beyond ASCII take more bytes; so many more for each wrong one are enough."""
-_CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1b"))
-
+_CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1a\x1b"))
+_HOLE: Final = re.compile(rb"\0{64,}")
+"""What a power cut leaves in a log."""
+_BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 
 _CHARSET: Final = re.compile(rb"""<meta[^>]+charset=["']?([\w-]{1,40})""", re.IGNORECASE)
 _HEAD: Final = 4096
@@ -67,7 +71,6 @@ _INLINE: Final = re.compile(
     "|var|wbr"
 )
 """Elements that stand within a line, so that a word may go on behind them."""
-
 
 _HEADERS: Final = ("Subject", "From", "To", "Cc", "Date")
 _LONGEST: Final = 32_000
@@ -89,13 +92,14 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
     order = _utf_16(sample) if b"\0" in sample else None
     if order is not None:
         return _read(data, order)
+    sample = _HOLE.sub(b"", sample)
     if len(sample) - len(sample.translate(None, _CONTROLS)) > _NOISE * len(sample):
         return None
     text = _read(data, "utf-8")
     wrong = text.count(_WRONG)
     if not wrong or len(data) - len(text) > _DOUBT * wrong:
         return text
-    return _read(data, known or _guess(sample))
+    return _read(data, known or _guess(data))
 
 
 def _read(data: bytes, encoding: str) -> str:
@@ -117,16 +121,18 @@ def _known(stated: str | None) -> str | None:
         name = None if stated is None else codecs.lookup(stated).name
     except (LookupError, ValueError):
         return None
-    if name == "iso8859-1":
-        return _USUAL  # as browsers read it
-    return name if name is not None and _STATED.fullmatch(name) else None
+    return _MEANT.get(name, name) if name is not None and _STATED.match(name) else None
 
 
-def _guess(sample: bytes) -> str:
-    if not HAS_GUESSES:
+def _guess(data: bytes) -> str:
+    first = _BEYOND_ASCII.search(data)
+    if first is None or not HAS_GUESSES:
         return _USUAL
     from charset_normalizer import from_bytes  # noqa: PLC0415  # most texts do not need it
 
+    sample = data[max(0, first.start() - _HEAD) :][:_SAMPLE]
+    if len(sample) == _SAMPLE:  # half a character would rule out its code page
+        sample = sample[: max(map(sample.rfind, b" \n"))]
     found = [match.encoding for match in from_bytes(sample, cp_isolation=_PAGES)]
     # Western texts are nearly the same in the page of Central Europe.
     is_western = not found or (found[0] == "cp1250" and _USUAL in found)
@@ -173,7 +179,8 @@ class _ShortHeaders(Compat32):
 
 def mail_text(data: bytes) -> Iterator[str]:
     """Yield what a reader sees of a mail: its head, its texts and the names of attachments."""
-    for part in message_from_bytes(data, policy=_ShortHeaders()).walk():
+    mail = message_from_bytes(data.removeprefix(codecs.BOM_UTF8), policy=_ShortHeaders())
+    for part in mail.walk():
         for name in _HEADERS:
             if value := part[name]:
                 yield f"{_readable(value)}\n"

@@ -1,5 +1,6 @@
 """Reads the text of a file, by its kind. Runs in the process of the index (`search.process`)."""
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from io import BytesIO
 from typing import Final
@@ -15,6 +16,8 @@ _HEAD: Final = 4096
 """Bytes that tell the format."""
 _BROKEN: Final = "\x02"
 """Where a word of a PDF goes on in the next line."""
+_COLOURS: Final = re.compile("\x1b\\[[0-9;]*[mK]")
+"""Codes for terminals, which stand right before the words of a log."""
 
 
 def read_text(kind: Kind, data: bytes) -> str:
@@ -27,7 +30,7 @@ def read_text(kind: Kind, data: bytes) -> str:
 
 
 def _text(data: bytes) -> Iterator[str]:
-    yield decode(data) or ""
+    yield _COLOURS.sub("", decode(data) or "")
 
 
 def _page(data: bytes) -> Iterator[str]:
@@ -64,6 +67,9 @@ def _beginning(parts: Iterable[str]) -> str:
 def _sheets(data: bytes) -> Iterator[str]:
     from python_calamine import CalamineWorkbook  # noqa: PLC0415  # an extra
 
+    if not data.startswith((COMPOUND, b"PK")):  # banks and shops export pages and texts so
+        yield from _document(data)
+        return
     book = CalamineWorkbook.from_filelike(BytesIO(data))
     for name in book.sheet_names:
         yield f"{name}\n"

@@ -22,7 +22,7 @@ from zipfile import ZipFile
 
 _PARTS: Final = re.compile(
     r"content\.xml|styles\.xml"  # the styles have headers and footers
-    r"|word/(?:document|footnotes|endnotes|comments|header\d*|footer\d*)\.xml"
+    r"|word/(?:document\d*|footnotes|endnotes|comments|header\d*|footer\d*)\.xml"
     r"|ppt/(?:slides/slide|notesSlides/notesSlide)(\d+)\.xml"
 )
 _PARAGRAPHS: Final = {"p", "h"}
@@ -128,7 +128,7 @@ def office_text(data: bytes) -> Iterator[str]:
 
 def _order(part: re.Match[str]) -> tuple[bool, int, bool, str]:
     """Return what parts are sorted by: the body first, and each slide before its notes."""
-    return part[0] != "word/document.xml", int(part[1] or 0), "notes" in part[0], part[0]
+    return "document" not in part[0], int(part[1] or 0), "notes" in part[0], part[0]
 
 
 def _paragraphs(file: IO[bytes]) -> Iterator[str]:

@@ -39,7 +39,9 @@ def test_a_text_is_the_same_in_all_encodings(data: bytes) -> None:
     ],
 )
 def test_old_code_pages_are_told_by_the_text(encoding: str, text: str) -> None:
-    assert decode(text.encode(encoding)) == text
+    # Also where only later lines tell it, and wherever the bytes that are judged end.
+    for whole in text, "a line\n" * 10_000 + text, *(f"{x}{text}\n" * 80 for x in ("", "x", "xx")):
+        assert decode(whole.encode(encoding))[-99:] == whole[-99:]
 
 
 def test_without_the_library_old_files_have_the_most_common_code_page(
@@ -49,9 +51,25 @@ def test_without_the_library_old_files_have_the_most_common_code_page(
     assert decode(TEXT.encode("cp1252")) == TEXT
 
 
-def test_what_a_file_says_of_itself_counts_unless_it_is_nonsense() -> None:
-    text = "Привет, Ада"
-    assert decode(text.encode("koi8-r"), "koi8-r") == text
+@pytest.mark.parametrize(
+    ("text", "encoding", "stated"),
+    [
+        ("Привет, Ада", "koi8-r", "koi8-r"),
+        ("10 €", "cp1252", "iso-8859-1"),
+        ("朱镕基", "gbk", "gb2312"),
+        ("髙橋①", "cp932", "shift_jis"),
+        ("똠방", "cp949", "ks_c_5601-1987"),
+        ("Grüße", "cp1252", "utf-8"),
+        ("Grüße", "cp1252", "utf-16"),
+    ],
+)
+def test_what_a_file_says_of_itself_counts_as_its_program_meant_it(
+    text: str, encoding: str, stated: str
+) -> None:
+    assert decode(text.encode(encoding), stated) == text
+
+
+def test_an_encoding_that_is_nonsense_is_passed_over() -> None:
     for stated in ("nonsense", "zlib", "base64", "rot13", "\0", "undefined", "idna", "x" * 99):
         assert decode(b"caf\xe9 au lait", stated)
 
@@ -71,6 +89,8 @@ def test_bytes_that_are_no_text_have_none(data: bytes) -> None:
 def test_a_few_wrong_bytes_spoil_no_text() -> None:
     assert decode(TEXT.encode() + b"\xff") == TEXT + "\ufffd"
     assert decode(b"name\0" + TEXT.encode()) == "name\0" + TEXT
+    for text in "a log" + "\0" * 4096 + "after a power cut", "of DOS\x1a":
+        assert decode(text.encode()) == text
 
 
 def test_a_text_may_be_cut_within_a_character() -> None:

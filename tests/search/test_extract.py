@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.search import decoding, kinds
 from aeorsync.search.extract import MAX_TEXT, read_text
-from aeorsync.search.kinds import kind_of
+from aeorsync.search.kinds import Kind, kind_of
 from tests.search import samples
 
 
@@ -165,7 +165,7 @@ def test_a_damaged_file_says_so() -> None:
         read_text("office", cut.getvalue())
     for kind in ("pdf", "sheet"):
         with pytest.raises(Exception, match=r"."):
-            read_text(kind, b"nothing of it")
+            read_text(kind, b"PK, and nothing of it")
 
 
 def test_entities_that_grow_are_stopped() -> None:
@@ -213,9 +213,22 @@ def test_rtf_is_read_in_the_code_pages_of_its_fonts(body: bytes, text: str) -> N
     assert read_text("document", rb"{\rtf1\ansicpg1252%b%b}" % (fonts, body)) == text
 
 
-def test_what_is_only_called_doc_is_read_as_what_it_is() -> None:
-    for data in samples.docx("a word"), b"<html><p>a <b>wo</b>rd", b"a word":
-        assert read_text("document", data).split() == ["a", "word"]
+@pytest.mark.parametrize(
+    ("kind", "data"),
+    [
+        ("document", samples.docx("a word")),
+        ("document", b"<html><p>a <b>wo</b>rd"),
+        ("document", b"a word"),
+        ("sheet", b"<table><tr><td>a<td>word"),
+        ("sheet", b"a\tword\r\n"),
+        ("office", samples.archive(**{"word/document2.xml": "<p><t>a word</t></p>"})),
+        ("text", b"a \x1b[1;31mword\x1b[0m\x1b[K"),
+        ("mail", b"\xef\xbb\xbfContent-Transfer-Encoding: base64\n\nYSB3b3Jk"),
+    ],
+    ids=["docx", "page", "text", "table", "tabs", "of Word Online", "coloured log", "marked mail"],
+)
+def test_a_file_is_read_as_what_it_is_whichever_program_saved_it(kind: Kind, data: bytes) -> None:
+    assert read_text(kind, data).split() == ["a", "word"]
 
 
 def test_an_old_document_with_a_password_says_so() -> None:

@@ -83,8 +83,8 @@ def test_equal_files_are_read_once(kept: Kept) -> None:
 
 
 def test_a_file_is_read_as_its_own_name_says_whatever_an_equal_one_is_called(kept: Kept) -> None:
-    kept.take_in({"/a.xlsx": samples.docx("word"), "/hidden.html": b"<tag>"})
-    change(kept, lambda draft: rename(draft, parse("/a.xlsx"), parse("/a.docx")))
+    kept.take_in({"/a.pdf": samples.docx("word"), "/hidden.html": b"<tag>"})
+    change(kept, lambda draft: rename(draft, parse("/a.pdf"), parse("/a.docx")))
     kept.take_in({"/open.txt": b"<tag>"})
     assert (kept.find("word"), kept.find("tag")) == (["/a.docx"], ["/open.txt"])
 
