@@ -147,9 +147,7 @@ def page_text(data: bytes, stated: str | None = None) -> str | None:
     if stated is None and (found := _CHARSET.search(data[:_HEAD])):
         stated = found[1].decode("ascii", "replace")
     source = decode(data, stated)
-    if source is None:
-        return None
-    return "".join(_texts(source))
+    return None if source is None else "".join(_texts(source))
 
 
 def _texts(source: str) -> Iterator[str]:

@@ -82,8 +82,3 @@ def most_bytes(kind: Kind) -> int:
 def missing() -> list[Kind]:
     """Return the kinds that need a library which is not installed."""
     return [kind for kind, name in _LIBRARIES.items() if find_spec(name) is None]
-
-
-def lacks() -> list[str]:
-    """Return what people should know is not read here: ``pdf``, ``sheet``, ``old code pages``."""
-    return [*missing(), *([] if HAS_GUESSES else ["old code pages"])]

@@ -38,12 +38,8 @@ def main() -> None:
     _take_little()
     path = Path(sys.argv[1])
     # What a library prints goes nowhere, instead of between the answers.
-    with os.fdopen(os.dup(1), "wb") as answers:
-        os.dup2(2, 1)
-        _serve_from(path, answers)
-
-
-def _serve_from(path: Path, answers: IO[bytes]) -> None:
+    answers = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)
     try:
         _serve(Index(path), sys.stdin.buffer, answers)
     except sqlite3.Error as error:

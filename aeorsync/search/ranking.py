@@ -8,7 +8,7 @@ anything about other files.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -79,9 +79,7 @@ def name_snippet(name: str, words: Sequence[Word]) -> Snippet:
 def text_snippet(text: str, patterns: Sequence[re.Pattern[str]]) -> Snippet:
     """Return the part of a text around the first match."""
     for start in range(0, max(1, len(text)), _SLICE):
-        folded = fold(text[start : start + _SLICE + _OVERLAP])
-        places = _places(folded, patterns)
-        if places:
+        if places := _places(fold(text[start : start + _SLICE + _OVERLAP]), patterns):
             return _cut(text, start + places[0][0], patterns)
     return _cut(text, 0, patterns)
 
@@ -104,19 +102,11 @@ def _on_one_line(text: str) -> str:
 
 def _places(folded: str, patterns: Sequence[re.Pattern[str]]) -> list[list[int]]:
     """Return where the patterns match, without places that overlap."""
-    found = sorted({match.span() for pattern in patterns for match in pattern.finditer(folded)})
-    return [[start, end - start] for start, end in _apart(found)]
-
-
-def _apart(spans: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-    """Join spans that overlap."""
-    before: tuple[int, int] | None = None
-    for span in spans:
-        if before is not None and span[0] < before[1]:
-            before = before[0], max(before[1], span[1])
-            continue
-        if before is not None:
-            yield before
-        before = span
-    if before is not None:
-        yield before
+    spans = sorted(match.span() for pattern in patterns for match in pattern.finditer(folded))
+    joined: list[list[int]] = []
+    for start, end in spans:
+        if joined and start < joined[-1][1]:
+            joined[-1][1] = max(joined[-1][1], end)
+        else:
+            joined.append([start, end])
+    return [[start, end - start] for start, end in joined]

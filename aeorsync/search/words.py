@@ -139,7 +139,9 @@ def name_tokens(key: bytes) -> str:
     """
     above, _, name = key.rpartition(b"\0")
     folded = fold_name(name.decode())
-    tokens = _grams(f"_{folded.replace(' ', '_')}_", (2, 3)) | set(_ALONE.findall(folded))
+    text = f"_{folded.replace(' ', '_')}_"
+    parts = {text[at : at + size] for size in (2, 3) for at in range(len(text) - size + 1)}
+    tokens = parts | set(_ALONE.findall(folded))
     return " ".join((*sorted(tokens), *_folders(above), at_token(key)))
 
 
@@ -151,10 +153,6 @@ def part_tokens(outline: bytes) -> set[str]:
     text = _SIGNS.sub(b"_", b"_%b_" % outline.lower())
     parts = [part.decode() for part in _OPEN.split(text) if len(part) > 1]
     return {part[max(0, end - 3) : end] for part in parts for end in range(len(part), 1, -3)}
-
-
-def _grams(text: str, sizes: tuple[int, ...]) -> set[str]:
-    return {text[at : at + size] for size in sizes for at in range(len(text) - size + 1)}
 
 
 @lru_cache(maxsize=1024)

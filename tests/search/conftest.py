@@ -81,7 +81,7 @@ class Kept:
         """Go on as after a restart."""
         self.follower = Follower(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 
-    def page(  # what may be asked
+    def page(
         self,
         words: str,
         *,

@@ -96,18 +96,9 @@ def test_a_letterhead_is_read_after_the_letter() -> None:
     assert read_text("office", file.getvalue()) == "Dear Ada\nACME\n"
 
 
-def test_a_text_box_is_read_once() -> None:
-    data = samples.odt("outer <text:p>inner</text:p> end")
-    assert read_text("office", data).count("inner") == 1
-
-
 def test_a_sheet_has_its_name_and_numbers_as_people_write_them() -> None:
     data = samples.xlsx(("Invoice", 20260117), ("Sum", 12.5))
     assert read_text("sheet", data) == "Costs\nInvoice 20260117\nSum 12.5\n"
-
-
-def test_a_pdf_has_the_text_of_its_pages() -> None:
-    assert read_text("pdf", samples.pdf("The annual report")).strip() == "The annual report"
 
 
 def test_a_page_has_what_a_reader_sees() -> None:
@@ -115,11 +106,8 @@ def test_a_page_has_what_a_reader_sees() -> None:
         <script>var hidden = "<p>no</p>"</script><template><p>nor this</p></template>
         <p>caf&eacute; <b>b</b>old<br>next</p><p>last"""
     assert read_text("page", data).split() == ["A", "page", "café", "bold", "next", "last"]
-
-
-def test_a_page_names_its_encoding() -> None:
-    data = '<meta http-equiv="Content-Type" content="text/html; charset=windows-1251">Привет'
-    assert read_text("page", data.encode("cp1251")).strip() == "Привет"
+    data = b'<meta http-equiv="Content-Type" content="text/html; charset=windows-1251">\xe4\xe0'
+    assert read_text("page", data).strip() == "да"
 
 
 def test_a_mail_has_its_head_its_texts_and_the_names_of_attachments() -> None:
@@ -158,11 +146,8 @@ def test_of_a_long_text_the_beginning_is_read() -> None:
 def test_a_damaged_file_says_so() -> None:
     with pytest.raises(BadZipFile):
         read_text("office", b"no archive")
-    cut = BytesIO()
-    with ZipFile(cut, "w") as made:
-        made.writestr("content.xml", "<a><b></a>")
     with pytest.raises(SyntaxError):
-        read_text("office", cut.getvalue())
+        read_text("office", samples.archive(**{"content.xml": "<a><b></a>"}))
     for kind in ("pdf", "sheet"):
         with pytest.raises(Exception, match=r"."):
             read_text(kind, b"PK, and nothing of it")
@@ -176,7 +161,7 @@ def test_entities_that_grow_are_stopped() -> None:
 
 
 def test_what_needs_a_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert kinds.lacks() == []
+    assert kinds.missing() == []
     monkeypatch.setattr(kinds, "find_spec", lambda _: None)
     assert kinds.missing() == ["pdf", "sheet"]
 
@@ -213,22 +198,23 @@ def test_rtf_is_read_in_the_code_pages_of_its_fonts(body: bytes, text: str) -> N
     assert read_text("document", rb"{\rtf1\ansicpg1252%b%b}" % (fonts, body)) == text
 
 
-@pytest.mark.parametrize(
-    ("kind", "data"),
-    [
-        ("document", samples.docx("a word")),
-        ("document", b"<html><p>a <b>wo</b>rd"),
-        ("document", b"a word"),
-        ("sheet", b"<table><tr><td>a<td>word"),
-        ("sheet", b"a\tword\r\n"),
-        ("office", samples.archive(**{"word/document2.xml": "<p><t>a word</t></p>"})),
-        ("text", b"a \x1b[1;31mword\x1b[0m\x1b[K"),
-        ("mail", b"\xef\xbb\xbfContent-Transfer-Encoding: base64\n\nYSB3b3Jk"),
-    ],
-    ids=["docx", "page", "text", "table", "tabs", "of Word Online", "coloured log", "marked mail"],
-)
-def test_a_file_is_read_as_what_it_is_whichever_program_saved_it(kind: Kind, data: bytes) -> None:
-    assert read_text(kind, data).split() == ["a", "word"]
+SAVED: dict[str, tuple[Kind, bytes]] = {
+    "pdf": ("pdf", samples.pdf("a word")),
+    "text box": ("office", samples.odt("<text:p>a</text:p>word")),
+    "Word Online": ("office", samples.archive(**{"word/document2.xml": "<p><t>a word</t></p>"})),
+    "docx called doc": ("document", samples.docx("a word")),
+    "page called doc": ("document", b"<html><p>a <b>wo</b>rd"),
+    "text called doc": ("document", b"a word"),
+    "page called xls": ("sheet", b"<table><tr><td>a<td>word"),
+    "text called xls": ("sheet", b"a\tword\r\n"),
+    "coloured log": ("text", b"a \x1b[1;31mword\x1b[0m\x1b[K"),
+    "marked mail": ("mail", b"\xef\xbb\xbfContent-Transfer-Encoding: base64\n\nYSB3b3Jk"),
+}
+
+
+@pytest.mark.parametrize("name", SAVED)
+def test_a_file_is_read_as_what_it_is_whichever_program_saved_it(name: str) -> None:
+    assert read_text(*SAVED[name]).split() == ["a", "word"]
 
 
 def test_an_old_document_with_a_password_says_so() -> None:

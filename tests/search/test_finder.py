@@ -75,11 +75,7 @@ def test_pages_have_everything_once(
     monkeypatch.setattr(finder, "ROUND", 5)
     names = [f"/a/file {number}.txt" for number in range(17)]
     texts = [f"/b/{number}.txt" for number in range(12)]
-    for path in names:
-        put(kept.repository, path, b"x")
-    for path in texts:
-        put(kept.repository, path, f"a file, {path}".encode())
-    kept.follow()
+    kept.take_in(dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts})
     found, place = [], Place()
     while place is not None:
         page, place = kept.page("file", place=place, limit=size)
@@ -151,9 +147,7 @@ def test_texts_are_the_same_in_whatever_way_they_are_found(
         "none": "year",
         "phrase": "an annual report",
     }
-    for name, text in texts.items():
-        put(kept.repository, f"/{name}.txt", text.encode())
-    kept.follow()
+    kept.take_in({f"/{name}.txt": text.encode() for name, text in texts.items()})
     assert set(kept.find("annual")) == {"/beginning.txt", "/end.txt", "/phrase.txt"}
     assert set(kept.find("annual*")) == {f"/{name}.txt" for name in texts if name != "none"}
     assert kept.find('"annual report"') == ["/phrase.txt"]

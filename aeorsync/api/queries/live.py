@@ -15,8 +15,8 @@ back with it gets the rest, and goes on from the later tree. Trees are kept for 
 (`Node.told`); where one is gone, or was never there, the client gets a ``reset``.
 
 A name of a tree is a keyed hash, which also covers the query and the caller's access. So it tells
-nothing of what is hidden, and is worth nothing for another query or after a change of rules. It is
-the same on all nodes, so a client may even go on at another node that has the same tree.
+that something hidden has changed, but not what, and is worth nothing for another query or after a
+change of rules. It is the same on all nodes, so a client may go on at any that has the same tree.
 """
 
 import asyncio
@@ -61,8 +61,6 @@ _MARK: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
 _NAME_BYTES: Final = 8
 _PAUSE_S: Final = 1.0
 _CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
-
-
 ROWS: Final = 500
 """Changes that are read at a time. A step with fewer is read once for all streams."""
 PACE_S: Final = 0.1
@@ -149,7 +147,7 @@ class _Client:
         self._node = node
         self._owner = owner
         self._sight = _Sight(question, node.seal_secret)
-        self._steps = _steps_of(node)
+        self._steps = _steps.setdefault(node.bus, Steps(node.repository, node.files.told))
         self._at: Head | None = None
         self._way: _Way | None = None
         self._is_ready = False
@@ -374,10 +372,3 @@ class Steps:
 
 
 _steps: WeakKeyDictionary[Bus[Committed], Steps] = WeakKeyDictionary()
-
-
-def _steps_of(node: Node) -> Steps:
-    steps = _steps.get(node.bus)
-    if steps is None:
-        steps = _steps[node.bus] = Steps(node.repository, node.files.told)
-    return steps

@@ -2,9 +2,8 @@
 
     by name, ascending    reads the tree from the cursor on, up to the end of the page
     any other order       walks the folder once and sorts it. The sorted keys are kept for the next
-                          pages (`SortedFolders`), until something in the folder
-                          changes. Of very many only those are kept that come next; after some
-                          hundred thousand of them, the folder is walked again.
+                          pages (`SortedFolders`), until something in the folder changes. Of very
+                          many only some hundred thousand are kept; then it is walked again.
 
 A cursor is the value and the path of the last entry: `1024/docs/a.txt`. So it means the same on
 all nodes, and what stays as it is from the first page to the last is listed exactly once.
@@ -89,12 +88,8 @@ async def query(call: Call) -> Json[Listing] | Response:
     folder = await bridge.run(_folder, call, request.path, is_known=last is not None)
     question = Question.read(request, folder, call.caller.access)
     if is_live:
-        if (request.sort, request.order, request.limit, request.after) != (
-            "name",
-            "asc",
-            None,
-            None,
-        ):
+        paging = request.sort, request.order, request.limit, request.after
+        if paging != ("name", "asc", None, None):
             text = "an event stream has all that matches: leave out sort, order, limit and after"
             raise BadRequestError(text)
         return live.listen(call, question, last)

@@ -146,12 +146,8 @@ class QueryCalls(EventCalls):
             ...         found[change.entry.path] = change.entry
         """
         body = _asked(path, glob, type, size, mtime, created_at, updated_at)
-        request = Request(
-            "POST",
-            "/query",
-            msgspec.json.encode(body),
-            {"Content-Type": "application/json"},
-        )
+        fields = {"Content-Type": "application/json"}
+        request = Request("POST", "/query", msgspec.json.encode(body), fields)
         return Flow(self._changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
 
     async def _changes(
@@ -170,7 +166,7 @@ class QueryCalls(EventCalls):
         return Change(event.id, _KINDS[event.kind], entry)
 
 
-def _asked(  # what may be asked
+def _asked(
     path: str,
     glob: str | None,
     kind: str | None,

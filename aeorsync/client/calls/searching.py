@@ -9,7 +9,7 @@ from aeorsync.client.model import Found
 class SearchCalls(Caller):
     """Searches with the index of a server."""
 
-    async def search_texts(  # what may be said of it
+    async def search_texts(
         self,
         words: str,
         folder: str = "/",
