@@ -186,7 +186,9 @@ class Search:
     async def _step(self) -> bool:
         """Do one step, then pause; return whether there is more to do."""
         if not self._repository.store.room.spare():
-            await asyncio.sleep(_REST_S)  # the disk is full, and files go first
+            # Files go first, and an index that is removed for them frees no room while it is open.
+            await bridge.run(self._worker.stop)
+            await asyncio.sleep(_REST_S)
             return True
         began, before = self._wall.monotonic(), self._repository.head.seq
         try:

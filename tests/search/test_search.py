@@ -5,6 +5,7 @@ import random
 import sqlite3
 import threading
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -59,8 +60,9 @@ async def test_the_node_pauses_only_while_clients_write_much(
     assert (pauses.pop() > 0) == (writes > 0)
 
 
-async def test_the_process_ends_when_nothing_happens_and_comes_back_with_the_next_change(
-    kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("spare", [1 << 30, 0])
+async def test_the_process_ends_when_nothing_happens_or_the_disk_is_full_and_comes_back(
+    kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
     monkeypatch.setattr(search, "_REST_S", 0.05)
     monkeypatch.setattr(search, "Worker", OwnWorker)
@@ -68,8 +70,9 @@ async def test_the_process_ends_when_nothing_happens_and_comes_back_with_the_nex
     monkeypatch.setattr(OwnWorker, "stop", lambda _: ended.set())
     found = made(kept, tmp_path)
     task = asyncio.create_task(found.run())
-    await found.prepare()
-    assert await asyncio.to_thread(ended.wait, 30)
+    with patch.object(type(kept.repository.store.room), "spare", return_value=spare):
+        found._wanted.set()
+        assert await asyncio.to_thread(ended.wait, 30)
     await asyncio.to_thread(put, kept.repository, "/late.txt", b"late")
     await found.prepare()
     state = await asyncio.to_thread(found.state)
