@@ -200,7 +200,7 @@ def test_rtf_is_read_in_the_code_pages_of_its_fonts(body: bytes, text: str) -> N
 
 SAVED: dict[str, tuple[Kind, bytes]] = {
     "pdf": ("pdf", samples.pdf("a word")),
-    "text box": ("office", samples.odt("<text:p>a</text:p>word")),
+    "text box": ("office", samples.odt("<text-box><text:p>a</text:p></text-box>word")),
     "Word Online": ("office", samples.archive(**{"word/document2.xml": "<p><t>a word</t></p>"})),
     "docx called doc": ("document", samples.docx("a word")),
     "page called doc": ("document", b"<html><p>a <b>wo</b>rd"),
