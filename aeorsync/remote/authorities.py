@@ -23,7 +23,9 @@ async def ask_authority(address: str) -> str | None:
     """
     try:
         body = await _look(address, PATH, any_certificate())
-        authority = body.decode("ascii")
+        # Written anew, so that nothing is trusted but the bytes that the fingerprint is made of:
+        # decoding stops at the padding, and OpenSSL would trust a certificate behind it, too.
+        authority = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
         await _look(address, "/system/health", trust_cluster(authority))
     except (NotFoundError, UntrustedError, ssl.SSLError, *UNREADABLE):
         return None

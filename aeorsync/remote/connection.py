@@ -200,7 +200,7 @@ class Connection:
         if not {".", ".."}.isdisjoint(asked.path.partition("?")[0].split("/")):
             raise BadRequestError("The path contains '.' or '..'.")
         body = asked.body() if callable(asked.body) else asked.body or None
-        return self._client.build_request(
+        request = self._client.build_request(
             asked.method,
             asked.path,
             content=cast("bytes | AsyncIterator[bytes] | None", body),
@@ -208,6 +208,11 @@ class Connection:
             timeout=httpx.Timeout(asked.idle_s, connect=CONNECT_S),
             extensions={STREAM: asked.is_stream},
         )
+        # httpx takes a whole URL for a path, too, and the key would go along.
+        own = self._client.base_url
+        if (request.url.scheme, request.url.netloc) != (own.scheme, own.netloc):
+            raise BadRequestError(f"that is no path at {self.address}; nothing was sent")
+        return request
 
     @asynccontextmanager
     async def deadline(self, seconds: float) -> AsyncIterator[asyncio.Timeout]:

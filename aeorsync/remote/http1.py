@@ -153,23 +153,18 @@ class Http1Connection(asyncio.BufferedProtocol):
                 self._write(head)
                 self._write(content)
         else:
-            await self._send_parts(request, head, send_s)
+            self._write(head)
+            is_chunked = "transfer-encoding" in request.headers
+            async for part in cast("httpx.AsyncByteStream", request.stream):
+                if part:
+                    self._write(b"%x\r\n%b\r\n" % (len(part), part) if is_chunked else part)
+                await self._drained(send_s)
+                if self.status >= _REFUSED:
+                    return
+            if is_chunked:
+                self._write(b"0\r\n\r\n")
         await self._drained(send_s)
         self._is_sent = not self._is_blocked
-
-    async def _send_parts(self, request: httpx.Request, head: bytes, send_s: float | None) -> None:
-        is_chunked = "transfer-encoding" in request.headers
-        self._write(head)
-        stream = cast("httpx.AsyncByteStream", request.stream)
-        async for part in stream:
-            if not part:
-                continue
-            self._write(b"%x\r\n%b\r\n" % (len(part), part) if is_chunked else part)
-            await self._drained(send_s)
-            if self._is_blocked:
-                return
-        if is_chunked:
-            self._write(b"0\r\n\r\n")
 
     def _write(self, data: bytes) -> None:
         if self._failure is not None:
@@ -181,7 +176,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     async def _drained(self, send_s: float | None) -> None:
         """Wait until the peer accepts more data, or refuses the request before its end."""
-        while self._is_blocked and not (self._has_head and self.status >= _REFUSED):
+        while self._is_blocked and self.status < _REFUSED:
             await self._wait(send_s, httpx.WriteTimeout)
 
     # Receiving; called by the event loop

@@ -121,7 +121,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Close all connections."""
         self._liveness.close()
         for line in (*self._idle, *self._busy):
-            line.abort()
+            line.fail(httpx.ReadError("the connection was closed here"))
         self._idle.clear()
         await asyncio.sleep(0)  # the event loop closes them in its next iteration
 
@@ -220,7 +220,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                     error = task.exception()
                     if error is None:
                         return task.result()
-                    failure = error
+                    # What a server has shown says more than that another address is dead.
+                    if not isinstance(failure, ssl.SSLError):
+                        failure = error
         finally:
             for task in trying:
                 task.add_done_callback(_drop)

@@ -165,6 +165,15 @@ async def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
     assert shown == ["Bearer one", "Bearer one", "Bearer two"]
 
 
+async def test_a_key_goes_to_no_other_server_that_a_path_names() -> None:
+    peer = Mock(side_effect=[answer(200, b"{}")])
+    way = Connection("https://peer", lambda: "key", httpx.MockTransport(peer))
+    for other in ("https://other/x", "http://peer/x", "https://peer:1/x"):
+        with pytest.raises(BadRequestError, match="nothing was sent"):
+            await way.call("GET", other)
+    assert await way.call("GET", "https://peer/x") == b"{}"
+
+
 def test_the_environment_does_not_choose_the_way(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTP_PROXY", NOBODY)
     monkeypatch.setenv("ALL_PROXY", NOBODY)

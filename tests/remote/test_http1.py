@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from aeorsync.errors import AeorError, UnavailableError
+from aeorsync.errors import TooLargeError, UnavailableError
 from aeorsync.remote import http1
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
@@ -113,30 +113,38 @@ async def test_a_field_never_becomes_two() -> None:
             await way.call("GET", "/", content_type="text/plain\r\nX: y")
 
 
-async def test_a_body_may_be_sent_piece_by_piece_and_is_not_when_it_is_refused() -> None:
+@pytest.mark.parametrize("size", [1, MIB], ids=["slow", "more than it takes"])
+async def test_a_body_may_be_sent_piece_by_piece_and_is_not_when_it_is_refused(size: int) -> None:
     got = bytearray()
 
     async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
         assert b"chunked" in head.lower()
-        got.extend(await reader.readexactly(12))
+        got.extend(await reader.readexactly(16))
         writer.write(b"HTTP/1.1 413 No\r\nContent-Length: 0\r\n\r\n")
-        await writer.drain()
+        await asyncio.sleep(5)
 
-    made = 0
+    async def pieces() -> AsyncIterator[bytes]:
+        for number in numbers:
+            yield b"abc" * (1 if number < 2 else size)
+            await asyncio.sleep(0.01 if size == 1 else 0)
 
-    async def endless() -> AsyncIterator[bytes]:
-        nonlocal made
-        while True:
-            made += 1
-            yield b"abc" * (1 if made < 3 else MIB)
-
+    numbers = iter(range(200))
     async with serving(refuse) as way:
-        with pytest.raises(AeorError):
-            async with way.exchange(Request("PUT", "/", endless, may_repeat=False)):
+        with pytest.raises(TooLargeError):
+            async with way.exchange(Request("PUT", "/", pieces, may_repeat=False)):
                 pass
-    assert bytes(got[:12]) == b"3\r\nabc\r\n3\r\na"
-    assert made < 50
+    assert got == b"3\r\nabc\r\n" * 2
+    assert next(numbers, None)
+
+
+async def test_an_answer_without_a_length_is_not_whole_because_we_hang_up() -> None:
+    server = sending(b"HTTP/1.1 200 OK\r\n\r\nhalf")
+    async with serving(server) as way, way.exchange(ASK) as answer:
+        assert await anext(answer.pieces) == b"half"
+        await way.close()
+        with pytest.raises(UnavailableError):
+            await anext(answer.pieces)
 
 
 def test_a_peer_that_hangs_up_in_the_middle_of_a_body_is_told_once(caplog):

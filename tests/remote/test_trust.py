@@ -1,5 +1,6 @@
 """Whose certificates are believed, and what is said about one that is not."""
 
+import socket
 import ssl
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -10,9 +11,11 @@ import pytest
 from aeorsync.core.auth.certificates import KEY_SIZE, Authority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
-from aeorsync.remote.trust import MemberTrust, distrust, load_trust, system_trust
-from tests.remote.servers import OK, Server, serving
+from aeorsync.remote.authorities import ask_authority
+from aeorsync.remote.trust import MemberTrust, distrust, load_trust, system_trust, trust_cluster
+from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates
+from tests.support.ports import free_port
 
 OURS, FOREIGN = (Authority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
 
@@ -127,6 +130,35 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
         await ask(member(tmp_path, FOREIGN))
     assert caught.value.is_unknown
     assert isinstance(caught.value, UnavailableError)
+
+
+async def test_no_second_authority_hides_behind_the_fingerprint_of_the_first(
+    tmp_path: Path,
+) -> None:
+    async def ask(shown: Authority, told: str) -> str | None:
+        server = Server(b"HTTP/1.1 200 OK\r\n\r\n" + told.encode())
+        async with listening(server, member(tmp_path, shown)) as port:
+            return await ask_authority(f"https://127.0.0.1:{port}")
+
+    # Decoding stops at the padding, which two of three certificates have.
+    all_ = (Authority(SigningKey(bytes([number]) * 32)) for number in range(256))
+    first = next(one for one in all_ if "=" in one.certificate)
+    assert await ask(first, first.certificate) == first.certificate
+    assert await ask(first, first.certificate + FOREIGN.certificate) in {None, first.certificate}
+    assert await ask(FOREIGN, first.certificate + FOREIGN.certificate) is None
+
+
+async def test_a_certificate_that_is_not_trusted_is_told_though_another_address_is_dead(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def both(_: str, port: int) -> list[object]:
+        return [(socket.AF_INET, ("127.0.0.1", one)) for one in (port, free_port())]
+
+    monkeypatch.setattr("aeorsync.remote.pool.look_up", both)
+    trust = trust_cluster(OURS.certificate)
+    async with serving(Server(OK), member(tmp_path, FOREIGN), trust=trust) as way:
+        with pytest.raises(UntrustedError):
+            await way.call("GET", "/")
 
 
 def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerificationError:
