@@ -176,12 +176,7 @@ class Reader(io.RawIOBase):
 
     def read(self, size: int | None = -1, /) -> bytes:
         """Return so many bytes, fewer only at the end; all that follow when there is no size."""
-        left = -1 if size is None else size
-        pieces: list[bytes] = []
-        while left and (piece := self._next(left)):
-            pieces.append(piece)
-            left -= len(piece) if left > 0 else 0
-        return b"".join(pieces)
+        return self._gather(size)
 
     def readall(self) -> bytes:
         """Return all bytes that follow."""
@@ -196,14 +191,7 @@ class Reader(io.RawIOBase):
 
     def readline(self, size: int | None = -1, /) -> bytes:
         """Return the bytes up to the end of a line, at most so many."""
-        left = -1 if size is None else size
-        pieces: list[bytes] = []
-        while left and (piece := self._next(left, b"\n")):
-            pieces.append(piece)
-            left -= len(piece) if left > 0 else 0
-            if piece.endswith(b"\n"):
-                break
-        return b"".join(pieces)
+        return self._gather(size, b"\n")
 
     def __next__(self) -> bytes:
         """The next line; a longer one than `LONGEST_LINE` in parts, so that memory is bounded."""
@@ -211,18 +199,28 @@ class Reader(io.RawIOBase):
             return line
         raise StopIteration
 
-    def _next(self, size: int, until: bytes = b"") -> bytes:
-        """Return the next bytes that are here, at most ``size`` (if that is not negative).
+    def _gather(self, size: int | None, until: bytes = b"") -> bytes:
+        left, began = -1 if size is None else size, self._at
+        pieces: list[bytes] = []
+        try:
+            while left and (piece := self._next(left, until)):
+                pieces.append(piece)
+                left -= len(piece)
+                if until and piece.endswith(until):
+                    break
+        except BaseException:
+            # They are kept for the next read.
+            self._piece, self._piece_at, self._at = b"".join(pieces), began, began
+            raise
+        return b"".join(pieces)
 
-        Args:
-            size: The most.
-            until: Return nothing behind this; empty for no such limit.
-        """
+    def _next(self, size: int, until: bytes = b"") -> bytes:
+        """Return the next bytes: at most ``size`` unless that is negative, none past ``until``."""
         self._require_open()
         at = self._at - self._piece_at
         if not 0 <= at < len(self._piece):
-            self._piece_at, at = self._at, 0
-            self._piece = self._portal.run(_piece(self._download, self._start + self._at))
+            piece = self._portal.run(_piece(self._download, self._start + self._at))
+            self._piece, self._piece_at, at = piece, self._at, 0
         end = len(self._piece) if size < 0 else min(len(self._piece), at + size)
         if until:
             end = self._piece.find(until, at, end) + 1 or end

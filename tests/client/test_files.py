@@ -1,9 +1,11 @@
 """Storing and fetching files: as they are, in bounded memory, and never half."""
 
+import asyncio
 import fcntl
 import io
 import os
 import threading
+import time
 from pathlib import Path
 from unittest.mock import patch
 
@@ -11,7 +13,7 @@ import pytest
 
 from aeorsync.client import AsyncClient, Client
 from aeorsync.client.calls import writing
-from aeorsync.client.calls.downloading import TEMP_PREFIX
+from aeorsync.client.calls.downloading import TEMP_PREFIX, Partial
 from aeorsync.errors import (
     BadRequestError,
     BusyError,
@@ -23,7 +25,8 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.wire.framing import Chunk
-from tests.client.conftest import write
+from tests.client.conftest import client_of, write
+from tests.support.nodes import NodeProcess
 
 MIDDLE = 1_100_000
 """More than goes in one request."""
@@ -253,11 +256,27 @@ def test_what_is_there_is_not_replaced_unless_asked(
     assert not (tmp_path / "elsewhere").exists()
 
 
-def test_two_do_not_fetch_into_one_place(client: Client, folder: str, tmp_path: Path) -> None:
-    client.put(f"{folder}/a", b"new")
-    taken = patch.object(fcntl, "flock", side_effect=BlockingIOError)
-    with taken, pytest.raises(BusyError, match="another process"):
-        client.get(f"{folder}/a", tmp_path / "a")
+async def test_a_download_that_is_cancelled_at_once_keeps_the_earlier_part_and_no_lock(
+    node: NodeProcess, folder: str, tmp_path: Path
+) -> None:
+    def cancelling(*how: int) -> None:
+        flock(*how)
+        fetching.get_loop().call_soon_threadsafe(fetching.cancel)
+        time.sleep(0.1)
+
+    flock, to = fcntl.flock, tmp_path / "a"
+    async with client_of(node) as client:
+        await client.put(f"{folder}/a", b"new")
+        with Partial(to, await client.stat(f"{folder}/a"), overwrite=False) as part:
+            part.add([b"n"])
+            with pytest.raises(BusyError, match="another process"):
+                await client.get(f"{folder}/a", to)
+        with patch.object(fcntl, "flock", cancelling):
+            fetching = asyncio.create_task(client.get(f"{folder}/a", to))
+            await asyncio.wait([fetching])
+        assert [one.read_bytes() for one in temps(tmp_path)] == [b"n"]
+        await client.get(f"{folder}/a", to)
+    assert to.read_bytes() == b"new"
 
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf")])

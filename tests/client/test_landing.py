@@ -5,6 +5,7 @@ import threading
 import time
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,7 +14,7 @@ from aeorsync.cli.files.transfer_report import Report, bar
 from aeorsync.client.calls.downloading import TEMP_PREFIX, Partial
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import ConflictError, CorruptError
+from aeorsync.errors import BusyError, ConflictError, CorruptError
 from tests.support.hostile import HostileServer, a_file, a_link, a_page
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
@@ -73,6 +74,23 @@ def test_a_file_of_somebody_else_under_the_name_of_ours_is_not_written_to(
         fetch(to, entry())
     assert sentinel.read_text() == "sentinel"
     assert not to.exists()
+
+
+def test_two_do_not_fetch_into_one_place_on_a_disk_that_names_another_owner(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Else the first would give the final name to the half file of the second."""
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    with Partial(tmp_path / "a", entry(), overwrite=True), pytest.raises(BusyError):
+        fetch(tmp_path / "a", entry())
+
+
+def test_a_file_lands_on_a_disk_without_modes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "fchmod", Mock(side_effect=PermissionError))
+    fetch(tmp_path / "a", entry(executable=True))
+    assert (tmp_path / "a").read_bytes() == BODY
 
 
 def test_a_link_at_the_goal_is_replaced_and_not_followed(tmp_path: Path, sentinel: Path) -> None:

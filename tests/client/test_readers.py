@@ -8,11 +8,13 @@ import tarfile
 import threading
 import zipfile
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from aeorsync.client import Client
-from aeorsync.errors import NotFoundError, PreconditionError
+from aeorsync.client.calls.reading import Download
+from aeorsync.errors import NotFoundError, PreconditionError, UnavailableError
 
 
 def test_files_are_read_piece_by_piece(client: Client, folder: str) -> None:
@@ -89,8 +91,23 @@ def test_no_place_is_read_of_another_version(client: Client, folder: str) -> Non
         assert file.read(10)
         client.put(f"{folder}/a", os.urandom(3_000_000))
         file.seek(2_900_000)
-        with pytest.raises(PreconditionError):
-            file.read(10)
+        for _ in range(2):
+            with pytest.raises(PreconditionError):
+                file.read(10)
+
+
+def test_a_read_that_fails_takes_no_bytes(
+    client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    body = os.urandom(3_000_000)
+    client.put(f"{folder}/a", body)
+    with client.open(f"{folder}/a") as file:
+        assert file.read(1) == body[:1]
+        with monkeypatch.context() as patch:
+            patch.setattr(Download, "__anext__", AsyncMock(side_effect=UnavailableError("gone")))
+            with pytest.raises(UnavailableError):
+                file.read()
+        assert file.read() == body[1:]
 
 
 def test_a_thread_that_waits_for_events_is_stopped_by_another(client: Client, folder: str) -> None:

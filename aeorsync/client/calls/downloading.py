@@ -12,7 +12,7 @@ import fcntl
 import os
 import stat
 from collections.abc import Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, ExitStack, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Final, NoReturn, Self
@@ -124,7 +124,11 @@ class GetCalls(MomentCalls):
         )
         if entry.kind != "file":
             raise BadRequestError(f"{path} is a {entry.kind}, not a file")
-        with await bridge.run(Partial, Path(to), entry, overwrite=overwrite) as part:
+        with ExitStack() as stack:
+            # Entered by the thread: a caller that is cancelled meanwhile does not get its result.
+            part = await bridge.run(
+                lambda: stack.enter_context(Partial(Path(to), entry, overwrite=overwrite))
+            )
             start = await bridge.run(part.begin)
             if start < entry.size:
                 source = self.open(
@@ -198,29 +202,28 @@ class Partial:
         self._check_free()
         mark = content_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}".encode()).hex()[:24]
         self._temp = to.with_name(f"{TEMP_PREFIX}{mark}")
-        self._file = self._opened()
-        try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
+        self._file = self._locked(os.O_CREAT)
+        found = os.fstat(self._file)
+        # With a second hard link, or another owner, the file could be read or changed by another
+        # user, or the download could overwrite another file.
+        if stat.S_ISREG(found.st_mode) and (found.st_nlink, found.st_uid) != (1, os.geteuid()):
             os.close(self._file)
-            raise BusyError(f"another process is fetching {to} just now") from error
-        except OSError:
-            pass  # the disk has no locks; the hash of the complete file is checked anyway
+            self._temp.unlink()
+            self._file = self._locked(os.O_CREAT | os.O_EXCL)
         self._hasher = hasher()
         self.size = 0
 
-    def _opened(self) -> int:
-        flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
-        mode = narrow(0o666, self._closed)
-        handle = os.open(self._temp, flags, mode)
-        found = os.fstat(handle)
-        # With a second hard link, or another owner, the file could be read or changed by another
-        # user, or the download could overwrite another file.
-        if not stat.S_ISREG(found.st_mode) or (found.st_nlink, found.st_uid) == (1, os.geteuid()):
-            return handle
-        os.close(handle)
-        self._temp.unlink()
-        return os.open(self._temp, flags | os.O_EXCL, mode)
+    def _locked(self, flags: int) -> int:
+        flags |= os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
+        handle = os.open(self._temp, flags, narrow(0o666, self._closed))
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            os.close(handle)
+            raise BusyError(f"another process is fetching {self._to} just now") from error
+        except OSError:
+            pass  # the disk has no locks; the hash of the complete file is checked anyway
+        return handle
 
     def begin(self) -> int:
         """Read the part that is there already; returns its size."""
@@ -267,7 +270,8 @@ class Partial:
         if self._entry.executable:
             # Users who may read it may execute it.
             mode |= (mode & 0o444) >> 2
-        os.fchmod(self._file, mode)
+        with suppress(PermissionError):  # we made the file, so this disk has no modes
+            os.fchmod(self._file, mode)
         if self._entry.mtime_ns is not None and abs(self._entry.mtime_ns) < MAX_SIZE:
             os.utime(self._file, ns=(self._entry.mtime_ns, self._entry.mtime_ns))
         durable.sync_file(self._file)
@@ -314,8 +318,11 @@ class Partial:
         _error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
-        os.close(self._file)
-        if self.size == 0:
+        try:
+            is_empty = os.fstat(self._file).st_size == 0
+        finally:
+            os.close(self._file)
+        if is_empty:
             # There is nothing to continue. A complete empty file has its final name by now.
             self._temp.unlink(missing_ok=True)
 

@@ -47,7 +47,8 @@ class EventCalls(Caller):
 
         A stream that breaks is taken up again where it was, so nothing is missed but
         ``syncs_completed`` and ``syncs_failed``, which the server does not keep. Where it cannot
-        go on there (its database was replaced), an event ``reset`` says so: list again.
+        go on there (its database was replaced), an event ``reset`` says so, whatever ``kinds``
+        are asked for: list again.
 
         Args:
             kinds: Which events; none for all but heartbeats. With ``connected`` among them, each
@@ -65,7 +66,7 @@ class EventCalls(Caller):
 
         Example:
             >>> for event in client.events(["entries_created"], prefix="/photos"):
-            ...     print(event.payload["entries"])
+            ...     print(event.kind, event.payload.get("entries"))
         """
         words = frozenset([kinds] if isinstance(kinds, str) else kinds)
         asked: Query = {
@@ -91,12 +92,7 @@ class EventCalls(Caller):
                 async with aclosing(self._stream(request, last_id)) as stream:
                     async for events in stream:
                         last_id, pauses = events[-1].id or last_id, Backoff()
-                        told = [
-                            event
-                            for event in events
-                            if event.kind in words or (not words and event.kind not in _QUIET)
-                        ]
-                        if told:
+                        if told := [event for event in events if _is_wanted(event.kind, words)]:
                             yield told
             except (UnavailableError, RateLimitedError) as error:
                 is_hopeless = not (error.is_passing and self._was_there)
@@ -137,6 +133,10 @@ class EventCalls(Caller):
         except UNREADABLE as error:
             raise BadRequestError(f"{self.address} sent a broken event: {error}") from error
         return Event(mark, name, event.timestamp, event.payload)
+
+
+def _is_wanted(kind: str, words: frozenset[str]) -> bool:
+    return (kind in words or kind == "reset") if words else kind not in _QUIET
 
 
 class _EventData(msgspec.Struct, frozen=True):

@@ -91,7 +91,9 @@ class Download:
         if self.entry.entry_type != FILE:
             raise BadRequestError(f"{path} is a {self.entry.kind}, not a file")
         self.stop = self.entry.size if self.stop < 0 else min(self.stop, self.entry.size)
-        self._pieces = answer.pieces
+        # A proxy may drop the wish for a part.
+        is_part = answer.status == HTTPStatus.PARTIAL_CONTENT
+        self._pieces = answer.pieces if is_part or not self.at else _behind(self.at, answer.pieces)
 
     async def close(self) -> None:
         """Let go of the connection."""
@@ -109,10 +111,14 @@ class Download:
     async def read(self, size: int = -1) -> bytes:
         """Return so many bytes, fewer only at the end; all that follow for a negative size."""
         pieces: list[memoryview] = []
-        while size and (piece := self._rest or memoryview(await anext(self, b""))):
-            cut = len(piece) if size < 0 else min(size, len(piece))
-            pieces.append(piece[:cut])
-            self._rest, size = piece[cut:], size - cut
+        try:
+            while size and (piece := self._rest or memoryview(await anext(self, b""))):
+                cut = len(piece) if size < 0 else min(size, len(piece))
+                pieces.append(piece[:cut])
+                self._rest, size = piece[cut:], size - cut
+        except BaseException:
+            self._rest = memoryview(b"".join(pieces))  # for the next read
+            raise
         return b"".join(pieces)
 
     def __aiter__(self) -> Self:
@@ -325,6 +331,12 @@ class ReadCalls(Caller):
             lambda: stack.enter_async_context(self._connection.exchange(request)),
             is_repeatable=True,
         )
+
+
+async def _behind(size: int, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    async for piece in pieces:
+        yield piece[size:]
+        size = max(0, size - len(piece))
 
 
 def entry_of(path: str, headers: Mapping[str, str]) -> Entry:

@@ -60,27 +60,18 @@ class LocalFile:
         self, file: _Readable, facts: os.stat_result | None, name: str, size: int | None = None
     ) -> None:
         self._file = file
-        self._facts = facts
+        self.facts = facts  # what the disk says of it; None if it is no file on a disk
         self._name = name
-        self._size = size
+        self.size = size if facts is None else facts.st_size  # None if it is not known
         self._read = 0
         self._start = _offset(file)
-
-    @property
-    def facts(self) -> os.stat_result | None:
-        """What the disk says of it; None if it is no file on a disk."""
-        return self._facts
-
-    @property
-    def size(self) -> int | None:
-        """Size in bytes; None if it is not known."""
-        return self._size if self._facts is None else self._facts.st_size
 
     def read(self, size: int) -> bytes:
         """Return ``size`` bytes, fewer only at the end. Blocking."""
         pieces: list[bytes] = []
         # None is no end: a file that does not wait gives it when it has nothing yet.
         while size > 0 and ((piece := self._file.read(size)) or piece is None):
+            bridge.wait_for_end()
             pieces.append(_checked(piece, self._name))
             size -= len(piece)
             self._read += len(piece)
@@ -100,10 +91,10 @@ class LocalFile:
         Raises:
             StaleError: It was changed.
         """
-        if self._facts is None:
+        if self.facts is None:
             return
         now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # it is on a disk
-        if _state(now) != _state(self._facts) or self._read != now.st_size:
+        if _state(now) != _state(self.facts) or self._read != now.st_size:
             error = StaleError(
                 f"{self._name} changed while it was read; nothing was stored: try again when"
                 " nobody writes to it"

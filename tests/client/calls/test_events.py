@@ -42,6 +42,16 @@ def test_the_last_events_can_come_first(client: Client, folder: str) -> None:
         assert paths([next(events)]) == [f"{folder}/new"]
 
 
+def test_who_asks_for_some_kinds_is_told_that_events_were_missed(
+    client: Client, folder: str
+) -> None:
+    kinds = ["connected", "entries_created"]
+    with closing(client.events(kinds, folder, last_id="1-00000000deadbeef")) as events:
+        assert next(events).kind == "connected"
+        client.put(f"{folder}/a", b"x")
+        assert next(events).kind == "reset"
+
+
 def test_what_happens_while_the_server_is_away_is_told_when_it_is_back(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "data") as node, Client(node.url, node.key) as client:
         events = client.events(["entries_created", "connected"], prefix="/f")

@@ -1,5 +1,6 @@
 """Looking at paths and reading files, also where the way breaks."""
 
+import asyncio
 import os
 import re
 
@@ -17,6 +18,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.connection import Connection
 from tests.client.conftest import client_of
+from tests.remote.servers import Server, listening
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 from tests.support.peer import Body
@@ -161,3 +163,29 @@ def test_a_connection_that_brings_nothing_any_more_is_given_up_at_last() -> None
     with pytest.raises(UnavailableError):
         run(all_of(broken_client(server)))
     assert 10 < len(server.asked) < 50
+
+
+HEAD = b"HTTP/1.1 200 OK\r\nX-AeorDB-Type: file\r\nX-AeorDB-Size: 6\r\nContent-Length: 6\r\n\r\n"
+
+
+async def test_a_part_is_the_right_one_where_something_on_the_way_sends_the_whole() -> None:
+    async with listening(Server(HEAD + b"abcdef")) as port:
+        assert await all_of(AsyncClient(f"http://127.0.0.1:{port}"), start=2, stop=5) == b"cde"
+
+
+async def test_a_read_that_is_cancelled_takes_no_bytes() -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if b"Range" in await reader.readuntil(b"\r\n\r\n"):
+            writer.write(b"HTTP/1.1 206 Part\r\nContent-Length: 3\r\n\r\ndef")
+        else:
+            writer.write(HEAD + b"abc")
+        await reader.read()
+
+    async with (
+        listening(serve) as port,
+        AsyncClient(f"http://127.0.0.1:{port}") as client,
+        client.open("/a") as download,
+    ):
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(download.read(6), 0.1)
+        assert await download.read(6) == b"abcdef"

@@ -4,7 +4,8 @@ import asyncio
 import io
 import os
 import re
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import anyio
@@ -64,18 +65,23 @@ def test_an_asynchronous_program_puts_what_it_awaits(node: NodeProcess, tmp_path
     run(main())
 
 
-def test_who_waits_for_a_source_that_never_comes_can_leave(node: NodeProcess) -> None:
+async def test_who_waits_for_a_source_that_is_slow_or_silent_can_leave(node: NodeProcess) -> None:
     async def never() -> AsyncIterator[bytes]:
         yield b"a"
         await asyncio.Event().wait()
 
-    async def main() -> None:
-        async with client_of(node) as client:
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(client.put("/never", never()), 0.3)
-            assert not await client.exists("/never")
+    def dripping() -> Iterator[bytes]:
+        for _ in drops:
+            time.sleep(0.05)
+            yield b"a"
 
-    run(main(), seconds=10)
+    drops = iter(range(100))
+    async with client_of(node) as client:
+        for source in (never(), dripping()):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(client.put("/never", source), 0.3)
+        assert not await client.exists("/never")
+    assert next(drops, None)
 
 
 class Waiting(io.RawIOBase):
