@@ -223,7 +223,9 @@ class Caller:
 
     async def _ask(self, asked: Call, shape: type[T], consistency: Consistency | None = None) -> T:
         """Make a call and return its answer, checked against a shape."""
-        answer = await self._asked(asked, consistency)
+        return self._decoded(await self._asked(asked, consistency), shape)
+
+    def _decoded(self, answer: bytes, shape: type[T]) -> T:
         try:
             return msgspec.json.decode(answer, type=shape)
         except UNREADABLE as error:

@@ -11,7 +11,7 @@ closed. All requests between nodes allow that; a client can forbid it (`Request.
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from http import HTTPStatus
 from typing import Final, cast
 
@@ -131,34 +131,23 @@ class Connection:
     ) -> bytes:
         """Send a request, by default with a JSON body, and return that of a small JSON answer."""
         headers = {"Content-Type": content_type, "Accept": "application/json", **(fields or {})}
-        async with (
-            self.deadline(deadline_s),
-            # The node may be silent for the whole time, while it works on the answer.
-            self.open(method, path, body, headers, idle_s=max(IDLE_S, deadline_s)) as pieces,
-        ):
-            answer = bytearray()
-            async for piece in pieces:
-                answer += piece
-                if len(answer) > MAX_JSON:
-                    raise BadRequestError(f"{self.address} answered {path} with too long a body")
-            return bytes(answer)
+        # The node may be silent for the whole time, while it works on the answer.
+        asked = Request(method, path, body, headers, idle_s=max(IDLE_S, deadline_s))
+        async with self.deadline(deadline_s), self.exchange(asked) as answer:
+            return await self._small(path, answer.pieces)
 
     async def look(self, path: str, *, deadline_s: float) -> tuple[bytes, str | None]:
-        """Return the body of a small answer, and its ``Date`` header."""
-        async with self.deadline(deadline_s):
-            with self._translated():
-                response = await self._send(lambda: self._client.build_request("GET", path))
-                try:
-                    if response.status_code // 100 != HTTPStatus.OK // 100:
-                        raise await self._refusal(response)
-                    body = bytearray()
-                    async for piece in response.aiter_raw():
-                        body += piece
-                        if len(body) > MAX_JSON:
-                            raise BadRequestError(f"{self.address} answered {path} at length")
-                    return bytes(body), response.headers.get("Date")
-                finally:
-                    await response.aclose()
+        """Return the body of a small answer, and its ``Date`` header; no token is sent."""
+        async with self.deadline(deadline_s), self._exchange(Request("GET", path), {}) as answer:
+            return await self._small(path, answer.pieces), answer.headers.get("Date")
+
+    async def _small(self, path: str, pieces: AsyncIterator[bytes]) -> bytes:
+        body = bytearray()
+        async for piece in pieces:
+            body += piece
+            if len(body) > MAX_JSON:
+                raise BadRequestError(f"{self.address} answered {path} with too long a body")
+        return bytes(body)
 
     @asynccontextmanager
     async def open(
@@ -176,17 +165,24 @@ class Connection:
         async with self.exchange(request, pace) as answer:
             yield answer.pieces
 
-    @asynccontextmanager
-    async def exchange(self, asked: Request, pace: Pace | None = None) -> AsyncIterator[Answer]:
+    def exchange(
+        self, asked: Request, pace: Pace | None = None
+    ) -> AbstractAsyncContextManager[Answer]:
         """Send a request and yield its answer, the body of which is read as it arrives.
 
         ``pace`` gets the size of each piece as it was sent; the next is read when it returns.
         """
+        headers = dict(asked.headers)
+        if self._mint is not None:
+            headers["Authorization"] = f"Bearer {self._bearer(self._mint)}"
+        return self._exchange(asked, headers, pace)
+
+    @asynccontextmanager
+    async def _exchange(
+        self, asked: Request, headers: dict[str, str], pace: Pace | None = None
+    ) -> AsyncIterator[Answer]:
         with self._translated():
-            headers = dict(asked.headers)
-            if self._mint is not None:
-                headers["Authorization"] = f"Bearer {self._bearer(self._mint)}"
-            response = await self._send(lambda: self._built(asked, headers), asked.may_repeat)
+            response = await self._send(asked, headers)
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._refusal(response)
@@ -224,24 +220,20 @@ class Connection:
             text = f"{self.address} did not finish an answer in {seconds:g} s"
             raise SilentError(text) from error
 
-    async def _send(
-        self,
-        build: Callable[[], httpx.Request],
-        may_repeat: bool = True,  # noqa: FBT001, FBT002
-    ) -> httpx.Response:
+    async def _send(self, asked: Request, headers: dict[str, str]) -> httpx.Response:
         if self._client.is_closed:
             # A link can end while somebody else asks its peer for content.
             error = UnavailableError(f"the connection to {self.address} was closed here")
             error.is_passing = False
             raise error
         try:
-            return await self._client.send(build(), stream=True)
+            return await self._client.send(self._built(asked, headers), stream=True)
         except (httpx.RemoteProtocolError, httpx.ReadError, httpx.WriteError):
-            if not may_repeat or self._client.is_closed:
+            if not asked.may_repeat or self._client.is_closed:
                 raise
             # Most likely the peer closed an idle connection at the moment it was taken from the
             # pool.
-            request = build()
+            request = self._built(asked, headers)
             if ID_HEADER in request.headers:
                 request.headers[REPEAT_HEADER] = "true"
             return await self._client.send(request, stream=True)

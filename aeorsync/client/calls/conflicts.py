@@ -6,6 +6,7 @@ from aeorsync.client.call import Call, Caller, Consistency, place
 from aeorsync.client.model import Conflict, Resolved
 from aeorsync.errors import BadRequestError, NotFoundError
 
+_Body = dict[str, str | None]
 _REFUSALS = (" has no version  to give up", "pick one version, or give one up, not both")
 
 
@@ -72,9 +73,7 @@ class ConflictCalls(Caller):
             PreconditionError: It is not what was shown any more; nothing was changed.
             NotFoundError: No conflict, or no such version.
         """
-        headers = None if if_match is None else {"If-Match": if_match}
-        call = Call(method="POST", path=_place(path), body={"pick": pick}, headers=headers)
-        return await self._ask(call, Resolved, consistency)
+        return await self._decide(path, {"pick": pick}, if_match, consistency)
 
     async def keep_both(
         self,
@@ -103,8 +102,7 @@ class ConflictCalls(Caller):
             >>> client.keep_both("/plan.txt", "plan of Bob.txt").copies[0].path
             '/plan of Bob.txt'
         """
-        headers = None if if_match is None else {"If-Match": if_match}
-        return await self._ask_new(path, {"keep_both": name, "pick": pick}, headers, consistency)
+        return await self._ask_new(path, {"keep_both": name, "pick": pick}, if_match, consistency)
 
     async def undo_resolve(
         self, path: str, version: str, *, consistency: Consistency | None = None
@@ -150,26 +148,24 @@ class ConflictCalls(Caller):
             NotFoundError: No conflict, or no such version.
             ConflictError: It is the version that readers see.
         """
+        return await self._decide(path, {"give_up": version}, if_match, consistency)
+
+    async def _decide(
+        self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
+    ) -> Resolved:
         headers = None if if_match is None else {"If-Match": if_match}
-        body = {"give_up": version}
         call = Call(method="POST", path=_place(path), body=body, headers=headers)
         return await self._ask(call, Resolved, consistency)
 
     async def _ask_new(
-        self,
-        path: str,
-        body: dict[str, str | None],
-        headers: dict[str, str] | None,
-        consistency: Consistency | None,
+        self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
     ) -> Resolved:
         """Ask for what an older server does not know, and would take for ``{"pick": "winner"}``.
 
         With an empty ``give_up`` it refuses that.
         """
-        body = {**body, "give_up": ""}
-        call = Call(method="POST", path=_place(path), body=body, headers=headers)
         try:
-            return await self._ask(call, Resolved, consistency)
+            return await self._decide(path, {**body, "give_up": ""}, if_match, consistency)
         except (BadRequestError, NotFoundError) as error:
             if error.message.endswith(_REFUSALS):
                 text = f"the server is too old for that; {path} was not changed"

@@ -1,6 +1,7 @@
 """Calls that make, list and revoke API keys and public links."""
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from aeorsync.client.call import Call, Caller, Consistency, Items
 from aeorsync.client.model import Key, PublicLink
@@ -17,9 +18,9 @@ class KeyCalls(Caller):
             consistency: For this call only; see `Consistency`.
         """
         try:
-            return _items(await self._key_list("/auth/keys/admin", consistency))
+            return await self._key_list("/auth/keys/admin", consistency)
         except DeniedError:
-            return _items(await self._key_list("/auth/keys", consistency))
+            return await self._key_list("/auth/keys", consistency)
 
     async def make_key(
         self,
@@ -113,17 +114,15 @@ class KeyCalls(Caller):
             Call(method="DELETE", path=f"/auth/keys/{key_id}", query=query), consistency
         )
 
-    async def _key_list(
-        self, path: str, consistency: Consistency | None
-    ) -> "list[Key] | Items[Key]":
+    async def _key_list(self, path: str, consistency: Consistency | None) -> list[Key]:
         # One of the two paths returns a list, the other an object with a list.
-        return await self._ask(Call(method="GET", path=path), list[Key] | Items[Key], consistency)  # type: ignore[arg-type]
+        shape: Any = list[Key] | Items[Key]
+        reply: list[Key] | Items[Key] = await self._ask(
+            Call(method="GET", path=path), shape, consistency
+        )
+        return reply if isinstance(reply, list) else reply.items
 
 
 def _given(**fields: object) -> dict[str, object]:
     """Return the fields that have a value: older servers refuse those that they do not know."""
     return {name: fact for name, fact in fields.items() if fact is not None}
-
-
-def _items(reply: list[Key] | Items[Key]) -> list[Key]:
-    return reply if isinstance(reply, list) else reply.items

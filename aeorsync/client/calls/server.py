@@ -12,11 +12,11 @@ class NodeCalls(Caller):
 
     async def health(self) -> Json:
         """Return ``status`` and ``version``; needs no key."""
-        return await self._json(Call(method="GET", path="/system/health"))
+        return await self._ask(Call(method="GET", path="/system/health"), Json)
 
     async def status(self) -> Json:
         """Return who the server is, its root hash and its peers."""
-        return await self._json(Call(method="GET", path="/sync/status"))
+        return await self._ask(Call(method="GET", path="/sync/status"), Json)
 
     async def trigger(
         self,
@@ -39,14 +39,12 @@ class NodeCalls(Caller):
         call = Call(
             method="POST", path="/sync/trigger", query=query, may_repeat=True, deadline_s=LONG_S
         )
-        return await self._json(call)
+        return await self._ask(call, Json)
 
     async def stop_cycles(self, peer: int | None = None) -> Json:
         """Stop the running cycles with the peers, or with one; what they have taken stays."""
-        query = {"peer": peer}
-        return await self._json(
-            Call(method="POST", path="/sync/stop", query=query, may_repeat=True)
-        )
+        call = Call(method="POST", path="/sync/stop", query={"peer": peer}, may_repeat=True)
+        return await self._ask(call, Json)
 
     async def placement(self, path: str | None = None) -> Json:
         """Return which nodes keep the content of files, where folders limit their copies.
@@ -54,7 +52,5 @@ class NodeCalls(Caller):
         Args:
             path: Only where this file belongs, and whether its bytes are on the server.
         """
-        return await self._json(Call(method="GET", path="/sync/placement", query={"path": path}))
-
-    async def _json(self, call: Call) -> Json:
+        call = Call(method="GET", path="/sync/placement", query={"path": path})
         return await self._ask(call, Json)

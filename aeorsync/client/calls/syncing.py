@@ -27,7 +27,7 @@ from aeorsync.client.calls.chunk_frames import (
 from aeorsync.client.calls.chunk_frames import MAX_SENT as MAX_SENT  # noqa: PLC0414  # public here
 from aeorsync.client.flow import Flow
 from aeorsync.core.hashing import parse_hash, parse_ids
-from aeorsync.errors import UNREADABLE, BadRequestError, NotFoundError
+from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.remote import framed
 from aeorsync.remote.messages import CALL_S, Request, Stream
 from aeorsync.runtime import randomness
@@ -60,8 +60,7 @@ _LARGE: Final = MIB
 class SyncCalls(Caller):
     """What a folder client needs."""
 
-    _deltas: bool | None = None
-    _packed: bool | None = None
+    _config: blobs.ConfigReply | None = None
 
     async def blob_config(self) -> blobs.ConfigReply:
         """How chunks are named and how long they may be."""
@@ -69,19 +68,12 @@ class SyncCalls(Caller):
 
     async def knows_deltas(self) -> bool:
         """Whether the server makes chunks of others; asked once."""
-        if self._deltas is None:
-            await self._learn()
-        return bool(self._deltas)
+        return (await self._known()).deltas
 
-    async def _knows_packed(self) -> bool:
-        """Whether the server takes chunks by raw ids; asked once."""
-        if self._packed is None:
-            await self._learn()
-        return bool(self._packed)
-
-    async def _learn(self) -> None:
-        config = await self.blob_config()
-        self._deltas, self._packed = config.deltas, config.packed
+    async def _known(self) -> blobs.ConfigReply:
+        if self._config is None:
+            self._config = await self.blob_config()
+        return self._config
 
     async def diff(
         self,
@@ -157,7 +149,7 @@ class SyncCalls(Caller):
         return needed
 
     async def _check(self, names: list[bytes]) -> list[bytes]:
-        if len(names) >= PACKED_FROM and await self._knows_packed():
+        if len(names) >= PACKED_FROM and (await self._known()).packed:
             fields = {"Content-Type": IDS_TYPE, "Accept": IDS_TYPE}
             request = Request("POST", "/blobs/check", b"".join(names), fields, may_repeat=True)
             return parse_ids(await self._send(request, CALL_S))
@@ -216,11 +208,7 @@ class SyncCalls(Caller):
         The others are durable when this returns, and stay for a day.
         """
         framed = self._framed("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
-        answer = await self._send(framed, LONG_S)
-        try:
-            reply = msgspec.json.decode(answer, type=RecipesReply)
-        except UNREADABLE as error:
-            raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
+        reply = self._decoded(await self._send(framed, LONG_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
     async def commit(
@@ -246,7 +234,7 @@ class SyncCalls(Caller):
         if not request.op:
             request = msgspec.structs.replace(request, op=randomness.token_hex(16))
         longest = max((len(file.chunks) for file in request.files), default=0)
-        is_packed = longest >= PACKED_FROM and await self._knows_packed()
+        is_packed = longest >= PACKED_FROM and (await self._known()).packed
         if is_packed:
             request = msgspec.structs.replace(request, files=list(map(_pack, request.files)))
         header = framing.encode(Kind.HEADER, msgspec.msgpack.encode(request))
@@ -265,16 +253,16 @@ class SyncCalls(Caller):
         asked = msgspec.structs.replace(asked, headers=fields)
         is_sent = False
 
-        async def attempt() -> blobs.CommitReply:
+        async def attempt() -> bytes:
             nonlocal is_sent
             if is_sent:
                 # Only the server knows whether it carried out the last attempt.
                 with suppress(NotFoundError):
-                    return self._read(await self._body(_named(request.op), CALL_S))
+                    return await self._body(_named(request.op), CALL_S)
             is_sent = True
-            return self._read(await self._body(asked, LONG_S if along is None else _DAY_S))
+            return await self._body(asked, LONG_S if along is None else _DAY_S)
 
-        return await self._patiently(attempt, is_repeatable=True)
+        return self._decoded(await self._patiently(attempt, is_repeatable=True), blobs.CommitReply)
 
     async def committed(self, op: str) -> blobs.CommitReply:
         """Ask what became of a commit whose answer was not heard.
@@ -285,13 +273,7 @@ class SyncCalls(Caller):
         Raises:
             NotFoundError: The server does not remember it: it never came, or was long ago.
         """
-        return self._read(await self._send(_named(op), CALL_S))
-
-    def _read(self, answer: bytes) -> blobs.CommitReply:
-        try:
-            return msgspec.json.decode(answer, type=blobs.CommitReply)
-        except UNREADABLE as error:
-            raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
+        return self._decoded(await self._send(_named(op), CALL_S), blobs.CommitReply)
 
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False

@@ -17,8 +17,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
-import msgspec
-
 from aeorsync.client.call import LONG_S, Call, Consistency, place, print_query, wish_for_one
 from aeorsync.client.calls.sources import LocalFile, Source, opened
 from aeorsync.client.calls.syncing import SyncCalls
@@ -27,13 +25,8 @@ from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import nearest_time
-from aeorsync.errors import (
-    UNREADABLE,
-    BadRequestError,
-    NotFoundError,
-    PreconditionError,
-)
-from aeorsync.remote.messages import Request, broken, new_id
+from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
+from aeorsync.remote.messages import Request, new_id
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
@@ -179,8 +172,10 @@ class WriteCalls(SyncCalls):
         if wish.mtime_ns is None and wish.base is not None:
             # A time of our own distinguishes our file from an equal one of another writer.
             wish = replace(wish, mtime_ns=SystemClock().now_ns())
+        url = place("/files", path) + print_query({"fork": wish.fork})
+        request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_S)
         try:
-            return self._written(await self._send(_request(path, body, wish), LONG_S))
+            return self._decoded(await self._send(request, LONG_S), Written)
         except PreconditionError as error:
             own = await self._own(path, body, wish) if error.is_doubtful else None
             if own is None:
@@ -224,7 +219,7 @@ class WriteCalls(SyncCalls):
         fields = wish.fields()
         url = place("/files", path) + print_query({"fork": wish.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_S)
-        return self._written(await self._body(request, deadline_s=24 * 3600))
+        return self._decoded(await self._body(request, deadline_s=24 * 3600), Written)
 
     async def _put_chunks(
         self,
@@ -268,12 +263,6 @@ class WriteCalls(SyncCalls):
             conflict=done.conflict,
         )
 
-    def _written(self, answer: bytes) -> Written:
-        try:
-            return msgspec.json.decode(answer, type=Written)
-        except UNREADABLE as error:
-            raise broken(self.address, answer, error) from error
-
 
 async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of a file from its beginning, in batches."""
@@ -282,8 +271,3 @@ async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     while batch := await bridge.run(cutter.batch):
         yield await bridge.run(squeezed, list(batch.items()))
     await bridge.run(local.check)
-
-
-def _request(path: str, body: bytes, wish: WriteOptions) -> Request:
-    url = place("/files", path) + print_query({"fork": wish.fork})
-    return Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_S)

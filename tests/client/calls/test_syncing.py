@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec.structs import replace
 
 from aeorsync.client import Client
 from aeorsync.client.calls.syncing import PACKED_FROM
@@ -69,7 +70,7 @@ def test_a_file_of_many_chunks_goes_and_comes_by_raw_ids_where_the_server_knows_
     async def main() -> None:
         async with client_of(node) as client:
             if not packs:
-                client._packed = False
+                client._config = replace(await client.blob_config(), packed=False)
             await client.send_chunks(chunks)
             assert await client.check([*ids, chunk_id(b"no")]) == {chunk_id(b"no")}
             names = [name.hex() for name in ids]
