@@ -18,6 +18,7 @@ from aeorsync.remote.invitations import take
 from aeorsync.wire.invitations import Guest
 from tests.api.conftest import Start, client_of
 from tests.api.streams import NO_TRUST, Served, served
+from tests.storage.stores import lose
 from tests.support.loops import until
 
 pytestmark = pytest.mark.parametrize("kept_in", ["shared"], indirect=True)
@@ -173,7 +174,7 @@ async def test_a_lost_chunk_is_read_where_peers_can_be_asked(both: Pair) -> None
     await node.caretaker.catch_up()
     store = node.repository.store
     kept = store.chunks([row.id for row in store.chunk_rows(b"", 1000)])
-    store.quarantine([chunk.id for chunk in kept])
+    lose(store, [chunk.id for chunk in kept])
     lost = await both.client.get("/files/a.bin")
     assert (lost.status_code, lost.json()["code"]) == (500, "CORRUPT")
 

@@ -11,6 +11,7 @@ from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
+from tests.storage.stores import lose
 from tests.support.cycles import put_large
 from tests.support.repositories import T, do, entry_at, put
 
@@ -78,7 +79,7 @@ def lose_record(node: Repository, folder: str) -> list[StoredChunk]:
         [record] = view.children(folder, system=True)
     names = [name for _, name, _ in node.references(record.version.content)]
     lost = node.store.peek(names)
-    node.store.quarantine(names)
+    lose(node.store, names)
     return lost
 
 

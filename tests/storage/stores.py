@@ -35,6 +35,14 @@ def keep(store: Store, *chunks: StoredChunk) -> None:
     store.flush()
 
 
+def lose(store: Store, names: Sequence[bytes]) -> None:
+    """Have chunks lost. A shared store looks for itself, and keeps what is intact."""
+    if store.is_shared:
+        store.flush()
+        store.sweep((), names, 1 << 60)
+    store.quarantine(names)
+
+
 def later(head: Head, **changes: object) -> Head:
     return replace(head, **{"seq": head.seq + 1, **changes})
 

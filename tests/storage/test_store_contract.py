@@ -69,13 +69,13 @@ def test_chunks_stay_readable_after_flush_and_commit_however_many(store: Store) 
 
 
 def test_quarantined_chunks_are_gone_until_they_are_put_again(store: Store) -> None:
-    for how in (store.flush, lambda: None):
-        store.put_chunks([A, B])
+    for sound, how in ((A, store.flush), (chunk(b"c"), lambda: None)):
+        store.put_chunks([StoredChunk(sound.id, 0, 1, b"x"), B])
         how()
-        store.quarantine([A.id, NONE])
-        assert store.missing([A.id, B.id]) == {A.id}
-        store.put_chunks([A])
-        assert has_all(store, A)
+        store.quarantine([sound.id, NONE])
+        assert store.missing([sound.id, B.id]) == {sound.id}
+        store.put_chunks([sound])
+        assert has_all(store, sound)
 
 
 def test_chunks_are_listed_in_pages_by_name_and_as_they_lie(

@@ -184,9 +184,9 @@ class Chunks(Records):
         return [read[name] for name in ids if name in read]
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
-        self._pending.drop(ids)
-        _, places = self._locate(ids)
+        """See the contract. What is intact stays: somebody may have sent it again meanwhile."""
+        found, places = self._locate(ids)
+        self._pending.drop([name for name, chunk in found.items() if not is_sound(chunk)])
         # The bucket may have sent wrong bytes only once. If it does not answer, nobody knows.
         self._packs.forget()
         read, _ = self._packs.read(places)
@@ -207,7 +207,7 @@ class Chunks(Records):
         """Remove lost chunks from the index, and record where they were.
 
         ``places`` are where the bucket has to have them, and says that it has not; ``others`` are
-        those that the database itself lacks, or has damaged. Raises `UnavailableError`, and
+        those that the database itself may lack, or have damaged. Raises `UnavailableError`, and
         changes nothing, if it may not be the bucket where they were.
         """
         if places and not is_lost(self._claim.look()):
@@ -217,12 +217,10 @@ class Chunks(Records):
 
         def work(db: Db) -> None:
             db.execute(_FORGET, (list(places), [at.pack for at in places.values()]))
-            for table in ("chunks", "small"):
-                query = f"DELETE FROM {table} WHERE id = ANY(%b::bytea[])"  # noqa: S608
-                db.execute(query, (list(others),))
+            lost = _remove_damaged(db, others)
             for name, place in places.items():
                 write_note(db, *_UNREAD.at(name.hex()).row(place))
-            for name in (*places, *others):
+            for name in (*places, *lost):
                 write_note(db, LOST.space, name.hex(), b"")
 
         self._postgres.write(work)
@@ -329,6 +327,24 @@ class Chunks(Records):
 
             self._postgres.write(work)
         return set(sound)
+
+
+def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
+    """Remove those chunks that are damaged in the database; return these, and unknown ones."""
+    query = f"{_PLACES} = ANY(%b::bytea[]) ORDER BY id FOR UPDATE OF chunks"
+    damaged, sound = [], set()
+    for name, pack, _, _, size, codec, data in db.execute(query, (list(ids),), binary=True):
+        if pack or (data is not None and is_sound(StoredChunk(name, codec, size, data))):
+            sound.add(name)
+        else:
+            damaged.append(name)
+    db.execute("DELETE FROM chunks WHERE id = ANY(%b::bytea[])", (damaged,))
+    db.execute(
+        "DELETE FROM small WHERE id = ANY(%b::bytea[])"
+        " AND NOT EXISTS (SELECT 1 FROM chunks WHERE chunks.id = small.id)",
+        (list(ids),),
+    )
+    return set(ids) - sound
 
 
 class Packing:

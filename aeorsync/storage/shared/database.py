@@ -29,6 +29,7 @@ POOL: Final = 8
 """Connections for everything but commits."""
 PATIENCE_S: Final = 20.0
 """How long a request waits for a database that does not answer."""
+IN_DOUBT: Final = "the database went away while this was written: look whether it is there"
 _PAUSE_S: Final = 0.1
 _AWAY: Final = (
     psycopg.OperationalError,
@@ -208,14 +209,21 @@ class Postgres:
     def write(self, work: Callable[[Db], object]) -> None:
         """Run ``work`` in a transaction, again if the database was away.
 
-        Raises `UnavailableError` if it does not answer in time.
+        Raises `UnavailableError` if it does not answer in time; that says if it may be done.
         """
+        committing: list[Db] = []
 
         def attempt() -> None:
             with self._connection() as db, db.transaction():
                 work(db)
+                committing.append(db)
 
-        self.patiently(attempt)
+        try:
+            self.patiently(attempt)
+        except AeorError as error:
+            if any(db.closed for db in committing):
+                raise UnavailableError(IN_DOUBT) from error
+            raise
 
     def address(self) -> tuple[str, str]:
         """Return the hosts and the ports by which the server is reached, as the settings say."""

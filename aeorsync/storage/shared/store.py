@@ -23,7 +23,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
-from aeorsync.storage.shared.database import Db, Postgres, Values, problem
+from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, problem
 from aeorsync.storage.shared.packs import ObjectPacks, Sights
 from aeorsync.storage.shared.pending import Pending, Synced
 from aeorsync.storage.shared.processes import (
@@ -331,8 +331,7 @@ class SharedStore(Moving, Chunks):
         except FullError:
             raise
         except UnavailableError as error:
-            text = "the database went away while this was written: look whether it is there"
-            raise UnavailableError(text) from error
+            raise UnavailableError(IN_DOUBT) from error
         self._adopt(done, self._postgres.rows)
         self._pending.record(synced)
         return removed

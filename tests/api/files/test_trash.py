@@ -13,6 +13,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes import operations
 from tests.api.asking import fill, later, listed, problem, unchanged
 from tests.api.conftest import Browser
+from tests.storage.stores import lose
 from tests.support.repositories import files, put
 
 
@@ -162,7 +163,7 @@ def test_of_a_folder_comes_back_what_somebody_still_has(call: Browser) -> None:
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d?recursive=1")
     repository = call.repository
-    repository.store.quarantine([chunk_id(b"gone")])
+    lose(repository.store, [chunk_id(b"gone")])
     reply = call.json("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert (reply["changed"], reply["missing"]) == (2, ["/d/gone"])
     assert files(repository) == {"/d/here": b"here"}

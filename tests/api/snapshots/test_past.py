@@ -8,6 +8,7 @@ from aeorsync.api.snapshots import restores
 from aeorsync.core.hashing import chunk_id
 from tests.api.asking import later, listed, pages, put, snapshot
 from tests.api.conftest import Browser
+from tests.storage.stores import lose
 from tests.support.repositories import files
 
 HOUR = 3600
@@ -122,7 +123,7 @@ def test_a_path_of_which_nothing_from_then_is_kept_is_told_of_and_stays_as_it_is
 def test_a_file_whose_old_bytes_nobody_has_does_not_hold_up_the_others(
     call: Browser, days: list[int]
 ) -> None:
-    call.repository.store.quarantine([chunk_id(b"monday")])
+    lose(call.repository.store, [chunk_id(b"monday")])
     done = call.json("POST", "/versions/restore/d", json={"at": days[0]})
     assert done["unknown"] == ["/d/a.txt"]
     assert call.read("/d/a.txt") == b"wednesday"

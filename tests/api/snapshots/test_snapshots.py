@@ -11,6 +11,7 @@ from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.asking import link, put, snapshot
 from tests.api.conftest import EACH_STORE, Browser
+from tests.storage.stores import lose
 from tests.support import repositories
 from tests.support.repositories import files
 
@@ -51,7 +52,7 @@ def test_what_comes_back_is_fetched_if_only_other_nodes_have_it(
 ) -> None:
     repository = call.repository
     kept = repository.store.chunks([chunk_id(b"first"), chunk_id(b"gone")])
-    repository.store.quarantine([chunk.id for chunk in kept])
+    lose(repository.store, [chunk.id for chunk in kept])
 
     def restore() -> int:
         if whole:

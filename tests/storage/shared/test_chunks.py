@@ -159,3 +159,36 @@ def test_who_finds_an_object_lost_leaves_what_was_sent_again_meanwhile(
     reader.chunks(ids(FIRST[:1]))
     writer.flush()
     assert has_all(store, FIRST[0])
+
+
+@pytest.mark.parametrize("sent", [many(1, 3), SECOND], ids=["to the database", "to a pack"])
+@pytest.mark.parametrize("is_indexed", [False, True])
+def test_who_has_missed_a_chunk_does_not_remove_the_one_that_came_since(
+    store: SharedStore, sent: list[StoredChunk], *, is_indexed: bool
+) -> None:
+    assert store.chunks(ids(sent)) == []
+    store.put_chunks(sent)
+    if is_indexed:
+        store.flush()
+    store.quarantine(ids(sent))
+    assert has_all(store, *sent)
+
+
+@pytest.mark.parametrize(
+    "damage", ["UPDATE small SET data = 'x'", "DELETE FROM small", "DELETE FROM chunks"]
+)
+def test_what_is_damaged_in_the_database_makes_way_and_what_takes_its_place_stays(
+    place: Place, damage: str
+) -> None:
+    first, late, [one] = place.start(), place.start(), many(1)
+    keep(first, one)
+    place.db.execute(damage)
+
+    def mend() -> None:
+        first.quarantine([one.id])
+        assert first.missing([one.id]) == {one.id}
+        keep(first, one)
+
+    with patch.object(late._packs, "forget", mend):
+        late.quarantine([one.id])
+    assert has_all(late, one)

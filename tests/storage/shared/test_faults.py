@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, UnavailableError
-from aeorsync.storage.shared import pending, processes
+from aeorsync.storage.shared import database, pending, processes
 from aeorsync.storage.shared.processes import GONE_S
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
@@ -129,6 +129,23 @@ def test_a_broken_connection_is_nobodys_trouble(place: Place) -> None:
         cut_all(place)
         assert len(store.changes(0, 9)) == number + 1
     assert store.own_incarnation is None
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_a_write_whose_commit_got_no_answer_may_be_there(
+    place: Place, monkeypatch: pytest.MonkeyPatch, *, is_sent: bool
+) -> None:
+    store = place.open()
+
+    def work(db: database.Db) -> None:
+        cut_all(place)
+        if not is_sent:
+            db.execute("SELECT 1")
+
+    told = "look whether it is there" if is_sent else "nothing was changed"
+    monkeypatch.setattr(database, "PATIENCE_S", 0)
+    with pytest.raises(UnavailableError, match=told):
+        store._postgres.write(work)
 
 
 def test_an_incarnation_in_doubt_is_not_gone_on_with(place: Place) -> None:
