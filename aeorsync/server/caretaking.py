@@ -62,14 +62,25 @@ class Caretaking:
             elif address is None and not self._is_working:
                 self._is_working = True
                 log.info("this process looks after the node")
+                beating = asyncio.create_task(self._keep_lease())
                 try:
                     await self._work()
                 except Exception:
                     self._restart()  # or it would keep the lease, and do only a part of the work
                     raise
+                finally:
+                    beating.cancel()
+                    await asyncio.wait([beating])
             elif address is not None and self._is_working:
                 log.warning("another process looks after the node now", url=address)
                 self._restart()
+
+    async def _keep_lease(self) -> None:
+        """Do so while the work begins, which may wait for peers; the next look tells the rest."""
+        while True:
+            await asyncio.sleep(BEAT_S)
+            with suppress(AeorError):
+                await bridge.run(self._store.beat, self._url)
 
     async def run(self) -> None:
         """Look again and again, and soon if the caretaker does not answer."""

@@ -1,10 +1,11 @@
 """The process with the lease does the work of the caretaker, or makes way."""
 
 from contextlib import suppress
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 from aeorsync.errors import UnavailableError
 from aeorsync.server.caretaking import Caretaking
+from tests.support.loops import until
 
 
 async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
@@ -15,3 +16,14 @@ async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
     with suppress(UnavailableError):
         await caretaking.look()
     assert (work.await_count, restart.call_count) == (1, 1)
+
+
+async def test_the_lease_is_kept_while_the_work_takes_long_to_begin() -> None:
+    store, restart = Mock(has_lost=False, beat=Mock(return_value=None)), Mock()
+
+    async def work() -> None:
+        await until(lambda: store.beat.call_count > 3)
+
+    with patch("aeorsync.server.caretaking.BEAT_S", 0.001):
+        await Caretaking(Mock(), store, "http://this", work, restart).look()
+    restart.assert_not_called()
