@@ -32,7 +32,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.gate import Gate, require_folder_above
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.dav.properties import DeadProperties
+from aeorsync.api.dav.properties import changing_dead
 from aeorsync.api.dav.resources import parse_address
 from aeorsync.api.files import uploads
 from aeorsync.api.files.changes import keep_before, run_apart
@@ -137,7 +137,7 @@ async def put(call: Call) -> Response:
     headers = fields_of(call)
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
-    path, seen = await run(partial(_pass, call, headers, Op.CREATE, Op.UPDATE))
+    path, _, seen = await run(partial(_pass, call, headers, Op.CREATE, Op.UPDATE))
     uploads.check_body(headers)
     mtime = _read_mtime(headers)
     statement = Statement(
@@ -164,20 +164,21 @@ async def put(call: Call) -> Response:
 
 def _pass(
     call: Call, headers: Headers, *ops: Op, is_deep: bool = False
-) -> tuple[TreePath, Vector | None]:
-    """Return the path that a request may change, and what its client has seen there.
+) -> tuple[TreePath, TreePath, Vector | None]:
+    """Return the path that a request may change, its `Gate.home`, and what its client saw there.
 
     Who names an ETag has seen what has it. See `Gate.require` for ``ops`` and ``is_deep``.
     """
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        path = gate.path if is_deep else gate.home(gate.path)
+        home = gate.home(gate.path)
+        path = gate.path if is_deep else home
         gate.require(path, *ops, is_deep=is_deep)
         names_etag = headers.get(b"if-match", b"*").strip() != b"*"
         there = view.sight(path) if names_etag or gate.tags else None
     if there is not None and (names_etag or resources.tag(there.winner) in gate.tags):
-        return path, there.winner.context
-    return path, call.node.files.last_read.get(client_of(call), path)
+        return path, home, there.winner.context
+    return path, home, call.node.files.last_read.get(client_of(call), path)
 
 
 def _read_mtime(headers: Headers) -> int | None:
@@ -201,7 +202,7 @@ async def make_folder(call: Call) -> Response:
     """Make a folder in another that is there; a body may say its properties (RFC 5689)."""
     body = await call.bytes(_MAX_BODY)
     changes = patches.read_changes(_read_body(body), "mkcol") if body.strip() else []
-    path, _ = await run(_pass, call, {}, Op.CREATE)
+    path, _, _ = await run(_pass, call, {}, Op.CREATE)
 
     def operation(draft: Draft) -> None:
         if is_taken(draft, path, call.caller.access, Kind.DIRECTORY):
@@ -237,11 +238,11 @@ def _read_body(body: bytes) -> Element:
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all that is in it."""
     headers, access = fields_of(call), call.caller.access
-    path, base = await run(partial(_pass, call, headers, Op.DELETE, is_deep=True))
+    path, home, base = await run(partial(_pass, call, headers, Op.DELETE, is_deep=True))
     read = call.node.files.last_read.inside(client_of(call), path)
 
     def operation(draft: Draft) -> None:
-        _check_conditions(call, path, draft.live(path))
+        _check_conditions(call, home, draft.live(home))
         operations.delete(
             draft,
             path,
@@ -283,8 +284,8 @@ def _clear(call: Call, path: TreePath) -> None:
 
 def _tidy(call: Call, path: TreePath) -> None:
     """Remove the properties of what is not there, or not any more."""
-    with call.node.tree.view() as view:
-        DeadProperties(call.node.repository).tidy(view, path)
+    with changing_dead(call.node) as (dead, view):
+        dead.tidy(view, path)
 
 
 @dataclass(frozen=True, slots=True)
@@ -341,7 +342,11 @@ async def move(call: Call) -> Response:
         links.stay(draft, way.to, before)
         links.move(draft, way.path, way.to, client_of(call).hex())
 
-    await run(lambda: DeadProperties(call.node.repository).carry(way.path, way.to))
+    def carry() -> None:
+        with changing_dead(call.node) as (dead, _):
+            dead.carry(way.path, way.to)
+
+    await run(carry)
     try:
         reply = await _go(call, way, operation)
         await run(_clear, call, way.path)
@@ -430,7 +435,6 @@ async def _go(
 
 
 def _copy_properties(call: Call, way: _Way) -> None:
-    dead = DeadProperties(call.node.repository)
-    with call.node.tree.view() as view:
+    with changing_dead(call.node) as (dead, view):
         dead.tidy(view, way.to)
         dead.copy(view, way.path, way.to)

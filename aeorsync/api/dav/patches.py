@@ -19,11 +19,11 @@ from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import AGENT, FOR_PROGRAMS, IF, PATH, answer, client_of
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate
-from aeorsync.api.dav.properties import EXECUTABLE, FOUND, DeadProperties
+from aeorsync.api.dav.properties import EXECUTABLE, FOUND, changing_dead
 from aeorsync.api.dav.resources import NS_PER_S, parse_place, print_address
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.core.auth.access import EVERYTHING, Op, missing
-from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version, nearest_time
 from aeorsync.errors import BadRequestError, LockedError, PreconditionError
 from aeorsync.runtime.bridge import await_result, run
@@ -186,18 +186,17 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
 
 
 def _keep_dead(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
-    with call.node.tree.view() as view:
+    with changing_dead(call.node) as (dead, view):
         there = resources.at(view, path, EVERYTHING)
         if there is None:
             raise missing(path)
         if not changes:
             return
-        dead = DeadProperties(call.node.repository)
-        dead.tidy(view, ROOT)
-    kept = dead.of(path, there.created)
-    for one in changes:
-        if one.element is None:
-            kept.pop(one.name, None)
-        else:
-            kept[one.name] = documents.print_element(one.element)
-    dead.write(path, there.created, kept)
+        dead.tidy_all(view)
+        kept = dead.of(path, there.created)
+        for one in changes:
+            if one.element is None:
+                kept.pop(one.name, None)
+            else:
+                kept[one.name] = documents.print_element(one.element)
+        dead.write(path, there.created, kept)

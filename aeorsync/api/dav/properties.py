@@ -12,7 +12,8 @@ Wherever the node is killed, the file has its notes at one of the places, and no
 them.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property, lru_cache
@@ -108,11 +109,34 @@ class DeadProperties:
 
     def tidy(self, view: View, folder: TreePath) -> None:
         """Remove those of what is no longer there, at a path and inside it."""
-        for name in list(self._all):
-            created, path = _split(name)
-            if is_inside(path, folder) and _created(view, path) != created:
-                _RECORDS.at(name).remove(self._store)
-                del self._all[name]
+        self._remove(self._unused(view, folder))
+
+    def tidy_all(self, view: View) -> None:
+        """Do so everywhere, but leave the copies that a move under way may have made."""
+        unused = self._unused(view, ROOT)
+        marks = {name: (_split(name)[0], *one.values()) for name, one in self._all.items()}
+        used = {mark for name, mark in marks.items() if name not in unused}
+        self._remove(name for name in unused if marks[name] not in used)
+
+    def _unused(self, view: View, folder: TreePath) -> set[str]:
+        return {
+            name
+            for name in self._all
+            for created, path in [_split(name)]
+            if is_inside(path, folder) and _created(view, path) != created
+        }
+
+    def _remove(self, names: Iterable[str]) -> None:
+        for name in names:
+            _RECORDS.at(name).remove(self._store)
+            del self._all[name]
+
+
+@contextmanager
+def changing_dead(node: Node) -> Iterator[tuple[DeadProperties, View]]:
+    """Yield all dead properties while nobody else changes any, and a tree that is no older."""
+    with node.files.locking, node.tree.view() as view:
+        yield DeadProperties(node.repository), view
 
 
 def _name(path: TreePath, created: int) -> str:

@@ -45,7 +45,7 @@ class Files:
         self.exposed = ExposedKeys(repository, accounts, key)
         self.chunk_access = ChunkAccess(repository, wall)
         self.last_read = LastRead()
-        self.locking = threading.Lock()  # held while a WebDAV client gets or loses a lock
+        self.locking = threading.Lock()  # held while locks or properties of WebDAV change
         self.sorted_folders = SortedFolders()
         # Views of trees that clients are reading page by page.
         self.shelf = PinnedViews(_monotonic)

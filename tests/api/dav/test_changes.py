@@ -160,6 +160,14 @@ def test_a_deletion_or_move_of_a_symlink_leaves_what_it_leads_to(call: Browser, 
     assert call.read("/a") == b"1"
 
 
+def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav) -> None:
+    old = dav("PUT", "/a", b"1").headers["etag"]
+    link(call, "/l", "a")
+    new = dav("PUT", "/a", b"2").headers["etag"]
+    assert [dav("DELETE", "/l", if_match=tag).status_code for tag in (old, new)] == [412, 204]
+    assert (call.read("/a"), call.status("GET", "/links/l")) == (b"2", 404)
+
+
 def test_who_writes_or_locks_a_symlink_means_what_it_leads_to(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     link(call, "/l", "a")

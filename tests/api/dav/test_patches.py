@@ -1,8 +1,11 @@
 """Properties that WebDAV clients set."""
 
+import asyncio
+from unittest.mock import patch
+
 import pytest
 
-from aeorsync.api.dav import properties
+from aeorsync.api.dav import changes, properties
 from aeorsync.core.versions import Kind
 from tests.api.asking import put
 from tests.api.conftest import Browser
@@ -47,6 +50,33 @@ def test_a_file_made_anew_by_others_has_no_old_notes(call: Browser, dav: Dav) ->
     call.here.node.wall.now += 1
     put(call, "/a", b"2")
     assert color(dav, "/a") is None
+
+
+def test_notes_that_are_set_at_the_same_time_are_all_kept(call: Browser, dav: Dav) -> None:
+    async def note_all() -> None:
+        bodies = (update(f"<x:n{number}/>") for number in range(20))
+        await asyncio.gather(*(ask("PROPPATCH", "/dav/a", content=body) for body in bodies))
+
+    ask = call.client.request
+    dav("PUT", "/a", b"1")
+    call.run(note_all())
+    assert sum("urn:x" in name for name in rows(dav("PROPFIND", "/a", depth=0))["/dav/a"]) == 20
+
+
+def test_a_file_keeps_its_notes_if_another_gets_some_while_it_moves(
+    call: Browser, dav: Dav
+) -> None:
+    async def later(*values: object) -> None:
+        await call.client.request("PROPPATCH", "/dav/b", content=update("<x:color/>"))
+        await keep_before(*values)
+
+    keep_before = changes.keep_before
+    dav("PUT", "/a", b"1")
+    dav("PUT", "/b", b"1")
+    dav("PROPPATCH", "/a", update("<x:color>red</x:color>"))
+    with patch.object(changes, "keep_before", later):
+        dav("MOVE", "/a", destination="/c")
+    assert color(dav, "/c") == "red"
 
 
 def test_all_properties_are_set_or_none(dav: Dav) -> None:
