@@ -219,9 +219,11 @@ async def _stream(
         yield reader.greeting()
         for event in [reader.reset()] if position == _LOST else await reader.past(past):
             yield event
-        # A turn checks the key. Nothing is sent between it and the read: a client can delay that.
         while (turn := await watch.turn(waits=not reader.is_behind)) is not None:
-            for event in chain(await reader.news(), reader.cycles(), reader.bulletins()):
+            events = chain(await reader.news(), reader.cycles(), reader.bulletins())
+            if not await watch.may_send():
+                return
+            for event in events:
                 yield event
             if turn.pulse is not None:
                 yield turn.pulse

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import closing
 from pathlib import Path
+from pkgutil import resolve_name
 from unittest.mock import AsyncMock, patch
 from uuid import uuid4
 
@@ -527,6 +528,35 @@ async def test_a_slow_client_hears_nothing_of_what_came_after_its_key_ended(
     reads.set()
     await stream
     assert b"/later" not in b"".join(bodies)
+
+
+@pytest.mark.parametrize(
+    ("path", "step"),
+    [
+        (EVENTS, "events._Reader.news"),
+        ("/query", "queries.live._Client.news"),
+        (EVENTS, "web.sse.EventStream.__call__"),
+    ],
+)
+async def test_a_key_that_ends_while_its_stream_begins_or_reads_hears_nothing_later(
+    there: Served, path: str, step: str
+) -> None:
+    key, record = await asyncio.to_thread(there.here.make_key)
+    real, send = resolve_name(f"aeorsync.api.{step}"), AsyncMock()
+
+    async def late(*values: object) -> object:
+        if "ready" in repr(send.mock_calls) or "sse" in step:
+            revoked = replace(record, is_revoked=True)
+            await asyncio.wrap_future(there.here.node.accounts.save(revoked))
+            await asyncio.to_thread(write, there, "/later")
+        return await real(*values)
+
+    with patch(f"aeorsync.api.{step}", late):
+        stream = opened(there.here.app, key, send, path)
+        await until(lambda: "ready" in repr(send.mock_calls))
+        await asyncio.to_thread(write, there, "/later-too")
+        await stream
+    assert "/later" not in repr(send.mock_calls)
 
 
 @pytest.mark.usefixtures("pulse")

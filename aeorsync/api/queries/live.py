@@ -100,7 +100,10 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
         # A turn checks the key. Nothing is sent between it and the read: a client can delay that.
         while (turn := await watch.turn(waits=client.is_current)) is not None:
             client.follow(watch.access)
-            for event in await client.news():
+            events = await client.news()
+            if not await watch.may_send():
+                return
+            for event in events:
                 yield event
             if turn.pulse is not None:
                 yield turn.pulse

@@ -107,7 +107,7 @@ class Watch:
         self._clock = asyncio.get_running_loop().time
         self._slots = _PEER_SLOTS if call.caller.is_peer else _SLOTS
         now = self._clock()
-        self._next_check = self._slot(now + CHECK_S)
+        self._next_check = 0.0  # the key may have ended before anybody listened
         self._next_beat = self._slot(now + BEAT_S)
         self._pulse_s = pulse_of(call)
         self._next_pulse = self._slot(now + self._pulse_s) if self._pulse_s else inf
@@ -139,6 +139,13 @@ class Watch:
         if now >= self._next_pulse:
             pulse, self._next_pulse = EMPTY, self._slot(now + self._pulse_s)
         return Turn(batch, beat, pulse)
+
+    async def may_send(self) -> bool:
+        """Whether what was read since the last turn may be sent.
+
+        If the key ended meanwhile and more was written, a listener for one commit has lagged.
+        """
+        return not self._listener.lagged or await self._may_stay()
 
     async def _may_stay(self) -> bool:
         was = self.access
