@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.api.operations.jobs import GcArgs, collect
+from aeorsync.api.operations.jobs import GcArgs, collect, summary
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
 from aeorsync.errors import BusyError, CorruptError
@@ -71,12 +71,7 @@ async def gc(call: Call) -> Json[GcReply]:
     began = wall.monotonic()
     found = await collect(call.node, how)
     reply = GcReply(
-        versions_scanned=found.versions,
-        live_entries=found.live_entries,
-        garbage_entries=found.chunks + found.nodes,
-        reclaimed_bytes=found.chunk_bytes,
-        duration_ms=round((wall.monotonic() - began) * 1000),
-        dry_run=how.dry_run,
+        **summary(found, how, wall.monotonic() - began),
         garbage_chunks=found.chunks,
         garbage_nodes=found.nodes,
         freed_bytes=found.freed_bytes,

@@ -104,20 +104,20 @@ async def collect(
     run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
     found = await bridge.run(run, progress=progress, check=check)
     if not dry_run:
-        duration_ms = round((node.wall.monotonic() - began) * 1000)
-        announce(
-            node,
-            "gc_completed",
-            {
-                "versions_scanned": found.versions,
-                "live_entries": found.live_entries,
-                "garbage_entries": found.chunks + found.nodes,
-                "reclaimed_bytes": found.chunk_bytes,
-                "duration_ms": duration_ms,
-                "dry_run": False,
-            },
-        )
+        announce(node, "gc_completed", summary(found, how, node.wall.monotonic() - began))
     return found
+
+
+def summary(found: Collected, how: GcArgs, seconds: float) -> dict[str, Any]:
+    """Return what both the event and the answer tell of a collection."""
+    return {
+        "versions_scanned": found.versions,
+        "live_entries": found.live_entries,
+        "garbage_entries": found.chunks + found.nodes,
+        "reclaimed_bytes": found.chunk_bytes,
+        "duration_ms": round(seconds * 1000),
+        "dry_run": how.dry_run,
+    }
 
 
 async def clean_up(node: Node) -> Cleaned:
@@ -149,8 +149,7 @@ async def look_for_damage(node: Node, control: Control) -> dict[str, Any]:
 
 
 async def _gc(node: Node, args: GcArgs, control: Control) -> dict[str, Any]:
-    found = await collect(node, args, control.tell, control.check)
-    return asdict(found)
+    return asdict(await collect(node, args, control.tell, control.check))
 
 
 async def _cleanup(node: Node, _args: NoArgs, _control: Control) -> dict[str, Any]:

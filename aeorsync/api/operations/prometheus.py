@@ -5,9 +5,9 @@ load and would delay the start of the node.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import generate_latest
 from prometheus_client.core import (
     CounterMetricFamily,
     GaugeMetricFamily,
@@ -34,13 +34,10 @@ _RESULTS: Final = tuple(status for status in STATUSES if status != "running")
 
 _PRESENCES: Final = (Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED)
 
-SampleSums: TypeAlias = dict[str, float]
-"""Sums of samples by the name of their series, over all labels."""
 
-
-def sums(counters: Counters) -> SampleSums:
-    """Return sums of all counters since the start, and figures of the process. Blocking."""
-    found: SampleSums = {}
+def sums(counters: Counters) -> dict[str, float]:
+    """Return the series of `_counted` by name, each summed over all labels. Blocking."""
+    found: dict[str, float] = {}
     for family in _counted(counters):
         for sample in family.samples:
             if "le" not in sample.labels:
@@ -79,35 +76,30 @@ def _counted(counters: Counters) -> Iterator[Metric]:
 
 def render(counters: Counters, facts: Facts, repository: Repository, wall: WallClock) -> bytes:
     """Return all metrics in the text format. Blocking."""
-    registry = CollectorRegistry(auto_describe=False)
+    with repository.view() as view:
+        entries = view.count()
     families = (
         *_node_families(facts),
         *_peer_families(facts),
         *_replication_families(facts),
         *_cycle_families(facts),
-        *_store_families(counters.sizes(repository, wall), _entries(repository)),
+        *_store_families(counters.sizes(repository, wall), entries),
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
         _gauge("room_bytes", "Bytes that files may still take.", repository.store.room.spare()),
         *_counted(counters),
     )
-    registry.register(_Once(families))
-    return generate_latest(registry)
+    return generate_latest(_Once(families))
 
 
 class _Once(Collector):
-    """Gives the registry metrics that were collected before."""
+    """Gives metrics that were collected before."""
 
     def __init__(self, families: Iterable[Metric]) -> None:
         self._families = families
 
     def collect(self) -> Iterable[Metric]:
         return self._families
-
-
-def _entries(repository: Repository) -> int:
-    with repository.view() as view:
-        return view.count()
 
 
 def _gauge(name: str, about: str, value: float) -> GaugeMetricFamily:

@@ -6,7 +6,6 @@
 
 import asyncio
 import shutil
-from dataclasses import dataclass
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
@@ -19,7 +18,7 @@ from aeorsync.api.state.data_disk import disk_status, disk_use
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer
-from aeorsync.cluster.peers.behind import SyncHealth, sync_health
+from aeorsync.cluster.peers.behind import sync_health
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
@@ -159,15 +158,64 @@ async def show(call: Call) -> Json[StatsReply]:
 
 async def figures(node: Node) -> StatsReply:
     """Collect the figures of the node."""
-    sums = list(node.sync_stats.sums.values())
-    links = _Links(
-        peers=len(node.member.peers()),
-        verdict=sync_health(node.member.peers(), node.wall.now_ms(), node.started_ms),
-        bytes=sum(one.bytes for one in sums),
-        files=sum(one.files for one in sums),
-        streams=node.bus.listeners,
-    )
-    return await bridge.run(_figures, node, links)
+    # Only the event loop may read these.
+    cycles, peers = list(node.sync_stats.sums.values()), node.member.peers()
+    repository, now_ms, streams = node.repository, node.wall.now_ms(), node.bus.listeners
+    verdict = sync_health(peers, now_ms, node.started_ms)
+
+    def read() -> StatsReply:
+        from aeorsync.api.operations.prometheus import sums  # noqa: PLC0415 - see there
+
+        held = node.counters.sizes(repository, node.wall)
+        counted = sums(node.counters)
+        disk = None if node.folder is None else shutil.disk_usage(node.folder)
+        with repository.view() as view:
+            entries, system_entries = view.count(), view.count_system()
+        return StatsReply(
+            identity=Identity(
+                node_id=node.member.node_id,
+                version=__version__,
+                database=str(repository.database_id),
+                started_at=node.started_ms,
+                uptime_ms=max(0, now_ms - node.started_ms),
+            ),
+            counts=Counts(
+                entries=entries,
+                system_entries=system_entries,
+                chunks=held.chunks,
+                conflicts=held.conflicts,
+                snapshots=len(snapshots.snapshots(repository)),
+                forks=len(snapshots.forks(repository)),
+                peers=len(peers),
+                event_streams=streams,
+            ),
+            sizes=Sizes(
+                chunk_bytes=held.chunk_bytes,
+                metadata_bytes=held.metadata_bytes,
+                disk_total=0 if disk is None else disk.total,
+                disk_free=0 if disk is None else disk.free,
+            ),
+            throughput=Throughput(
+                requests=int(counted.get("aeorsync_http_requests_total", 0)),
+                commits=int(counted.get("aeorsync_commit_seconds_count", 0)),
+                changes=int(counted.get("aeorsync_changes_total", 0)),
+                transferred_bytes=sum(one.bytes for one in cycles),
+                transferred_files=sum(one.files for one in cycles),
+                waiting=repository.waiting,
+            ),
+            health=HealthFacts(
+                status=disk_status(disk_use(node.folder)),
+                in_step=verdict.is_healthy,
+                unhealthy_peers=len(verdict.unhealthy),
+                laggy_peers=len(verdict.laggy),
+            ),
+            memory=Memory(
+                resident_bytes=int(counted.get("aeorsync_process_resident_memory_bytes", 0)),
+                virtual_bytes=int(counted.get("aeorsync_process_virtual_memory_bytes", 0)),
+            ),
+        )
+
+    return await bridge.run(read)
 
 
 async def recent_figures(node: Node) -> StatsReply:
@@ -178,71 +226,6 @@ async def recent_figures(node: Node) -> StatsReply:
         # Store the task, not its result: all streams ask at the same moment, and wait for it.
         made = _recent[node.bus] = now, asyncio.create_task(figures(node))
     return await asyncio.shield(made[1])
-
-
-@dataclass(frozen=True, slots=True)
-class _Links:
-    """Figures that only the event loop may read."""
-
-    peers: int
-    verdict: SyncHealth
-    bytes: int
-    files: int
-    streams: int
-
-
-def _figures(node: Node, links: _Links) -> StatsReply:
-    from aeorsync.api.operations.prometheus import sums  # noqa: PLC0415 - see there
-
-    repository, now_ms = node.repository, node.wall.now_ms()
-    held = node.counters.sizes(repository, node.wall)
-    counted = sums(node.counters)
-    disk = None if node.folder is None else shutil.disk_usage(node.folder)
-    with repository.view() as view:
-        entries, system_entries = view.count(), view.count_system()
-    return StatsReply(
-        identity=Identity(
-            node_id=node.member.node_id,
-            version=__version__,
-            database=str(repository.database_id),
-            started_at=node.started_ms,
-            uptime_ms=max(0, now_ms - node.started_ms),
-        ),
-        counts=Counts(
-            entries=entries,
-            system_entries=system_entries,
-            chunks=held.chunks,
-            conflicts=held.conflicts,
-            snapshots=len(snapshots.snapshots(repository)),
-            forks=len(snapshots.forks(repository)),
-            peers=links.peers,
-            event_streams=links.streams,
-        ),
-        sizes=Sizes(
-            chunk_bytes=held.chunk_bytes,
-            metadata_bytes=held.metadata_bytes,
-            disk_total=0 if disk is None else disk.total,
-            disk_free=0 if disk is None else disk.free,
-        ),
-        throughput=Throughput(
-            requests=int(counted.get("aeorsync_http_requests_total", 0)),
-            commits=int(counted.get("aeorsync_commit_seconds_count", 0)),
-            changes=int(counted.get("aeorsync_changes_total", 0)),
-            transferred_bytes=links.bytes,
-            transferred_files=links.files,
-            waiting=repository.waiting,
-        ),
-        health=HealthFacts(
-            status=disk_status(disk_use(node.folder)),
-            in_step=links.verdict.is_healthy,
-            unhealthy_peers=len(links.verdict.unhealthy),
-            laggy_peers=len(links.verdict.laggy),
-        ),
-        memory=Memory(
-            resident_bytes=int(counted.get("aeorsync_process_resident_memory_bytes", 0)),
-            virtual_bytes=int(counted.get("aeorsync_process_virtual_memory_bytes", 0)),
-        ),
-    )
 
 
 @routes.add("POST", "/system/repair")

@@ -10,13 +10,10 @@ from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
 from aeorsync.api.web.replies import ListReply
-from aeorsync.core.schedule import check_schedule, next_ms
-from aeorsync.errors import (
-    ConflictError,
-    NotFoundError,
-)
+from aeorsync.core.schedule import next_ms
+from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import randomness
-from aeorsync.storage.records.tasks import CronItem, Task
+from aeorsync.storage.records.tasks import CronBook, CronItem, Task
 
 _MAX_ARGS = 64 * 1024
 routes = Routes()
@@ -251,14 +248,17 @@ async def add_item(call: Call) -> Json[CronReply]:
 async def change_item(call: Call) -> Json[CronReply]:
     """Change what is done by the clock."""
     request = await call.body(CronChange)
-    old = call.node.tasks.timetable.get(_id(call))
     fields = {name: getattr(request, name) for name in CronChange.__struct_fields__}
     changes = {name: value for name, value in fields.items() if value is not UNSET}
-    item = msgspec.structs.replace(old, **changes)
-    check_job(item.task_type, item.args)
-    check_schedule(item.schedule)
-    await call.node.tasks.changing(lambda book: book.change(item))
-    return answer(_item(call.node, item))
+
+    def change(book: CronBook) -> CronItem:
+        item = msgspec.structs.replace(book.get(_id(call)), **changes)
+        if changes.keys() & {"task_type", "args"}:  # older versions took unknown arguments
+            check_job(item.task_type, item.args)
+        book.change(item)
+        return item
+
+    return answer(_item(call.node, await call.node.tasks.changing(change)))
 
 
 @routes.add(
@@ -288,32 +288,14 @@ async def _begin(call: Call, task_type: str, args: dict[str, Any]) -> Json[TaskB
 
 def _task(node: Node, task: Task) -> TaskReply:
     control = node.tasks.control(task.id)
-    progress = None if control is None else control.progress
-    eta_ms = None if control is None else control.eta_ms
-    return TaskReply(
-        id=task.id,
-        task_type=task.task_type,
-        args=task.args,
-        status=task.status,
-        created_at=task.created_at,
-        started_at=task.started_at,
-        completed_at=task.completed_at,
-        error=task.error,
-        checkpoint=task.checkpoint if control is None else control.step,
-        result=task.result,
-        cron=task.cron,
-        progress=UNSET if progress is None else progress,
-        eta_ms=UNSET if eta_ms is None else eta_ms,
-    )
+    fields = msgspec.structs.asdict(task)
+    if control is not None:
+        now = {"checkpoint": control.step, "progress": control.progress, "eta_ms": control.eta_ms}
+        fields |= {name: value for name, value in now.items() if value is not None}
+    return TaskReply(**fields)
 
 
 def _item(node: Node, item: CronItem) -> CronReply:
     is_done = item.enabled and (item.task_type != "gc" or bool(node.gc_interval))
-    return CronReply(
-        id=item.id,
-        task_type=item.task_type,
-        schedule=item.schedule,
-        args=item.args,
-        enabled=item.enabled,
-        next_run_at=next_ms(item.schedule, node.wall.now_ms()) if is_done else None,
-    )
+    next_run_at = next_ms(item.schedule, node.wall.now_ms()) if is_done else None
+    return CronReply(**msgspec.structs.asdict(item), next_run_at=next_run_at)

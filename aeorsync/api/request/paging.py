@@ -107,7 +107,7 @@ def paged(
 ) -> Response:
     """Answer with a page. Blocking.
 
-    A page that needs a long walk of the tree is made later, when one of `Node.walks` is free.
+    A page that needs a long walk of the tree is made later, when one of `Limits.walks` is free.
 
     Args:
         node: The node.

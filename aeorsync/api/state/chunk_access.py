@@ -4,8 +4,7 @@
     a caller without rules    all chunks, except those that only the system namespace holds
 
 A denied chunk is answered like a missing one, and the answer takes as long. The sets are made by
-`storage.chunk_access` and `storage.chunk_access`. One walk of the tree runs at a
-time for each set of rules, and few in all.
+`storage.chunk_access`. One walk of the tree runs at a time for each set of rules, and few in all.
 
 `identity_of` makes the hash that names a file or symlink, with its path, in answers.
 """

@@ -9,9 +9,8 @@ One task runs at a time: each reads or writes the whole store, so two at once wo
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -21,12 +20,14 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.tasks import CronBook, Task, TaskBook
 
+T = TypeVar("T")
+
 _BROKEN: Final = "something went wrong on this node; its log says what"
 _log = get_logger(__name__)
 
 
 class TaskCancelledError(AeorError):
-    """A caller cancelled the task, or the node is stopping."""
+    """A caller cancelled the task."""
 
     def __init__(self) -> None:
         super().__init__("the task was cancelled")
@@ -53,14 +54,10 @@ class Control:
         """Make the task end at its next `check`."""
         self._cancelled.set()
 
-    @property
-    def is_cancelled(self) -> bool:
-        """Whether the task has to end."""
-        return self._cancelled.is_set()
-
     def check(self) -> None:
-        """End the task here, by `TaskCancelledError`, if it was cancelled."""
-        if self.is_cancelled:
+        """End the task here if it was cancelled, or the node is stopping."""
+        bridge.wait_for_end()
+        if self._cancelled.is_set():
             raise TaskCancelledError
 
     @property
@@ -91,6 +88,8 @@ class TaskBoard:
         self._wake = asyncio.Event()
         self._turn = asyncio.Lock()
         self._running: tuple[str, Control] | None = None
+        # How the last task ended, until its record says so.
+        self._ended: tuple[str, dict[str, Any]] | None = None
 
     def open(self, book: TaskBook, cron: CronBook, wall: WallClock, tell: Tell) -> None:
         """Accept tasks from now on. ``tell`` gets a task whenever its status changes."""
@@ -109,11 +108,11 @@ class TaskBoard:
             raise UnavailableError("this node has no timetable now; try again later")
         return self._cron
 
-    async def changing(self, change: Callable[[CronBook], None]) -> None:
+    async def changing(self, change: Callable[[CronBook], T]) -> T:
         """Change the timetable; durable on return."""
         timetable = self.timetable
         async with self._turn:
-            await bridge.run(change, timetable)
+            return await bridge.run(change, timetable)
 
     def all(self) -> list[Task]:
         """Return all tasks, the latest first."""
@@ -155,9 +154,15 @@ class TaskBoard:
         return changed
 
     async def serve(self, run: Run) -> None:
-        """Run the waiting tasks one after the other, for ever."""
+        """Run the waiting tasks one after the other, for ever.
+
+        It fails if a record cannot be written, and goes on there when it is called again.
+        """
         book, _ = self._open
         while True:
+            if self._ended is not None:
+                await self._change(self._ended[0], **self._ended[1])
+                self._ended = None
             waiting = [task for task in reversed(book.all()) if task.status == "pending"]
             if waiting:
                 await self._do(waiting[0], run)
@@ -173,10 +178,8 @@ class TaskBoard:
             task = await self._change(task.id, status="running", started_at=wall.now_ms())
             if task.status == "running":
                 changes = await _outcome(run, task, control)
-                now_ms = wall.now_ms()
-                await self._change(
-                    task.id, completed_at=now_ms, checkpoint=control.step, **changes
-                )
+                changes |= {"completed_at": wall.now_ms(), "checkpoint": control.step}
+                self._ended = task.id, changes
         finally:
             self._running = None
 
@@ -198,14 +201,8 @@ async def _outcome(run: Run, task: Task, control: Control) -> dict[str, Any]:
 
     When the node stops, the task ends first. Its record still says that it is running.
     """
-    work = asyncio.ensure_future(run(task, control))
     try:
-        return {"status": "completed", "result": await asyncio.shield(work)}
-    except asyncio.CancelledError:
-        control.cancel()
-        with suppress(Exception):
-            await work
-        raise
+        return {"status": "completed", "result": await run(task, control)}
     except TaskCancelledError:
         return {"status": "cancelled"}
     except AeorError as error:

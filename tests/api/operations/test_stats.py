@@ -1,14 +1,18 @@
 """`GET /system/stats`, `POST /system/repair`."""
 
+import asyncio
+import time
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, patch
 from uuid import uuid4
 
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.storage.store.base import BEFORE_ALL
 from tests.api.conftest import Browser
+from tests.support.loops import until
 
 
 def test_the_node_is_told_in_figures(call: Browser) -> None:
@@ -56,3 +60,21 @@ def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path
     call("PUT", "/files/bad", content=b"precious")
     assert call.read("/bad") == b"precious"
     assert call.json("POST", "/system/repair")["damaged_chunks"] == 0
+
+
+async def test_a_node_that_stops_does_not_wait_until_a_repair_has_read_all(call: Browser) -> None:
+    await call.client.put("/files/a", content=b"1")
+    store, pages = call.repository.store, []
+    page = store.places(BEFORE_ALL, 1)
+
+    def slowly(*_: object) -> object:
+        time.sleep(0.01)
+        pages.append(page)
+        return page if len(pages) < 300 else []
+
+    with patch.object(store, "places", slowly):
+        request = asyncio.create_task(call.client.post("/system/repair"))
+        await until(lambda: pages)
+        request.cancel()
+        await asyncio.wait([request])
+    assert len(pages) < 300

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
 from uuid import uuid4
@@ -11,7 +12,9 @@ import pytest
 
 from aeorsync.api.operations import jobs
 from aeorsync.api.operations.jobs import open_board, runner
+from aeorsync.errors import FullError
 from aeorsync.runtime import resources
+from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.server.background import OVERDUE, PRESSED, due, keeping_time
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
@@ -26,10 +29,11 @@ HOUR = 3_600_000
 def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
     """A node that does its tasks."""
     call.run(open_board(call.here.node))
-    serving = loop.get_loop().create_task(call.here.node.tasks.serve(runner(call.here.node)))
+    supervisor = Supervisor(base=0.001, cap=0.01)
+    serve = partial(call.here.node.tasks.serve, runner(call.here.node))
+    loop.get_loop().call_soon(supervisor.start, "tasks", serve)
     yield call
-    serving.cancel()
-    call.run(asyncio.wait({serving}))
+    call.run(supervisor.stop("tasks"))
 
 
 def ended(call: Browser, task_id: str) -> dict[str, Any]:
@@ -73,6 +77,20 @@ def test_what_fails_says_why_and_the_next_one_is_done(call: Browser) -> None:
         task = ended(call, begin(call, "reindex"))
     assert (task["status"], "log" in task["error"]) == ("failed", True)
     assert ended(call, begin(call, "gc"))["status"] == "completed"
+
+
+def test_a_task_ends_once_the_disk_takes_its_result(call: Browser) -> None:
+    """The timetable begins no task while the last of its kind has not ended."""
+    save, refusals = TaskBook.save, [FullError("the disk is full")] * 2
+
+    def refusing(book: TaskBook, task: tasks.Task) -> None:
+        if refusals and not task.is_open:
+            raise refusals.pop()
+        save(book, task)
+
+    with patch.object(TaskBook, "save", refusing):
+        task = ended(call, begin(call, "reindex"))
+    assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
 
 def test_a_task_that_runs_tells_how_far_it_is_and_can_be_cancelled(
@@ -165,6 +183,19 @@ def test_the_timetable_can_be_changed_and_stays_so(call: Browser) -> None:
         "cleanup",
         "nightly",
     ]
+
+
+async def test_changes_of_an_item_at_the_same_time_both_count(call: Browser) -> None:
+    changes = {"enabled": False}, {"schedule": "0 4 * * *"}
+    await asyncio.gather(*(call.client.patch("/system/cron/gc", json=one) for one in changes))
+    item = call.here.node.tasks.timetable.get("gc")
+    assert (item.enabled, item.schedule) == (False, "0 4 * * *")
+
+
+def test_an_item_with_arguments_of_an_older_version_can_be_switched_off(call: Browser) -> None:
+    item = CronItem(id="old", task_type="gc", schedule="0 3 * * *", args={"unknown": 1})
+    call.here.node.tasks.timetable.add(item)
+    assert call.json("PATCH", "/system/cron/old", json={"enabled": False})["next_run_at"] is None
 
 
 def test_an_item_that_makes_no_sense_is_refused(call: Browser) -> None:
