@@ -9,7 +9,7 @@ else; only root can ask for one that lets a node join, since a node gets the sig
 """
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 from uuid import UUID
 
@@ -19,7 +19,7 @@ from aeorsync.api.accounts.keys import own_keys, owner
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms
-from aeorsync.api.state.node import Node
+from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, answer
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
@@ -281,13 +281,13 @@ def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
 def _known_to_maker(node: Node, terms: Terms) -> list[KeyRecord]:
     """Return the working keys that the code's maker may know of; refuse if its own has ended."""
     now = node.wall.now_ms()
-    known = node.accounts.all()
+    known: Sequence[KeyRecord] = node.accounts.all()
     if terms.maker is not None:
         maker = node.accounts.by_id(terms.maker)
         if maker is None or not maker.usable(now):
             raise UnauthorizedError("the key that this code was made with has ended")
         if maker.user_id != ROOT or maker.is_limited:
-            known, _ = own_keys(node, maker.key_id, maker.user_id)
+            known = own_keys(node, Caller(maker.user_id, key_id=maker.key_id)).records
     return [one for one in known if one.usable(now)]
 
 

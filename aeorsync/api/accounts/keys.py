@@ -11,6 +11,7 @@ For a caller who may not see a key, the key does not exist. A root key with rule
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TypeVar
 from uuid import UUID
@@ -362,14 +363,22 @@ def usernames(accounts: Accounts) -> dict[UUID, str]:
     return {ROOT: ROOT_NAME, **named}
 
 
-def own_keys(node: Node, key_id: UUID | None, user: UUID) -> tuple[list[KeyRecord], bool]:
-    """Return the keys that a key of a user may know of, and whether it is limited. Blocking."""
+@dataclass(frozen=True, slots=True)
+class OwnKeys:
+    """The keys that a caller may know of."""
+
+    records: Sequence[KeyRecord]
+    is_limited: bool
+
+
+def own_keys(node: Node, caller: Caller) -> OwnKeys:
+    """Return the keys that a caller may know of; see the top of this module. Blocking."""
     known = node.accounts.all()
-    asking = next((one for one in known if one.key_id == key_id), None)
+    asking = next((one for one in known if one.key_id == caller.key_id), None)
     if asking is None or not asking.is_limited:
-        return [one for one in known if one.user_id == user], False
+        return OwnKeys([one for one in known if one.user_id == caller.user], is_limited=False)
     ids = delegation.descendants(known, asking.key_id) | {asking.key_id}
-    return [one for one in known if one.key_id in ids], True
+    return OwnKeys([one for one in known if one.key_id in ids], is_limited=True)
 
 
 def shown(
@@ -409,9 +418,9 @@ def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
 
 
 def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
-    own, is_limited = own_keys(node, caller.key_id, caller.user)
-    items = shown(node, base, own, caller, shows_bounds=not is_limited)
-    ids = {record.key_id for record in own}
+    own = own_keys(node, caller)
+    items = shown(node, base, own.records, caller, shows_bounds=not own.is_limited)
+    ids = {record.key_id for record in own.records}
     # The caller must not learn the id of a key that it may not know of.
     return [
         item if item.made_by in ids else msgspec.structs.replace(item, made_by=None)
@@ -423,6 +432,5 @@ def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
     """Refuse a key that the caller may not know of."""
     if caller.is_root:
         return
-    own, _ = own_keys(node, caller.key_id, caller.user)
-    if all(record.key_id != key_id for record in own):
+    if all(record.key_id != key_id for record in own_keys(node, caller).records):
         raise no_key()
