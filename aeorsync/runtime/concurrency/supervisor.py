@@ -42,6 +42,7 @@ class Supervisor:
         self._base = base
         self._cap = cap
         self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._stopped: set[str] = set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -64,6 +65,7 @@ class Supervisor:
             raise ValueError(message)
         task = asyncio.create_task(self._keep(name, loop), name=name)
         self._tasks[name] = task
+        self._stopped.discard(name)
         task.add_done_callback(lambda _: self._tasks.pop(name, None))
 
     async def stop(self, name: str) -> None:
@@ -78,6 +80,7 @@ class Supervisor:
 
     async def _end(self, tasks: list[asyncio.Task[None]]) -> None:
         for task in tasks:
+            self._stopped.add(task.get_name())
             task.cancel()
         if tasks:
             await asyncio.wait(tasks)
@@ -89,6 +92,9 @@ class Supervisor:
             began = clock()
             failure = await _outcome(loop)
             if failure is None:
+                return
+            if name in self._stopped:
+                _log.warning("background task failed as it ended", task=name, exc_info=failure)
                 return
             failures = 1 if clock() - began > self._cap else failures + 1
             pause = backoff(failures, self._base, self._cap, self._jitter())

@@ -109,8 +109,14 @@ class Workers:
         if self._idle >= len(self._calls):
             self._changed.notify()
         elif self._threads - self._waiting < MAX_WORKING and self._threads < _MAX_THREADS:
-            self._threads += 1
-            threading.Thread(target=self._work, name=self._name, daemon=True).start()
+            try:
+                threading.Thread(target=self._work, name=self._name, daemon=True).start()
+            except RuntimeError:  # the system allows no more; those that there are do the work
+                if not self._threads:
+                    self._calls.clear()
+                    raise
+            else:
+                self._threads += 1
 
     def _work(self) -> None:
         _own.pool = self

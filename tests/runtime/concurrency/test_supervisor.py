@@ -7,7 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.runtime.concurrency import supervisor
-from aeorsync.runtime.concurrency.supervisor import Supervisor, backoff
+from aeorsync.runtime.concurrency.backoff import backoff
+from aeorsync.runtime.concurrency.supervisor import Supervisor
 
 
 @pytest.mark.parametrize(
@@ -120,6 +121,19 @@ async def test_a_name_is_taken_until_its_loop_is_stopped_and_has_cleaned_up() ->
         supervisor.start("loop", loop)
         await asyncio.sleep(0)
     assert cleaned == ["loop", "loop"]
+
+
+async def test_a_loop_that_fails_while_it_is_stopped_is_not_called_again() -> None:
+    async def loop() -> None:
+        try:
+            await _for_ever()
+        finally:
+            raise OSError("the disk is full")
+
+    supervisor = _supervisor()
+    supervisor.start("loop", loop)
+    await asyncio.sleep(0)
+    await asyncio.wait_for(supervisor.stop("loop"), 2)
 
 
 async def test_an_error_of_the_owner_stops_the_loops_also_while_they_pause_and_goes_on() -> None:

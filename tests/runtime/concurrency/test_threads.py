@@ -4,6 +4,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import wait
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -57,6 +58,20 @@ def test_errors_and_cancelled_calls_are_those_of_the_caller(pool: Workers) -> No
     goes_on.set()
     wait(busy, 10)
     assert pool.submit(lambda: 2).result(10) == 2
+
+
+def test_where_the_system_allows_no_more_threads_calls_wait_or_are_never_made(
+    pool: Workers,
+) -> None:
+    refusing = patch.object(threading.Thread, "start", side_effect=RuntimeError("no thread"))
+    made, goes_on = Mock(), threading.Event()
+    with refusing, pytest.raises(RuntimeError):
+        pool.submit(made)
+    pool.submit(lambda: goes_on.wait(20))
+    with refusing:
+        behind = [pool.submit(lambda: 1) for _ in range(2 * MAX_WORKING)]
+    goes_on.set()
+    assert (wait(behind, 10).not_done, pool._threads, made.called) == (set(), 1, False)
 
 
 def test_a_process_ends_when_its_calls_are_done() -> None:
