@@ -18,8 +18,9 @@ KEEP_EVERY_S: Final = 1
 KEEP_COUNT: Final = 4
 """Probes without an answer, one each `KEEP_EVERY_S`, after which the system ends a connection."""
 _REPEATS: Final = 3
-# struct tcp_info: icsk_retransmits, tcpi_unacked, tcpi_last_ack_recv, tcpi_bytes_acked
-_INFO: Final = struct.Struct("@2xB21xI28xI60xQ")
+# struct tcp_info: icsk_retransmits, tcpi_unacked, tcpi_last_ack_recv, tcpi_bytes_acked,
+# tcpi_notsent_bytes
+_INFO: Final = struct.Struct("@2xB21xI28xI60xQ16xI")
 
 
 class Flow(NamedTuple):
@@ -29,6 +30,7 @@ class Flow(NamedTuple):
     is_sending: bool = False  # whether sent data is not acknowledged yet
     is_vain: bool = False  # whether the system has sent that data repeatedly without an answer
     silent_s: float = 0.0  # seconds since the last acknowledgement
+    unsent: int = 0  # bytes that the system holds until the other machine has room for them
 
 
 def look_after(wire: socket.socket) -> None:
@@ -52,7 +54,7 @@ def flow(wire: socket.socket) -> Flow:
         return Flow()
     try:
         info = wire.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
-        repeats, unacked, silent_ms, taken = _INFO.unpack(info)
+        repeats, unacked, silent_ms, taken, unsent = _INFO.unpack(info)
     except (OSError, struct.error):
         return Flow()
-    return Flow(taken, unacked > 0, unacked > 0 and repeats >= _REPEATS, silent_ms / 1000)
+    return Flow(taken, unacked > 0, unacked > 0 and repeats >= _REPEATS, silent_ms / 1000, unsent)

@@ -39,9 +39,9 @@ from aeorsync.api.request.credentials import DAV
 from aeorsync.api.web.problems import SILENT, SilenceError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
-from aeorsync.runtime import long_body, socket_writer
+from aeorsync.runtime import long_body, socket_writer, sockets
 from aeorsync.runtime.long_body import GATHERED, Lender, LongBody
-from aeorsync.server.response import OLD, Sender
+from aeorsync.server.response import OLD, Sender, date_field, end_by_reset
 from aeorsync.wire import limits
 from aeorsync.wire.limits import KIB
 
@@ -131,11 +131,12 @@ class BoundedProtocol(HttpToolsProtocol):
         self._left = 0
         self._long_body: BodyProtocol | None = None
         self._lender: long_body.Lender | None = None
+        self._running: RequestResponseCycle | None = None  # `cycle` may wait behind it
         self._cut_off: RequestResponseCycle | None = None
         self._deadline: TimerHandle | None = None
         self._sending: TimerHandle | None = None
         self._lingering: TimerHandle | None = None
-        self._unsent = 0
+        self._taken = 0  # what `_progress` said when it was last asked
         # When the connection began to wait for the next request.
         self.since = self.loop.time()
 
@@ -181,7 +182,30 @@ class BoundedProtocol(HttpToolsProtocol):
             # Otherwise the timer would keep the connection in memory until it fires.
             self._lingering.cancel()
         self._long_body = None  # the two refer to each other, and would wait for a search
+        running, self._running = self._running, None
+        if running is not None and not running.response_complete:
+            running.disconnected = True  # uvicorn tells only the last request
+            running.message_event.set()
         super().connection_lost(exc)
+
+    def eof_received(self) -> None:
+        """Have the client read the rest in time; asyncio calls this, and closes."""
+        self.loop.call_soon(self._watch_sending)
+
+    def timeout_keep_alive_handler(self) -> None:
+        """Close a connection that was idle for too long; uvicorn calls this."""
+        self._close()
+
+    def shutdown(self) -> None:
+        """End after the present answer; call this again and again until the connection is gone."""
+        if self.transport.is_closing():
+            # TLS would wait until the client closes, too, which an idle one never does.
+            self._forget_sending()
+            before, (self._taken, is_waiting) = self._taken, self._progress()
+            if self._taken == before and not is_waiting:
+                self.transport.abort()
+        elif self._running is not None or self.since + IDLE_SECONDS <= self.loop.time():
+            super().shutdown()
 
     def data_received(self, data: bytes) -> None:
         """Parse received bytes; asyncio calls this."""
@@ -251,7 +275,7 @@ class BoundedProtocol(HttpToolsProtocol):
         fault = head_fault(version, self.headers)
         if fault is not None:
             raise _RefusedError(fault)
-        if b"#" in self.url and self.url.startswith(DAV):
+        if b"#" in self.url and DAV in self.url:
             # The parser drops what follows it, and WebDAV deletes a folder without a question.
             raise _RefusedError(_FRAGMENT)
         if version == OLD:
@@ -299,7 +323,7 @@ class BoundedProtocol(HttpToolsProtocol):
                 return {"type": "http.request", "body": bytes(body), "more_body": True}
             return message
 
-        sender = Sender(cycle, receive, self._leave)
+        self._running, sender = cycle, Sender(cycle, receive, self._leave)
 
         async def serve(scope: Any, *_: object) -> None:  # noqa: ANN401 - passed on
             sender.hold_sign()
@@ -309,8 +333,11 @@ class BoundedProtocol(HttpToolsProtocol):
             }
             try:
                 await app(scope, receive, sender)
-            except BaseException:
+            except BaseException as error:
+                if cycle.disconnected and isinstance(error, asyncio.CancelledError):
+                    return  # the node stops; uvicorn would log it as a fault
                 sender.break_off()
+                self.loop.call_soon(self._watch_sending)  # uvicorn closes
                 raise
 
         super()._start_asgi_task(cycle, cast("Any", serve))
@@ -352,10 +379,27 @@ class BoundedProtocol(HttpToolsProtocol):
         super().resume_writing()
 
     def _watch_sending(self) -> None:
-        """Set the deadline for the client to read the sent data, if any is waiting."""
-        if self._sending is None and self.transport.get_write_buffer_size():
-            self._unsent = self.transport.get_write_buffer_size()
+        """Set the deadline for the client to read the sent data, if any may be waiting."""
+        if self._sending is None and self in self.connections and self._may_hold_data():
+            self._taken = self._progress()[0]
             self._sending = self.loop.call_later(SEND_SECONDS, self._end_sending)
+
+    def _may_hold_data(self) -> bool:
+        # With TLS there is a second buffer, whose size the transport does not tell.
+        is_hidden = self.scheme == "https" and self.transport.is_closing()
+        return is_hidden or self.transport.get_write_buffer_size() > 0
+
+    def _progress(self) -> tuple[int, bool]:
+        """Return a count of bytes that grows as the client reads, and whether more wait for it.
+
+        Our own buffer says little: the system takes more only when a MiB or so of its is free.
+        """
+        wire, held = (
+            self.transport.get_extra_info("socket"),
+            self.transport.get_write_buffer_size(),
+        )
+        flow = sockets.Flow() if wire is None else sockets.flow(wire)
+        return flow.taken or -held, bool(held or flow.unsent or flow.is_sending)
 
     def _forget_sending(self) -> None:
         if self._sending is not None:
@@ -364,11 +408,16 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _end_sending(self) -> None:
         self._sending = None
-        left = self.transport.get_write_buffer_size()
-        if not left or self._unsent - left >= MIN_SENT:
+        if self._progress()[0] - self._taken >= MIN_SENT:
             self._watch_sending()
-        else:
-            self.transport.abort()
+        elif self._may_hold_data():
+            self.cut()
+
+    def cut(self) -> None:
+        """End the connection now; by a reset if the client lacks a part of an answer."""
+        if self._progress()[1]:
+            end_by_reset(self.transport)
+        self.transport.abort()
 
     def _close(self) -> None:
         """Close after the client has read all sent data, or has let the deadline pass."""
@@ -417,7 +466,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _write(self, refusal: Refusal) -> None:
         body = msgspec.json.encode(Problem(refusal.text, refusal.code))
         fields = [
-            *self.server_state.default_headers,
+            date_field(),
             (b"content-type", b"application/json"),
             (b"content-length", b"%d" % len(body)),
             (b"connection", b"close"),

@@ -15,8 +15,7 @@ import contextlib
 import resource
 import signal
 import socket
-import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -56,7 +55,7 @@ from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
 from aeorsync.server.reload import Reloader, Reread
 from aeorsync.server.tls import NodeTls
-from aeorsync.server.web_server import listen, listening_for_others, make_server
+from aeorsync.server.web_server import WebServer, listen, listening_for_others, make_server
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import Said
@@ -164,79 +163,56 @@ async def _serve(
     web = make_server(settings, gate)
     rereading = Reloader(settings, reread, web.config.ssl)
     loop.add_signal_handler(signal.SIGHUP, rereading.asked.set)
-    # Copies, which the web server closes at the end. Clients that connect between two starts wait
-    # at the original sockets.
-    serving = asyncio.create_task(web.serve(sockets=[one.dup() for one in listeners]))
-
-    async def drain() -> None:
-        web.stop()
-        await serving
-
-    try:
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(web.stop)
+        stack.callback(gate.close)
+        await web.start(listeners)
         port = listeners[0].getsockname()[1]
-        with listening_for_others(settings) as others:
-            async with _running(
-                settings,
-                gate,
-                port,
-                web.config.ssl,
-                drain=drain,
-                restart=rereading.restart,
-                others=others,
-            ) as ready:
-                search_seldom()
-                announce(ready)
-                await bridge.run(DataFolder(ready.data).forget_unshown)
-                log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)
-                following = await _until_stopped(stop, rereading, serving)
-                log.info("stopping", data=str(ready.data))
-    finally:
-        gate.close()
-        await drain()
+        ready = await _start(stack, settings, gate, port, web, rereading.restart)
+        search_seldom()
+        announce(ready)
+        await bridge.run(DataFolder(ready.data).forget_unshown)
+        log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)
+        following = await _until_stopped(stop, rereading)
+        log.info("stopping", data=str(ready.data))
     log.info("stopped")
-    # If a stop was requested meanwhile, the node does not restart.
+    if following is not None and rereading.asked.is_set():  # while the last requests ended
+        rereading.restart()
+        following = await rereading.following()
     return None if stop.is_set() else following
 
 
-async def _until_stopped(
-    stop: asyncio.Event, rereading: Reloader, serving: "asyncio.Task[None]"
-) -> Settings | None:
+async def _until_stopped(stop: asyncio.Event, rereading: Reloader) -> Settings | None:
     """Wait until the node is told to stop; returns the new settings if it is to restart."""
     wish = asyncio.create_task(stop.wait())
     change = asyncio.create_task(rereading.following())
-    await asyncio.wait({wish, change, serving}, return_when=asyncio.FIRST_COMPLETED)
+    await asyncio.wait({wish, change}, return_when=asyncio.FIRST_COMPLETED)
     wish.cancel()
     change.cancel()
-    if serving.done():
-        await serving
-        raise StartupError("the web server stopped by itself; see the log", Exit.FAILED)
     return None if wish.done() else change.result()
 
 
-@contextlib.asynccontextmanager
-async def _running(  # a node is put together here, by name
+async def _start(
+    stack: contextlib.AsyncExitStack,
     settings: Settings,
     gate: StartupGate,
     port: int,
-    shown: ssl.SSLContext | None,
-    *,
-    drain: Callable[[], Awaitable[None]],
+    web: WebServer,
     restart: Callable[[], None],
-    others: Sequence[socket.socket],
-) -> AsyncIterator[Ready]:
-    """Open the data folder and start the node; at the end, stop the node and close the folder.
-
-    ``shown`` is the TLS context of the web server. ``drain`` waits until every running request has
-    been answered. At the sockets ``others``, nodes of dnsplane call.
-    """
+) -> Ready:
+    """Open the data folder and start the node; ``stack`` stops the node and closes the folder."""
+    others = stack.enter_context(listening_for_others(settings))
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
+    stack.push_async_callback(bridge.run, data.repository.close)
     given, settings = settings, await bridge.run(with_changes, settings, data.repository)
     bus, counters = _listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await bridge.run(_open_book, folder)
+    stack.push_async_callback(bridge.run, aeordb_book.close)
     sync_stats = await _open_stats(folder, data, bus)
-    tls = NodeTls(settings, data.key, shown)
+    stack.push_async_callback(bridge.run, sync_stats.history.close)
+    tls = NodeTls(settings, data.key, web.config.ssl)
     member = Member(
         data.repository,
         mint=partial(peer_token, data.key, wall),
@@ -290,50 +266,42 @@ async def _running(  # a node is put together here, by name
         sharing=Sharing(settings.share, settings.share_url),
     )
     supervisor = Supervisor()
-
-    work = Background(node, data, settings, srv, supervisor)
-    try:
-        await tls.begin(member.roster, port, wall)
-        await bridge.run(sweep, folder.path)  # leftovers of the last run
-        await work.begin(port, restart)
-        gate.open(node)
-        supervisor.start("certificate", tls.keep)
-        supervisor.start("link uses", partial(node.limits.link_tally.keep, node.note_link_use))
-        async with ClusterPort(node, given, settings).serving(others):
-            yield Ready(
-                version=__version__,
-                url=own_url(settings, port),
-                host=settings.host,
-                data=folder.path.absolute(),
-                node_id=member.node_id,
-                root_key=data.new_root_key,
-                joined=data.joined,
-                shares_keys=data.shares_keys,
-                is_open=node.is_open,
-                console=await first_link(node, own_url(settings, port), data.new_root_key)
-                if settings.console
-                else None,
-                fingerprint=tls.fingerprint,
-            )
-    finally:
-        gate.close()
-        await _stop(node, supervisor, drain)
-        await bridge.run(aeordb_book.close)
-        await bridge.run(sync_stats.history.close)
-        await bridge.run(data.repository.close)
+    stack.push_async_callback(_stop, node, supervisor, web)
+    stack.callback(gate.close)
+    await tls.begin(member.roster, port, wall)
+    await bridge.run(sweep, folder.path)  # leftovers of the last run
+    await Background(node, data, settings, srv, supervisor).begin(port, restart)
+    gate.open(node)
+    supervisor.start("certificate", tls.keep)
+    supervisor.start("link uses", partial(node.limits.link_tally.keep, node.note_link_use))
+    await stack.enter_async_context(ClusterPort(node, given, settings).serving(others))
+    url = own_url(settings, port)
+    return Ready(
+        version=__version__,
+        url=url,
+        host=settings.host,
+        data=folder.path.absolute(),
+        node_id=member.node_id,
+        root_key=data.new_root_key,
+        joined=data.joined,
+        shares_keys=data.shares_keys,
+        is_open=node.is_open,
+        console=await first_link(node, url, data.new_root_key) if settings.console else None,
+        fingerprint=tls.fingerprint,
+    )
 
 
-async def _stop(node: Node, supervisor: Supervisor, drain: Callable[[], Awaitable[None]]) -> None:
+async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
     """End all that a node does by itself and for others."""
     node.bus.close()
     node.files.collector.stop()
     if node.search is not None:
         node.search.close()
-    for name in reversed(supervisor.names):
-        await supervisor.stop(name)
+    while supervisor.names:  # the caretaker may begin more meanwhile
+        await supervisor.stop(supervisor.names[-1])
     await node.member.stop()
     await node.forwarder.close()
-    await drain()
+    await web.stop()
     await node.limits.link_tally.flush(node.note_link_use)
 
 

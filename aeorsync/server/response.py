@@ -63,6 +63,18 @@ def _date(seconds: int) -> tuple[bytes, bytes]:
     return b"date", print_date(seconds).encode()
 
 
+def date_field() -> tuple[bytes, bytes]:
+    """Return the date of an answer that is sent now."""
+    return _date(_clock.now_ms() // 1000)
+
+
+def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
+    """Have a connection end by a reset, also if this process is killed; or in order again."""
+    wire = transport.get_extra_info("socket")
+    if wire is not None and wire.fileno() >= 0:
+        wire.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+
+
 class Sender:
     """Sends the messages of the application for one request.
 
@@ -96,6 +108,8 @@ class Sender:
             cycle.expected_content_length = len(message.get("body", b""))
         await self._drain()
         is_last = message["type"] == "http.response.body" and not message.get("more_body", False)
+        if is_last and self._is_unframed:
+            end_by_reset(cycle.transport, resets=False)
         if is_last and cycle.more_body and not cycle.keep_alive:
             cycle.keep_alive = True  # or uvicorn would close at once
             await cycle.send(message)
@@ -156,10 +170,7 @@ class Sender:
     def break_off(self) -> None:
         """Reset the connection if the client could take a part of the answer for all of it."""
         if self._is_unframed and not self._cycle.response_complete:
-            # A linger time of 0 makes closing a reset; an ordinary close would end the answer.
-            talk = self._cycle.transport.get_extra_info("socket")
-            talk.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            self._cycle.transport.abort()
+            self._cycle.transport.abort()  # closing would tell a client over TLS that all has come
 
     async def _drop_body(self) -> None:
         """Read and drop the rest of the body for a moment.
@@ -177,8 +188,7 @@ class Sender:
 
     def _begin(self, message: Any) -> None:  # noqa: ANN401
         cycle = self._cycle
-        # Uvicorn's date may be a second old, and so before that of a file that was just written.
-        cycle.default_headers = [_date(_clock.now_ms() // 1000)]
+        cycle.default_headers = [date_field()]
         if cycle.scope["path"].startswith("/dav"):
             told = message["headers"]
             message["headers"] = [(_OF_WEBDAV.get(name, name), text) for name, text in told]
@@ -189,6 +199,7 @@ class Sender:
             name.lower() == b"content-length" for name, _ in message.get("headers", ())
         ):
             self._is_unframed, cycle.chunked_encoding = True, False
+            end_by_reset(cycle.transport)
 
     def _is_long_piece(self, message: Any) -> bool:  # noqa: ANN401
         """Whether uvicorn would copy this long part of the body to write its length before it.

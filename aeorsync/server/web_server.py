@@ -1,6 +1,6 @@
 """Makes the web server of a node, and the sockets at which it listens.
 
-The server is uvicorn with our own HTTP/1.1 protocol. Each address of the host gets a socket.
+Its connections are those of `server.http1`. Each address of the host gets a socket.
 """
 
 import asyncio
@@ -8,10 +8,13 @@ import contextlib
 import errno
 import socket
 import ssl
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import cast
 
 import uvicorn
+from uvicorn.server import ServerState
 
 from aeorsync.api.app import App
 from aeorsync.api.console.pages import Pages
@@ -19,6 +22,7 @@ from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
+from aeorsync.runtime.log import get_logger
 from aeorsync.server.addresses import spellings
 from aeorsync.server.endpoints import endpoints
 from aeorsync.server.http1 import BoundedProtocol
@@ -28,38 +32,62 @@ DRAIN_SECONDS = 20
 KEEP_ALIVE_SECONDS = 150
 """Longer than proxies keep an idle connection (Caddy: 120 s), so that the proxy closes it first. A
 node could close it just as the proxy sends a request, which a proxy cannot repeat."""
-
-
 BACKLOG = 1024
+_TLS_CLOSING_SECONDS = 86_400
+"""How long the end of an answer may take over TLS. Clients that do not read are cut off long
+before; the usual 30 s would cut off slow ones, too."""
+_CANCEL_SECONDS = 5
+_LOOK_SECONDS = 0.05
 _ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
+log = get_logger(__name__)
 
-class WebServer(uvicorn.Server):
-    """Uvicorn without its signal handlers; ours make a clean stop exit with 0.
 
-    It is told to stop, and so need not look ten times a second whether it has to.
-    """
+class WebServer:
+    """Takes connections from `start` until `stop`."""
 
     def __init__(self, config: uvicorn.Config) -> None:
-        super().__init__(config)
-        self._stops = asyncio.Event()
+        self.config = config
+        self.state = ServerState()
+        self._servers: list[asyncio.Server] = []
 
-    def stop(self) -> None:
-        """Take no more connections, and end when all requests are answered."""
-        self.should_exit = True
-        self._stops.set()
+    async def start(self, listeners: Iterable[socket.socket]) -> None:
+        """Answer at copies of the sockets: clients that connect after `stop` wait at these."""
+        connect = partial(BoundedProtocol, self.config, self.state, {})
+        for listener in listeners:
+            server = await asyncio.get_running_loop().create_server(
+                connect,
+                sock=listener.dup(),
+                backlog=BACKLOG,
+                ssl=self.config.ssl,
+                ssl_shutdown_timeout=_TLS_CLOSING_SECONDS if self.config.ssl else None,
+            )
+            self._servers.append(server)
 
-    async def main_loop(self) -> None:
-        """Keep the date of answers right until `stop` is called."""
-        while not await self.on_tick(0):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(1):
-                    await self._stops.wait()
-
-    @contextlib.contextmanager
-    def capture_signals(self) -> Generator[None, None, None]:
-        """Handle no signals."""
-        yield
+    async def stop(self) -> None:
+        """Take no more connections, and end when all requests are answered, or cut off."""
+        if not self._servers:
+            return
+        while self._servers:
+            self._servers.pop().close()
+        connections, tasks = cast("set[BoundedProtocol]", self.state.connections), self.state.tasks
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(DRAIN_SECONDS):
+                await asyncio.sleep(_LOOK_SECONDS)  # for those that were just accepted
+                while connections or tasks:
+                    for connection in tuple(connections):
+                        connection.shutdown()
+                    await asyncio.sleep(_LOOK_SECONDS)
+                return
+        # A client repeats a request whose connection broke; an error would pass for final.
+        log.warning("requests did not end in time, and are cut off", requests=len(tasks))
+        for connection in tuple(connections):
+            connection.cut()
+        await asyncio.sleep(_LOOK_SECONDS)
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks, timeout=_CANCEL_SECONDS)  # they may still use the store
 
 
 def make_server(settings: Settings, gate: StartupGate) -> WebServer:
@@ -75,14 +103,11 @@ def make_server(settings: Settings, gate: StartupGate) -> WebServer:
             lifespan="off",
             log_config=None,
             access_log=False,
-            server_header=False,
             # Rate limits and audits use the client's address. Only trusted proxies may state it;
             # any other client could claim any address.
             proxy_headers=bool(settings.trusted_proxies),
             forwarded_allow_ips=spellings(settings.trusted_proxies),
-            backlog=BACKLOG,
             timeout_keep_alive=KEEP_ALIVE_SECONDS,
-            timeout_graceful_shutdown=DRAIN_SECONDS,
             ssl_certfile=settings.tls_cert,
             ssl_keyfile=settings.tls_key,
             ssl_context_factory=_own_context(settings) if settings.tls else None,
@@ -149,18 +174,19 @@ def _listen(host: str, port: int) -> list[socket.socket]:
     places = list(dict.fromkeys((family, place) for family, _, _, _, place in found))
     listeners: list[socket.socket] = []
     absent: OSError | None = None
-    for family, (name, _, *scope) in places:
-        try:
-            listener = _open(family, (name, port, *scope), is_alone=len(places) == 1)
-        except OSError as error:
-            # A host name may have addresses that this machine lacks, such as ::1 without IPv6.
-            if error.errno not in _ABSENT:
-                _close(listeners)
-                raise
-            absent = error
-        else:
-            listeners.append(listener)
-            port = listener.getsockname()[1]
+    with ExitStack() as opened:
+        for family, (name, _, *scope) in places:
+            try:
+                listener = _open(family, (name, port, *scope), is_alone=len(places) == 1)
+            except OSError as error:
+                # A host name may have addresses that this machine lacks, such as ::1 without IPv6.
+                if error.errno not in _ABSENT:
+                    raise
+                absent = error
+            else:
+                listeners.append(opened.enter_context(listener))
+                port = listener.getsockname()[1]
+        opened.pop_all()
     if not listeners and absent is not None:
         raise absent
     return listeners
@@ -181,8 +207,3 @@ def _open(
         listener.close()
         raise
     return listener
-
-
-def _close(listeners: list[socket.socket]) -> None:
-    for listener in listeners:
-        listener.close()

@@ -78,7 +78,8 @@ def test_a_root_key_that_other_settings_call_for_is_shown(tmp_path: Path) -> Non
         node.put("/a", b"a")
 
 
-def test_who_is_told_to_stop_while_it_begins_anew_stops(tmp_path: Path) -> None:
+@pytest.mark.parametrize("told", [signal.SIGTERM, signal.SIGHUP])
+def test_a_signal_that_comes_while_it_begins_anew_is_heard(tmp_path: Path, told: int) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text("")
     with NodeProcess(tmp_path / "node", "--config", str(config)) as node:
@@ -88,11 +89,15 @@ def test_who_is_told_to_stop_while_it_begins_anew_stops(tmp_path: Path) -> None:
             config.write_text("[cluster]\nsync_interval_seconds = 99\n")
             node.process.send_signal(signal.SIGHUP)
             wait_until(lambda: '"event": "stopping"' in node.log, 20)
-            node.process.send_signal(signal.SIGTERM)
+            config.write_text(f'[server.cors]\norigins = ["{ORIGIN}"]\n')
+            node.process.send_signal(told)
             time.sleep(0.2)
             slow.sendall(b"b")
             assert slow.recv(100).startswith(b"HTTP/1.1 201")
-        assert node._finish() == 0
+        if told == signal.SIGHUP:
+            wait_until(lambda: allowed(node) == ORIGIN, 20)
+        else:
+            assert node._finish() == 0
 
 
 def test_a_signal_that_changes_nothing_disturbs_nobody(tmp_path: Path) -> None:

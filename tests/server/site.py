@@ -3,8 +3,9 @@
 import asyncio
 import contextlib
 import json
+import socket
 from collections.abc import AsyncIterator
-from functools import partial
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -12,10 +13,9 @@ import uvicorn
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
-from uvicorn.server import ServerState
 
 from aeorsync.server import http1
-from aeorsync.server.http1 import BoundedProtocol
+from aeorsync.server.web_server import WebServer
 from tests.support.loops import until
 
 GET = b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -27,13 +27,16 @@ IN_ASYNCIO = pytest.mark.parametrize("loop", [None], indirect=True, ids=["asynci
 class Site:
     """An application that remembers who called it, or ``app`` in its place, behind a socket."""
 
-    def __init__(self, app: ASGIApp | None) -> None:
+    def __init__(self, app: ASGIApp | None, **settings: Any) -> None:
         self.app = app
         self.seen: list[tuple[str, bytes | None]] = []
         self.names: list[bytes] = []
         self.may_answer = asyncio.Event()
         self.may_answer.set()
-        self.state = ServerState()
+        config = uvicorn.Config(self, ws="none", log_config=None, access_log=False, **settings)
+        config.load()
+        self.web = WebServer(config)
+        self.state = self.web.state
         self.port = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -94,18 +97,19 @@ class Site:
 
 
 @contextlib.asynccontextmanager
-async def serving(app: ASGIApp | None = None) -> AsyncIterator[Site]:
-    site = Site(app)
-    config = uvicorn.Config(site, ws="none", lifespan="off", log_config=None, access_log=False)
-    config.load()
-    connect = partial(BoundedProtocol, config=config, server_state=site.state, app_state={})
-    with patch.object(http1, "LINGER_SECONDS", 0.05):
-        async with await asyncio.get_running_loop().create_server(
-            connect, "127.0.0.1", 0
-        ) as server:
-            site.port = server.sockets[0].getsockname()[1]
-            yield site
-            await until(lambda: not site.state.connections)
+async def serving(app: ASGIApp | None = None, **settings: Any) -> AsyncIterator[Site]:
+    """``settings`` are uvicorn's."""
+    site = Site(app, **settings)
+    with (
+        patch.object(http1, "LINGER_SECONDS", 0.05),
+        socket.socket(proto=socket.IPPROTO_TCP) as door,
+    ):
+        door.bind(("127.0.0.1", 0))
+        site.port = door.getsockname()[1]
+        await site.web.start([door])
+        yield site
+        await until(lambda: not site.state.connections)
+        await site.web.stop()
 
 
 def statuses(answer: bytes) -> list[int]:

@@ -52,6 +52,9 @@ READ_IN_TWO_WAYS = {
     "a name with a space": PUT + b"Content-Length : 1\r\n\r\na",
     "a field in two lines": b"GET / HTTP/1.1\r\nHost: x\r\nA: b\r\n c\r\n\r\n",
     "lines without CR": b"GET / HTTP/1.1\nHost: x\n\n",
+    "a # in a name of WebDAV": b"DELETE /dav/a/#b HTTP/1.1\r\nHost: x\r\n\r\n",
+    "the same after two slashes": b"DELETE //dav/a/#b HTTP/1.1\r\nHost: x\r\n\r\n",
+    "the same in a whole URL": b"DELETE http://x/dav/a/#b HTTP/1.1\r\nHost: x\r\n\r\n",
     "a bare CR": b"GET / HTTP/1.1\r\nHost: x\r\nA: b\rC: d\r\n\r\n",
 }
 

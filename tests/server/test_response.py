@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import socket
+import time
 from collections.abc import AsyncIterator
 from unittest.mock import Mock, patch
 
@@ -192,16 +193,41 @@ async def test_who_does_not_take_an_answer_is_let_go(
         await site.free()
 
 
-@IN_ASYNCIO
+async def test_an_answer_without_framing_that_is_given_up_does_not_end_like_a_whole_one(
+    site: Site,
+) -> None:
+    for leaves in (False, True):
+        with patch.object(http1, "SEND_SECONDS", 0.2), slow_reader(site, 50, 256 * KIB) as talk:
+            talk.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            await until(lambda: site.state.tasks)
+            if leaves:
+                talk.shutdown(socket.SHUT_WR)
+            else:
+                await site.free()
+            with pytest.raises(ConnectionResetError):
+                await asyncio.to_thread(read_all, talk)
+
+
+def read_all(talk: socket.socket, slow_s: float = 0) -> int:
+    """Read to the end, for some seconds far slower than the system's buffers are large."""
+    size, fast_at = 0, time.monotonic() + slow_s
+    while piece := talk.recv(16 * KIB):
+        size += len(piece)
+        time.sleep(0.04 if time.monotonic() < fast_at else 0)
+    return size
+
+
 async def test_who_reads_slowly_but_goes_on_gets_it_all(site: Site) -> None:
-    with (
-        patch.multiple(http1, SEND_SECONDS=1.0, HEAD_SECONDS=0.3),
-        slow_reader(site, 12, 256 * KIB) as talk,
-    ):
-        talk.sendall(GET % 1)
-        talk.settimeout(0)
-        size = 0
-        async with asyncio.timeout(20):
-            while size < 12 * MIB:
-                size += len(await asyncio.get_running_loop().sock_recv(talk, 256 * KIB))
-                await asyncio.sleep(0.04)
+    with patch.object(http1, "SEND_SECONDS", 1.0), slow_reader(site, 12, 32 * KIB) as talk:
+        talk.sendall(LAST)
+        assert await asyncio.to_thread(read_all, talk, 2.5) > 12 * MIB
+
+
+async def test_a_request_learns_that_its_client_left_although_another_waits_behind_it(
+    site: Site, caplog: pytest.LogCaptureFixture
+) -> None:
+    with slow_reader(site, 50) as talk:
+        talk.sendall(GET % 1 + GET % 2)
+        await until(lambda: site.state.tasks)
+    await site.free()
+    assert not caplog.records

@@ -1,15 +1,29 @@
-"""A node listens at every address that its host has."""
+"""A node listens at every address that its host has, and stops without losing answers."""
 
+import asyncio
 import errno
 import socket
+import ssl
+import time
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, cast
+from unittest.mock import patch
 
 import pytest
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
+from aeorsync.remote.trust import load_trust
+from aeorsync.runtime import bridge
+from aeorsync.server import http1, web_server
 from aeorsync.server.web_server import listen
+from aeorsync.wire.limits import MIB
+from tests.server.site import GET, Site, serving, statuses
+from tests.support.certificates import Authority
+from tests.support.loops import until
 
 V4 = socket.AF_INET, "127.0.0.1"
 V6 = socket.AF_INET6, "::1"
@@ -66,3 +80,55 @@ def test_a_port_that_is_taken_at_one_of_them_is_taken(monkeypatch: pytest.Monkey
         cast("Host", settings).port = other.getsockname()[1]
         with pytest.raises(StartupError, match="in use"):
             listen(settings)
+
+
+async def test_a_stop_waits_for_answers_over_tls_and_not_for_idle_clients(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "ours")
+    _, cert, _, key = authority.issue("127.0.0.1")
+    trust = load_trust(authority.file)
+
+    def ask(port: int) -> ssl.SSLSocket:
+        wire = socket.create_connection(("127.0.0.1", port), 10)
+        talk = trust.wrap_socket(wire, server_hostname="127.0.0.1")
+        talk.sendall(GET % 1)
+        assert statuses(talk.recv(12)) == [200]
+        return talk
+
+    async with serving(Response(b"short"), ssl_certfile=cert, ssl_keyfile=key) as site:
+        with await asyncio.to_thread(ask, site.port):
+            site.app = Response(bytes(8 * MIB) + b"end")
+            with await asyncio.to_thread(ask, site.port) as slow, slow.makefile("rb") as rest:
+                stopping = asyncio.create_task(site.web.stop())
+                await until(lambda: len(site.state.connections) == 1)
+                await asyncio.sleep(0.3)
+                assert (await asyncio.to_thread(rest.read)).endswith(b"end")
+                await asyncio.wait_for(stopping, 10)
+
+
+async def test_a_stop_gives_a_new_connection_a_moment_to_ask(site: Site) -> None:
+    reader, writer = await site.connect()
+    await until(lambda: site.state.connections)
+    with patch.object(http1, "IDLE_SECONDS", 10):
+        stopping = asyncio.create_task(site.web.stop())
+        await asyncio.sleep(0.2)
+        writer.write(GET % 1)
+        assert statuses(await reader.read()) == [200]
+        await stopping
+    writer.close()
+
+
+async def test_a_request_that_outlasts_a_stop_gets_no_answer_and_has_ended_by_then(
+    site: Site, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def writes(_scope: Scope, _receive: Receive, _send: Send) -> None:
+        await bridge.run(time.sleep, 1)
+        await asyncio.Event().wait()
+
+    site.app = writes
+    reader, writer = await site.connect(GET % 1)
+    await until(lambda: site.state.tasks)
+    with patch.object(web_server, "DRAIN_SECONDS", 0.1):
+        await site.web.stop()
+    assert (site.state.tasks, await reader.read()) == (set(), b"")
+    assert not [one for one in caplog.records if one.name == "uvicorn.error"]
+    writer.close()
