@@ -138,6 +138,11 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
     return tuple(folders)
 
 
+def load_if_there(file: Path) -> tuple[SyncFolder, ...]:
+    """Return the folders that a file lists; none if it is missing."""
+    return load(file) if file.exists() else ()
+
+
 def add(file: Path, folder: SyncFolder) -> SyncFolder:
     """List one more folder in a file, which may be missing; what else it says stays to the letter.
 
@@ -145,23 +150,49 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
     server has another address now, only its ``remote`` and ``profile`` are replaced. Raises
     `StartupError` if the file cannot be used or written, or the folder overlaps with another one.
     """
-    file = file.resolve()
-    listed = load(file) if file.exists() else ()
+    listed = load_if_there(file)
     old = next((one for one in listed if one.local == folder.local), None)
     if old is not None and old.remote == folder.remote:
         return old
-    before = decode_text(file.read_bytes()) if file.exists() else ""
     if old is not None and old.remote.path == folder.remote.path:
         folder = replace(old, remote=folder.remote, profile=folder.profile or old.profile)
-        number, words = listed.index(old), _words(folder, ("remote", "profile"))
-        text = _with_words(before, number, words)
+        _write(file, listed.index(old), _words(folder, ("remote", "profile")))
     else:
-        _check_apart((*listed, folder), file)
-        number, words = len(listed), _words(folder, ("local", "remote", "profile", "direction"))
-        text = "\n".join((f"{before.rstrip()}\n\n[[sync]]".lstrip(), *_lines(words), ""))
-    if not _differs_only_by(text, before, number, words):
+        _check_new(folder.local, listed, file)
+        _write(file, len(listed), _words(folder, ("local", "remote", "profile", "direction")))
+    return folder
+
+
+def rename_profile(file: Path, url: str, old: str, new: str) -> None:
+    """Have the folders of a server that name a profile name another one."""
+    for number, one in enumerate(load_if_there(file)):
+        if (one.remote.url, one.profile) == (url, old):
+            _write(file, number, {"profile": new})
+
+
+def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
+    """Write values into a table, or into a new one at the end, and change nothing else."""
+    import tomllib  # noqa: PLC0415  # takes a while, and many users have no such file
+
+    file = file.resolve()
+    before = decode_text(file.read_bytes()) if file.exists() else ""
+    wanted = tomllib.loads(before)
+    tables = wanted.setdefault("sync", [])
+    lines = [f"{key} = {_quoted(word)}" for key, word in words.items()]
+    end = "\r\n" if "\r\n" in before else "\n"
+    if number < len(tables):
+        tables[number].update(words)
+        text = _with_words(before, number, words, end)
+    else:
+        tables.append(words)
+        text = end.join((before.rstrip(), "", "[[sync]]", *lines, "")).lstrip()
+    try:
+        is_right = tomllib.loads(text) == wanted
+    except ValueError:
+        is_right = False
+    if not is_right:
         text = f"{file} is written in a way that cannot be added to; nothing was changed"
-        raise refused(f"{text}. Write into its sync {number + 1}: {', '.join(_lines(words))}")
+        raise refused(f"{text}. Write into its sync {number + 1}: {', '.join(lines)}")
     try:
         durable.make_folders(file.parent, mode=0o700)
         mode = file.stat().st_mode & 0o777 if file.exists() else 0o600
@@ -169,40 +200,39 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
     except OSError as error:
         text = f"{file}: cannot be written: {error.strerror}; nothing was changed"
         raise StartupError(text, Exit.FAILED) from error
-    return folder
 
 
 def require_apart(file: Path, local: Path) -> None:
-    """Refuse a folder that cannot be listed, since one in or around it is."""
-    listed = load(file) if file.exists() else ()
-    others = [one for one in listed if one.local != local]
+    """Refuse a folder that cannot be listed, as when one in or around it is."""
+    _check_new(local, [one for one in load_if_there(file) if one.local != local], file)
+
+
+def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
+    """Refuse a folder with which `load` would refuse the whole file."""
+    values.parse_path(Given(str(local), "the folder"))
     _check_apart((*others, SyncFolder(local, Remote("", ROOT))), file)
 
 
 def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
     """Return what a table says of a folder under some keys; nothing for a default."""
+    path = re.sub(r"[%\s]", lambda found: quote(found[0]), folder.remote.path)
     words = {
         "local": str(folder.local),
-        "remote": _printed(folder.remote),
+        "remote": folder.remote.url + path,
         "profile": folder.profile,
         "direction": None if folder.direction is Direction.BOTH else folder.direction.value,
     }
     return {key: word for key in keys if (word := words[key])}
 
 
-def _lines(words: Mapping[str, str]) -> list[str]:
-    return [f"{key} = {_quoted(word)}" for key, word in words.items()]
-
-
-def _with_words(text: str, number: int, words: Mapping[str, str]) -> str:
+def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> str:
     """Return a file with other values in a table; a new key goes below the one before it."""
     head = next(islice(_HEAD.finditer(text), number, None), None)
     if head is None:
         return text
     following = _ANY_HEAD.search(text, head.end())
     start, stop = head.end(), following.start() if following else len(text)
-    table, end, indent = text[start:stop], "\r\n" if "\r\n" in text else "\n", ""
-    at = 0
+    table, indent, at = text[start:stop], "", 0
     for key, word in words.items():
         if found := re.search(rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TEXT}([^\r\n]*)", table):
             at, indent = found.start(), found[1]
@@ -211,26 +241,6 @@ def _with_words(text: str, number: int, words: Mapping[str, str]) -> str:
             line, rest = f"{end}{indent}{key} = {_quoted(word)}", table[at:]
         table, at = table[:at] + line + rest, at + len(line)
     return text[:start] + table + text[stop:]
-
-
-def _differs_only_by(text: str, before: str, number: int, words: Mapping[str, str]) -> bool:
-    """Whether a file means what it did before, but for some words in one table."""
-    import tomllib  # noqa: PLC0415  # takes a while, and many users have no such file
-
-    wanted = tomllib.loads(before)
-    tables = wanted.setdefault("sync", [])
-    if number == len(tables):
-        tables.append({})
-    tables[number].update(words)
-    try:
-        return tomllib.loads(text) == wanted
-    except ValueError:
-        return False
-
-
-def _printed(remote: Remote) -> str:
-    """Return the URL of a path on a server, as `parse_remote` reads it."""
-    return remote.url + re.sub(r"[%\s]", lambda found: quote(found[0]), remote.path)
 
 
 def _quoted(text: str) -> str:
@@ -277,7 +287,7 @@ def parse_max_delete(given: Given) -> DeleteLimit:
 def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
     """Return patterns in gitignore syntax after checking each."""
     for text in texts:
-        if not text.strip() or not text.isprintable():
+        if not text.strip() or values.NOT_IN_NAMES.search(text):
             raise Given(text, origin).refused("is not a pattern")
     return tuple(texts)
 

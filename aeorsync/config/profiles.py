@@ -14,8 +14,9 @@ import os
 import re
 import stat
 from collections.abc import Mapping
+from itertools import count
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -65,11 +66,17 @@ class Profiles:
 
         Raises `StartupError` if the file cannot be read, or other users may read it.
         """
-        return [self._load()[name] for name in sorted(self._load())]
+        return sorted(self._load().values(), key=lambda one: one.name)
 
     def get(self, name: str) -> Profile | None:
         """Return the login with this name; None if there is none."""
-        return next((profile for profile in self.all() if profile.name == name), None)
+        return self._load().get(name)
+
+    def unused(self, wish: str) -> str:
+        """Return a name like ``wish`` that no login has."""
+        base, known = re.sub(r"[^\w.-]+", "-", wish)[:60], self._load()
+        names = (f"{base}-{number}" if number > 1 else base for number in count(1))
+        return next(name for name in names if name not in known)
 
     def save(self, profile: Profile) -> Path:
         """Store a login, and replace any with the same name; returns the file."""
@@ -126,11 +133,14 @@ class Profiles:
                 " new keys"
             )
         try:
-            return _parsed(json.loads(decode_text(body)))
+            records = dict(json.loads(decode_text(body))["profiles"])
+            return {name: _one(name, one) for name, one in records.items()}
         except (BadRequestError, ValueError, TypeError, LookupError, RecursionError) as error:
             # The message does not quote the file, because the wrong part may be a key.
+            where = f"line {error.lineno}" if isinstance(error, json.JSONDecodeError) else "this"
             raise refused(
-                f"{self.file}: is not what aeorsync login writes; remove it and log in again"
+                f"{self.file}: {where} is not what aeorsync login writes; mend it, or move the"
+                " file away and log in again"
             ) from error
 
     def _write(self, profiles: Mapping[str, Profile]) -> Path:
@@ -141,7 +151,7 @@ class Profiles:
         )
         try:
             durable.make_folders(self.file.parent, mode=0o700)
-            durable.write_once(self.file, body.encode() + b"\n", mode=0o600)
+            durable.write_once(self.file.resolve(), body.encode() + b"\n", mode=0o600)
         except OSError as error:
             raise _unwritable(self.file, error) from error
         return self.file
@@ -150,10 +160,6 @@ class Profiles:
 def _unwritable(file: Path, error: OSError) -> StartupError:
     text = f"{file}: cannot be written: {error.strerror}; nothing was stored"
     return StartupError(text, Exit.FAILED)
-
-
-def _parsed(document: Any) -> dict[str, Profile]:  # noqa: ANN401  # any JSON
-    return {name: _one(name, one) for name, one in dict(document["profiles"]).items()}
 
 
 def _one(name: str, record: Mapping[str, object]) -> Profile:

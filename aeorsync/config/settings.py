@@ -185,7 +185,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     stated = _from_environment(environment) | _from_flags(flags)
     config = stated.get("config", given["config"])
     if config.text:
-        given |= _from_file(Path(config.text))
+        given |= _from_file(values.parse_path(config))
     settings = refuse_contradictions(_with_login(_parsed(given | stated), environment))
     if settings.shared is None:
         return settings
@@ -307,7 +307,10 @@ def _as_text(setting: Setting, value: object, origin: str) -> Given:
     # here it is a mistake.
     others: dict[type, set[type]] = {list: {str}, dict: {str}, bool: {bool, str}}
     if type(value) not in others.get(setting.kind, {setting.kind}):
-        raise refused(f"{origin}: must be {_WORDS[setting.kind]}, not {value!r:.60}")
+        found = (
+            "" if setting.env in SECRETS or setting.name == "postgres" else f", not {value!r:.60}"
+        )
+        raise refused(f"{origin}: must be {_WORDS[setting.kind]}{found}")
     return Given(str(value), origin)
 
 

@@ -68,6 +68,11 @@ def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:
     return not (variable(environment, URL_VARIABLE) or _others(environment))
 
 
+def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
+    """Return the profile that a flag or the variable names; None if neither does."""
+    return flag if flag is not None else variable(environment, PROFILE_VARIABLE) or None
+
+
 def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the key that ``aeorsync login`` stored for a server; None for none."""
     return next((one.key for one in _others(environment) if one.url == url), None)
@@ -87,9 +92,10 @@ def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
 def _chosen(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
     """Return the profile that a flag or a variable names, or the default one."""
     profiles = Profiles.find(environment)
-    name, origin = profile, "--profile"
-    if name is None:
-        name, origin = variable(environment, PROFILE_VARIABLE) or None, PROFILE_VARIABLE
+    name, origin = (
+        profile_name(profile, environment),
+        PROFILE_VARIABLE if profile is None else "--profile",
+    )
     if name is None:
         return profiles.get(DEFAULT_PROFILE)
     found = profiles.get(name)

@@ -17,9 +17,8 @@ def read(path: Path) -> dict[str, object]:
     try:
         with path.open("rb") as file:
             body = file.read(FILE_MAX_BYTES + 1)
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise refused(f"cannot read the settings in {str(path)!r}: {reason}") from error
+    except OSError as error:
+        raise refused(f"cannot read the settings in {str(path)!r}: {error.strerror}") from error
     if len(body) > FILE_MAX_BYTES:
         raise refused(f"{path}: larger than {FILE_MAX_BYTES} bytes; is this the right file?")
     try:

@@ -41,7 +41,8 @@ _DETECTOR = {
 }
 """The least and the greatest value of each field of `DetectorSettings`."""
 LogFormat = Literal["pretty", "json"]
-
+NOT_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+"""Line breaks and escapes, which are mistakes in quoting, and bytes that are not UTF-8."""
 
 SECRETS: Final = (
     "AEORSYNC_KEY",
@@ -143,8 +144,7 @@ def parse_duration(given: Given, low: int, high: int) -> int:
 
 def parse_path(given: Given) -> Path:
     """Return a path, with a leading ``~`` replaced; nothing is looked up on disk."""
-    # A line break or an escape in a name given here is a mistake in quoting.
-    if not given.text or not given.text.isprintable():
+    if not given.text or NOT_IN_NAMES.search(given.text):
         raise given.refused("is not the name of a file or folder")
     try:
         return Path(given.text).expanduser()

@@ -185,7 +185,7 @@ def test_settings_that_windows_saved_are_read(tmp_path: Path) -> None:
 def test_a_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
     assert "No such file" in refusal(config=str(tmp_path / "missing.toml"))
     assert "cannot read" in refusal(config=str(tmp_path))
-    assert "cannot read" in refusal(config="a\0b")
+    assert "--config" in refusal(config="a\0b")
 
 
 @examples(max_examples=25)
@@ -343,6 +343,14 @@ def test_joining_needs_a_token_which_is_never_shown() -> None:
     assert "hunter2" not in repr(told(join="http://a:1", join_token="hunter2"))
 
 
+@pytest.mark.parametrize(
+    "text",
+    ["cluster.token = 4711", "cluster.admin_token = ['4711']", "storage.postgres.pw = 4711"],
+)
+def test_a_secret_of_the_wrong_type_is_not_repeated(tmp_path: Path, text: str) -> None:
+    assert refusal(config=written(tmp_path, text)).endswith("must be a text")
+
+
 def test_a_secret_may_stand_in_a_file(tmp_path: Path) -> None:
     file = tmp_path / "secret"
     joining = {"AEORSYNC_JOIN_TOKEN_FILE": str(file)}
@@ -371,6 +379,7 @@ def test_a_certificate_needs_its_key() -> None:
 def test_a_tilde_is_the_home_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", "/home/me")
     assert told(data="~/x").data == Path("/home/me/x")
+    assert "/home/me/x.toml" in refusal({"AEORSYNC_CONFIG": "~/x.toml"})
     assert "--database" in refusal(data="~nobody-of-that-name/x")
 
 

@@ -190,3 +190,26 @@ def test_an_entry_whose_lines_are_not_found_stays_and_the_user_is_told_what_to_w
     with pytest.raises(StartupError, match='local = "/b"'):
         listed(file, "/b", "https://nas:2/b")
     assert file.read_text() == text
+
+
+@pytest.mark.parametrize("name", ["仕事\u3000メモ", "my\xa0notes", "\U0001f469\u200d\U0001f52c"])
+def test_a_folder_may_have_the_blanks_and_joiners_of_its_language(
+    tmp_path: Path, name: str
+) -> None:
+    file = written(tmp_path, table(exclude=f'["{name}"]'))
+    one = listed(file, f"/{name}", f"http://nas:1/{name}")
+    assert load(file)[1] == one
+
+
+@pytest.mark.parametrize("name", ["a\tb", "caf\udce9"], ids=ascii)
+def test_no_folder_is_added_that_would_make_the_file_unreadable(tmp_path: Path, name: str) -> None:
+    file = written(tmp_path, table())
+    with pytest.raises(StartupError, match="is not the name of a file or folder"):
+        listed(file, f"/{name}/notes", "http://nas:1/notes")
+    assert file.read_text() == table()
+
+
+def test_a_file_that_windows_saved_keeps_its_line_ends(tmp_path: Path) -> None:
+    file = written(tmp_path, table().replace("\n", "\r\n"))
+    listed(file, "/b", "http://nas:1/b")
+    assert file.read_bytes().count(b"\n") == file.read_bytes().count(b"\r\n")

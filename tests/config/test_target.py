@@ -104,9 +104,17 @@ def test_a_file_of_profiles_that_is_none_is_refused_without_repeating_it(tmp_pat
     stored(tmp_path, "default", "http://a:1", "k")
     file = tmp_path / "aeorsync" / "profiles.json"
     file.write_text('{"profiles": {"default": {"url": 7, "key": "secret"')
-    with pytest.raises(StartupError, match="log in again") as refusal:
+    with pytest.raises(StartupError, match=r"line 1 .*; mend it") as refusal:
         target(None, None, home(tmp_path))
     assert "secret" not in str(refusal.value)
+
+
+def test_a_key_that_is_forgotten_does_not_stay_behind_a_link(tmp_path: Path) -> None:
+    stored(tmp_path, "default", "http://a:1", "secret")
+    link = tmp_path / "aeorsync/profiles.json"
+    link.symlink_to(link.rename(tmp_path / "dotfile"))
+    Profiles.find(home(tmp_path)).remove("default")
+    assert "secret" not in (tmp_path / "dotfile").read_text()
 
 
 def test_profiles_are_forgotten_one_by_one_and_their_names_are_plain(tmp_path: Path) -> None:

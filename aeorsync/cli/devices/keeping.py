@@ -10,7 +10,6 @@ is listed, and ``aeorsync sync --all --watch`` goes on from there.
 """
 
 import os
-import re
 import signal
 import sys
 from collections.abc import Iterator
@@ -41,7 +40,6 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 AGAIN: Final = "aeorsync sync --all --watch"
 _GOES_ON: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS, Exit.NODE_UNREACHABLE}
 """Exit codes of a first pass after which the service can do the rest."""
-_MAX_NAME: Final = 60
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -123,8 +121,7 @@ def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool 
 
 def listed() -> tuple[SyncFolder, ...]:
     """Return the folders that the service keeps."""
-    file = folders.find(None)
-    return folders.load(file) if file.exists() else ()
+    return folders.load_if_there(folders.find(None))
 
 
 def is_running(folder: SyncFolder) -> bool:
@@ -173,13 +170,7 @@ def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
             return entry.profile or DEFAULT_PROFILE
     if DEFAULT_PROFILE not in known:
         return DEFAULT_PROFILE
-    host = urlsplit(node.url).hostname or "node"
-    base = re.sub(r"[^\w.-]+", "-", f"{host}-{local.name}")[:_MAX_NAME]
-    name, number = base, 1
-    while name in known:
-        number += 1
-        name = f"{base}-{number}"
-    return name
+    return Profiles.find().unused(f"{urlsplit(node.url).hostname}-{local.name}")
 
 
 def _has_ended(login: Profile) -> bool:
