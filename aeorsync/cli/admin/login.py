@@ -4,11 +4,12 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
+from urllib.parse import urlsplit
 
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, usual
 from aeorsync.cli.file_client import on
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, words
 from aeorsync.cli.output.text import say, say_json, table
@@ -16,10 +17,10 @@ from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, Target
-from aeorsync.config.target import FINGERPRINT_VARIABLE
+from aeorsync.config.target import FINGERPRINT_VARIABLE, profile_name
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
-from aeorsync.errors import NotFoundError, UnauthorizedError
+from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
@@ -86,7 +87,9 @@ def login(
         refuse_with_others("aeorsync login --list", others)
         _list(as_json=as_json)
         return
-    name = check_name(profile or DEFAULT_PROFILE)
+    name = _named(profile)
+    if cluster_ca is not None:
+        refuse_with_others("--cluster-ca", {"--fingerprint": fingerprint})
     given = values.Given(url or DEFAULT_URL, "URL")
     if "://" in given.text:  # with a code, a host does
         values.parse_url(given)
@@ -98,44 +101,77 @@ def login(
         from aeorsync.cli.admin.trusting import parse_code, redeem  # noqa: PLC0415
 
         node = redeem(given.text, parse_code(secret)).node
-        _store(name, node, as_json=as_json)
+    else:
+        node = _with_key(values.parse_url(given), secret, cluster_ca, fingerprint)
+    version = _version_of(node)
+    if profile is None:
+        _set_aside(name, node)
+    file = Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
+    if as_json:
+        say_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
-    address = values.parse_url(given)
+    say(Text(f"logged in to {node.url} (aeorsync {version})"))
+    say(Text(f"the key is profile {name} in {file}", "dim"))
+
+
+def _with_key(
+    address: str, secret: str, cluster_ca: Path | None, fingerprint: str | None
+) -> Target:
+    """Return a server with its key, and whom to trust there."""
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         raise CommandError("that is not an API key; nothing was stored", Exit.CONFIG)
     if cluster_ca is None:
         from aeorsync.cli.admin.trusting import trusted_authority  # noqa: PLC0415
 
         cluster_ca = trusted_authority(address, fingerprint)
-    _store(name, Target(address, secret or None, cluster_ca), as_json=as_json)
+    return Target(address, secret or None, cluster_ca)
 
 
-def _store(name: str, node: Target, *, as_json: bool) -> None:
-    """Store a login under a name, once the server is seen to take its key."""
-    address, secret = node.url, node.key
+def _named(flag: str | None) -> str:
+    """Return the profile that other commands would use."""
+    name = profile_name(usual.get().profile if flag is None else flag)
+    return DEFAULT_PROFILE if name is None else check_name(name)
+
+
+def _version_of(node: Target) -> str:
+    """Return the version of a server, once it is seen to take the key."""
     try:
-        version = on(node, _check)
+        return on(node, _check)
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise
-        said = f"does not take this key: {words(error.__cause__)}" if secret else "wants a key"
+        said = f"does not take this key: {words(error.__cause__)}" if node.key else "wants a key"
         text = (
-            f"{address} {said}; nothing was stored. The first start of a node shows its root key,"
+            f"{node.url} {said}; nothing was stored. The first start of a node shows its root key,"
             " or the file that has it; aeorsync keys create makes others"
         )
         raise CommandError(text, error.exit_code) from error
-    file = Profiles.find().save(Profile(name, address, secret, node.cluster_ca))
-    if as_json:
-        say_json({"profile": name, "url": address, "version": version, "file": str(file)})
+
+
+def _set_aside(taken: str, new: Target) -> None:
+    """Keep a login under another name if it is for another server.
+
+    Its key may be stored nowhere else, and folders may be synced with it.
+    """
+    profiles = Profiles.find()
+    old = profiles.get(taken)
+    if old is None or old.url == new.url or old.key in {None, new.key}:
         return
-    say(Text(f"logged in to {address} (aeorsync {version})"))
-    say(Text(f"the key is profile {name} in {file}", "dim"))
+    from aeorsync.config import folders  # noqa: PLC0415  # loads much
+
+    name = profiles.unused(urlsplit(old.url).hostname or "node")
+    profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
+    say(Text(f"the login to {old.url} is profile {name} from now on", "yellow"), err=True)
+    try:
+        folders.rename_profile(folders.find(None), old.url, old.name, name)
+    except StartupError as error:
+        say(Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True)
 
 
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Forget a stored key. The key itself stays valid: see aeorsync keys."""
-    name = profile or DEFAULT_PROFILE
+    name = _named(profile)
     if not Profiles.find().remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
     if as_json:

@@ -1,0 +1,46 @@
+"""A login or a logout costs no key that was not meant."""
+
+import pytest
+
+from aeorsync.cli.admin import login
+from aeorsync.config import folders
+from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.profiles import Profiles
+from aeorsync.config.settings import Exit, target
+from aeorsync.core.paths import ROOT
+from tests.cli.conftest import Call
+
+A, B = "http://a.example:1", "http://b.example:1"
+
+
+@pytest.fixture(autouse=True)
+def _every_key_works(aeorsync: Call, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(login, "on", lambda *_: "0.1.0")
+    aeorsync("login", A, give=b"first")
+
+
+def stored() -> dict[str, str | None]:
+    return {one.name: one.key for one in Profiles.find().all()}
+
+
+def test_the_profile_that_commands_use_is_the_one_that_is_stored_and_forgotten(
+    aeorsync: Call, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    aeorsync("logout", "--profile", "", code=Exit.CONFIG)
+    monkeypatch.setenv("AEORSYNC_PROFILE", "work")
+    aeorsync("login", B, give=b"second")
+    assert stored() == {"default": "first", "work": "second"}
+    aeorsync("logout")
+    assert stored() == {"default": "first"}
+
+
+def test_a_login_to_another_server_leaves_the_first_its_key_and_its_folders(
+    aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    file, local = folders.find(None), tmp_path_factory.mktemp("notes")
+    folders.add(file, SyncFolder(local, Remote(A, ROOT), profile="default"))
+    assert "profile a.example" in aeorsync("login", B, give=b"second").err
+    aeorsync("login", B, give=b"renewed")
+    aeorsync("login", "http://moved.example:1", give=b"renewed")
+    assert stored() == {"default": "renewed", "a.example": "first"}
+    assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
