@@ -79,7 +79,7 @@ def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool)
         say(Text("It runs as long as this command does.", "dim"), err=True)
         yield
         if process.wait():
-            raise CommandError("the node ended with an error", process.returncode)
+            raise CommandError("the node ended with an error", _code_of(process))
 
 
 def _service(url: str) -> Service:
@@ -106,6 +106,11 @@ def _in_foreground(service: Service) -> Iterator["subprocess.Popen[bytes]"]:
         signal.signal(signal.SIGTERM, before)
 
 
+def _code_of(process: "subprocess.Popen[bytes]") -> int:
+    """Return the exit code for a node that has ended; one that was killed has none."""
+    return max(process.returncode, Exit.FAILED)
+
+
 def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> None:
     """Wait until the node answers, and store a login with its root key, if there is none."""
     folder = DataFolder(data)
@@ -125,7 +130,7 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
     except OSError as error:
         text = f"the root key of {data} is not in {folder.root_key}; log in: aeorsync login {url}"
         raise CommandError(text, Exit.CONFIG) from error
-    name = "node" if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
+    name = profiles.unused("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
     profiles.save(Profile(name, url, key, authority))
 
 
@@ -135,7 +140,7 @@ async def _await_answer(
     """Wait until a node is ready, and a new one has written its root key."""
     for _ in range(int(_READY_S / _PAUSE_S)):
         if process is not None and process.poll() is not None:
-            raise CommandError("the node did not start; see above", process.returncode or 1)
+            raise CommandError("the node did not start; see above", _code_of(process))
         if await _answers(url, "/system/ready") and (
             folder.root_key.exists() or stored_key(url) is not None
         ):

@@ -21,13 +21,20 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from rich.text import Text
 
+from aeorsync.cli.output.text import say
 from aeorsync.config import services
 from aeorsync.config.xdg import home
 from aeorsync.runtime.disk import durable
+from aeorsync.runtime.redact import printable
 
 _DEADLINE_S: Final = 60
 _NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
+_WORD: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
+_PLACES: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_CONFIG|XDG_\w+_HOME)=){_WORD} )+'
+_PROGRAM: Final = re.compile(rf'^(?:{_PLACES})?(?:{_WORD} -m |\S*/|"[^"]*/)aeorsync"? ')
+_ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
 
 
 class Stays(Enum):
@@ -82,17 +89,35 @@ def _systemd(service: Service, command: list[str]) -> bool:
     file = home("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
     if not _runs("systemctl", "--user", "daemon-reload"):
         return False
-    # Somebody may have changed it since.
-    own = files("aeorsync.cli.devices") / file.name
-    unit = file.read_text("utf-8") if file.exists() else own.read_text("utf-8")
-    line = f"ExecStart={' '.join(map(_in_unit, command))}"
-    unit = re.sub(r"^ExecStart=.*$", lambda _: line, unit, count=1, flags=re.MULTILINE)
-    durable.make_folders(file.parent, mode=0o700)
-    durable.write_once(file, unit.encode(), mode=0o644)
+    _write_unit(file, " ".join(map(_in_unit, command)))
     return all(
         _runs("systemctl", "--user", *words)
         for words in (("daemon-reload",), ("enable", str(file)), ("restart", service.name))
     )
+
+
+def _write_unit(file: Path, command: str) -> None:
+    """Have a unit run a command, unless somebody has written another one there.
+
+    All else in it stays, and so does its mode: it may hold a passphrase.
+    """
+    is_new = not file.exists()
+    source = files("aeorsync.cli.devices") / file.name if is_new else file
+    unit = source.read_bytes().decode("utf-8", "surrogateescape")
+    found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
+    if found is None or not (is_new or _choices(found[1]) == _choices(command)):
+        text = f"{file} stays as it was changed by hand. Else it would run: {command}"
+        say(Text(printable(text), "yellow"), err=True)
+    elif is_new or found[1] != command:
+        unit = unit[: found.start(1)] + command + unit[found.end(1) :]
+        mode = 0o644 if is_new else file.stat().st_mode & 0o777
+        durable.make_folders(file.parent, mode=0o700)
+        durable.write_once(file.resolve(), unit.encode("utf-8", "surrogateescape"), mode=mode)
+
+
+def _choices(command: str) -> str:
+    """Return a command of a unit without what differs from one `install` to the next."""
+    return _ADDRESS.sub("", _PROGRAM.sub("", command))
 
 
 def _in_unit(word: str) -> str:

@@ -47,3 +47,37 @@ def test_a_service_finds_the_list_of_folders_from_anywhere(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AEORSYNC_CONFIG", "mine.toml")
     assert f"AEORSYNC_CONFIG={tmp_path}/mine.toml" in service.command_of(KEEPER)
+
+
+@pytest.mark.parametrize(
+    ("line", "stays"),
+    [
+        ('/usr/bin/env "XDG_STATE_HOME=/a b" "/my old/aeorsync" sync --all --watch', False),
+        ("/old/python3 -m aeorsync sync --all --watch", False),
+        ("/old/aeorsync sync --all --watch --max-delete 5", True),
+        ("/usr/bin/nice /old/aeorsync sync --all --watch", True),
+        ("/usr/bin/env https_proxy=http://p /old/aeorsync sync --all --watch", True),
+    ],
+)
+def test_what_somebody_changed_in_a_unit_stays(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    line: str,
+    *,
+    stays: bool,
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(service, "_runs", lambda *_: True)
+    monkeypatch.setattr(service, "command_of", lambda _: ["/new/aeorsync", *KEEPER.arguments])
+    unit, link = tmp_path / "mine", tmp_path / "systemd/user/aeorsync-sync.service"
+    text = b"# caf\xe9\nEnvironment=AEORSYNC_PASSPHRASE=secret\nExecStart=%s\n"
+    unit.write_bytes(text % line.encode())
+    unit.chmod(0o600)
+    link.parent.mkdir(parents=True)
+    link.symlink_to(unit)
+    assert service.install(KEEPER) is Stays.SYSTEMD
+    new = "/new/aeorsync sync --all --watch"
+    assert link.read_bytes() == text % (line if stays else new).encode()
+    assert (link.is_symlink(), link.stat().st_mode & 0o777) == (True, 0o600)
+    assert (new in capsys.readouterr().err) is stays
