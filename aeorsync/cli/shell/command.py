@@ -25,7 +25,7 @@ commands = Commands()
 def shell(*, server: Server) -> None:
     """Run commands one after the other, at a prompt or from a pipe.
 
-    From a pipe, it ends with the exit code of the last command that failed.
+    From a pipe, it ends with the exit code of the last command that failed, and at Ctrl-C.
     """
     # Imported here: the help needs none of it.
     from aeorsync.cli.shell.session import Session  # noqa: PLC0415

@@ -5,7 +5,7 @@ cluster                  enters a group of commands: status is then that of the 
 .. or exit               leaves the group; exit leaves the shell where there is none
 help ls, ls ?            explains; ? alone lists what there is
 aeorsync ls              a command of aeorsync itself, also inside a group
-# text                   nothing
+# text                   nothing; also after a command, with a blank on both sides of the #
 """
 
 import io
@@ -30,6 +30,7 @@ from aeorsync.config.settings import Exit
 MAX_LINE: Final = 1 << 20
 _HELP: Final = {"?", "help"}
 _HINT: Final = "\nIn this shell: a group like cluster enters it, .. leaves it, exit ends."
+_COMMENT: Final = re.compile(r"""(?P<quoted>\\.|'[^']*'|"(?:[^"\\]|\\.)*")|^\s*#.*|\s#(?!\S).*""")
 
 _WORDS: Final = re.compile(r"[a-z_]+(\|[a-z_]+)+")
 _LOCAL: Final = re.compile(r"FILE|FOLDER|LOCAL|WHERE")
@@ -51,18 +52,20 @@ class Session:
             while not self.is_over and (line := lines.readline(MAX_LINE)):
                 if len(line) == MAX_LINE:
                     raise CommandError(f"a line has over {MAX_LINE} letters", Exit.USAGE)
-                failed = self.run(line) or failed
+                failed = self.run(line.removeprefix("\N{BYTE ORDER MARK}")) or failed
+                self.is_over |= failed == Exit.INTERRUPTED
         finally:
             sys.stdin = lines
         return failed
 
     def run(self, line: str) -> int:
         """Run a line; return its exit code."""
+        line = _COMMENT.sub(lambda found: found["quoted"] or "", line)
         try:
             words = shlex.split(line)
         except ValueError:
             return _refuse("a quote has no end; nothing was done")
-        if not words or line.lstrip().startswith("#"):
+        if not words:
             return Exit.OK
         if words in (["exit"], [".."]):
             self.is_over = words == ["exit"] and not self.inside

@@ -1,5 +1,6 @@
 """The shell knows the commands from their own table, and completes the word at the cursor."""
 
+import io
 import shlex
 from pathlib import Path
 
@@ -57,3 +58,23 @@ def test_values_are_offered_by_what_the_help_calls_them(
     assert offered("hash none/") == []
     assert offered("cluster peer set-role nas f") == ["full"]
     assert offered("peers set nas --direction pu") == ["pull", "push"]
+
+
+@pytest.mark.parametrize(
+    ("script", "run"),
+    [
+        ("rm /a # but not /b, it's Ada's\n", [["rm", "/a"]]),
+        ("rm '#' #a '/b # c' \\# /d#\n", [["rm", "#", "#a", "/b # c", "#", "/d#"]]),
+        ("#Ada's files\nls\n", [["ls"]]),
+        ("\ufeffls\r\n", [["ls"]]),
+        ("get /interrupted\nrm /interrupted\n", [["get", "/interrupted"]]),
+    ],
+)
+def test_of_a_script_runs_no_comment_and_nothing_after_ctrl_c(
+    monkeypatch: pytest.MonkeyPatch, script: str, run: list[list[str]]
+) -> None:
+    done: list[list[str]] = []
+    code = 130 if "interrupted" in script else 0
+    monkeypatch.setattr(session, "run", lambda words, _: done.append(words) or code)
+    monkeypatch.setattr("sys.stdin", None)  # it is put back afterwards
+    assert (session.Session().run_all(io.StringIO(script)), done) == (code, run)
