@@ -113,8 +113,9 @@ class Server:
         Raises:
             StartupError: The URL, the key or the profile cannot be used.
         """
-        given = self if self.url or self.key or self.profile else usual.get()
-        return settings.target(given.url, given.key, profile=given.profile)
+        given = usual.get() if self.url is None and self.profile is None else self
+        key = given.key if self.key is None else self.key
+        return settings.target(given.url, key, profile=given.profile)
 
 
 usual: ContextVar[Server] = ContextVar("usual", default=Server())  # noqa: B039  # it is frozen

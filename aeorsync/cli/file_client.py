@@ -83,6 +83,13 @@ class ServerPath:
     secrets: Secrets = field(default_factory=Secrets, compare=False)
 
 
+def require_path(text: str) -> str:
+    """Refuse an empty path, as from an unset variable of a script: it would mean everything."""
+    if not text:
+        raise CommandError("a path is empty; say / for everything", Exit.USAGE)
+    return text
+
+
 def place(text: str, server: Server) -> ServerPath:
     """Return the server and path that an argument means.
 
@@ -90,7 +97,7 @@ def place(text: str, server: Server) -> ServerPath:
         CommandError: The path cannot be one.
         StartupError: The URL, the key or the profile cannot be used.
     """
-    is_folder = text.endswith("/")
+    is_folder = require_path(text).endswith("/")
     if text.startswith(("http://", "https://")):
         from aeorsync.config.folders import parse_remote  # noqa: PLC0415  # loads much
 

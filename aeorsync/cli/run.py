@@ -62,6 +62,8 @@ def _report(error: Exception, *, as_json: bool) -> int:
         message = f"{place} cannot be written: {error.strerror}. Make room, then say it again"
         if error.filename is None:
             write_nowhere()
+    elif isinstance(error, OSError) and error.filename:
+        message = f"{error.filename}: {error.strerror}"
     else:
         message = _bug(error)
     if as_json and not (isinstance(error, CommandError) and error.is_told):

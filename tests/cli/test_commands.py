@@ -6,7 +6,8 @@ from typing import Annotated
 import typer
 from typer.testing import CliRunner
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import Caller, Commands, Server, usual
+from aeorsync.config.settings import Target
 
 
 @dataclass(frozen=True)
@@ -38,3 +39,11 @@ def test_the_fields_of_a_dataclass_are_options_at_the_place_of_the_parameter() -
 
 def test_a_key_that_was_given_does_not_get_into_messages() -> None:
     assert "aeor_k_1" not in repr(Caller(key="aeor_k_1"))
+
+
+def test_a_key_that_is_given_in_a_shell_goes_to_the_server_of_that_shell() -> None:
+    token = usual.set(Server("http://a:1", "first"))
+    found = [one.node for one in (Server(), Server(key="other"), Server("http://b:1"))]
+    usual.reset(token)
+    a, b = "http://a:1", "http://b:1"
+    assert found == [Target(a, "first"), Target(a, "other"), Target(b, None)]

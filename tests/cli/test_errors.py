@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import typer
@@ -114,9 +115,41 @@ def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told:
         ("sync release /x --config f.toml", "--config"),
         ("login --list http://localhost:1", "URL"),
         ("login --list --profile work", "--profile"),
+        ("login --key k --cluster-ca ca.pem --fingerprint f http://localhost:1", "--fingerprint"),
         ("ls --deleted --glob *.txt --sort size", "--glob and no --sort"),
     ],
 )
 def test_what_would_be_said_in_vain_is_refused(aeorsync: Call, words: str, named: str) -> None:
     said = aeorsync(*words.split(), code=Exit.USAGE).err
     assert f"takes no {named}; nothing was done" in " ".join(said.split())
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["share", "rm -r --yes", "policies set --copies 1", "ls --url", "ls --profile"],
+)
+def test_a_variable_that_a_script_forgot_means_neither_everything_nor_the_usual(
+    aeorsync: Call, monkeypatch: pytest.MonkeyPatch, words: str
+) -> None:
+    monkeypatch.setenv("AEORSYNC_URL", NOBODY)
+    assert aeorsync(*words.split(), "", code=None).code in {Exit.USAGE, Exit.CONFIG}
+
+
+def test_ctrl_c_has_its_exit_code_while_a_node_leaves(
+    aeorsync: Call, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    state = {"node_id": 1, "lines": [], "done": False, "problem": None, "files": 0}
+    monkeypatch.setattr("aeorsync.cli.commands.ask", lambda *_, **__: state)
+    asked = Mock(side_effect=[state, state, KeyboardInterrupt])
+    monkeypatch.setattr("aeorsync.cli.cluster.command.ask", asked)
+    assert "--stay" in aeorsync("cluster", "leave", "--url", NOBODY, code=Exit.INTERRUPTED).err
+
+
+def test_a_node_that_was_killed_gives_invite_an_exit_code_of_the_list(
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    monkeypatch.setattr(
+        "aeorsync.cli.devices.bare.command_of", lambda _: ["sh", "-c", "kill -9 $$"]
+    )
+    aeorsync("invite", "--node", "--no-service", "--json", "--url", NOBODY, code=Exit.FAILED)

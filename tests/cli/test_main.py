@@ -142,6 +142,11 @@ def test_a_bug_is_called_one_and_shows_no_traceback(aeorsync: Call, serve: Mock)
     assert told == "error: ValueError: oh (this is a bug; AEORSYNC_DEBUG=1 shows where)"
 
 
+def test_a_file_that_may_not_be_written_is_no_bug(aeorsync: Call, serve: Mock) -> None:
+    serve.side_effect = PermissionError(13, "Permission denied", "/unit")
+    assert aeorsync("start", code=Exit.FAILED).err == "error: /unit: Permission denied\n"
+
+
 def test_a_bug_shows_its_traceback_when_asked(
     aeorsync: Call, serve: Mock, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,6 +9,7 @@ keys apart.
 
 import json
 import sys
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -68,6 +69,11 @@ def export_key(
     folder = DataFolder(data)
     if not folder.has_key:
         folder.check_lived_in()
+        text = (
+            f"{data} has no signing.key. If the node has an identity file (--auth file://PATH),"
+            " the key is in there: copy that file. Else export it on another node of the cluster"
+        )
+        raise StartupError(text, Exit.DATA_UNUSABLE)
     key = folder.kept_key()
     if output == "-":
         text = (
@@ -165,14 +171,13 @@ def leave(
         go_alone,
         told,
     )
-    from aeorsync.errors import StartupError  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
 
     folder = DataFolder(data)
     folder.check_lived_in()
-    repository = open_repository(folder, new_node_id())
-    try:
+    had_key = folder.has_key
+    with closing(open_repository(folder, new_node_id())) as repository:
         try:
             old = folder.kept_key().fingerprint
         except StartupError:
@@ -188,10 +193,12 @@ def leave(
         confirm("\n".join((*lines, question)), is_agreed=yes)
         new = go_alone(folder, repository).fingerprint
         has, now = contents_of_cluster(repository), repository.head.node
-    finally:
-        repository.close()
     facts = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
-    text = _LEFT.format(data=data, old=old, new=new, has=has, node=node)
+    text = _LEFT.format(data=data, old=old, new=new, has=str(has) or "no files", node=node)
+    if not had_key:
+        text += (
+            "\nIf it has an identity file, start it without --auth: that key is the old cluster's."
+        )
     typer.echo(json.dumps(facts) if as_json else text)
 
 
@@ -217,15 +224,12 @@ def emergency_reset(
 
     folder = DataFolder(data)
     folder.check_lived_in()
-    repository = open_repository(folder, new_node_id())
-    try:
+    with closing(open_repository(folder, new_node_id())) as repository:
         confirm(
             f"Revoke all root keys of {data}, here and on every node of its cluster?",
             is_agreed=yes,
         )
         text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())
-    finally:
-        repository.close()
     _tell_root_key(text, revoked, as_json=as_json)
     if folder.root_key.exists():
         write_once(folder.root_key, f"{text}\n".encode())

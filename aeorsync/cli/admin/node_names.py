@@ -27,7 +27,7 @@ def find(node: Target, name: str, among: str = PEERS) -> Reply:
     wanted = name.rstrip("/")
     kind, command = _LIST_OF[among]
     for field in _FIELDS:
-        found = [one for one in nodes if wanted in _spellings(str(one.get(field)), field)]
+        found = [one for one in nodes if one.get(field) and wanted in _spellings(one, field)]
         if len(found) == 1:
             peer: Reply = found[0]
             return peer
@@ -36,8 +36,9 @@ def find(node: Target, name: str, among: str = PEERS) -> Reply:
     raise CommandError(f"there is no {kind} {name}; see {command}", Exit.NOT_FOUND)
 
 
-def _spellings(value: str, field: str) -> tuple[str, ...]:
+def _spellings(node: Reply, field: str) -> tuple[str, ...]:
     """Return how a person may write a value: an address also as ``host:port``."""
+    value = str(node[field])
     return (value, value.partition("://")[2]) if field == "address" else (value,)
 
 

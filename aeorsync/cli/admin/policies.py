@@ -10,6 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.text import count, table, when
 from aeorsync.config.settings import Exit
@@ -107,7 +108,7 @@ def change(
     if not body:
         text = "say --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
         raise CommandError(text, Exit.USAGE)
-    caller.show(caller.ask("PUT", _URL, {"path": folder, **body}), _drawn_change)
+    caller.show(caller.ask("PUT", _URL, {"path": require_path(folder), **body}), _drawn_change)
 
 
 @policies.command("diverged")

@@ -14,6 +14,7 @@ from typing import Annotated, Final
 
 import typer
 
+from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.access import rules_inside
@@ -85,9 +86,7 @@ def _as_it_is(text: str) -> dict[str, str]:
 
 
 def _names(path: str) -> list[str]:
-    if not path:
-        # For example from an unset variable of a script; the rule would allow everything.
-        raise CommandError("a path is empty; say / for everything", Exit.USAGE)
+    require_path(path)
     try:
         return to_names(parse(path))
     except AeorError as error:

@@ -345,7 +345,6 @@ def _joined(
 
 def _await_ready(node: Target) -> None:
     """Wait until a node that begins anew serves again, so that the next command finds it."""
-    import asyncio  # noqa: PLC0415  # takes a while to load
 
     async def wait(client: "AsyncClient") -> None:
         for _ in range(_TRIES):
@@ -393,7 +392,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
                 shown.update(words(state))
     except KeyboardInterrupt:
         text = "the node goes on leaving: aeorsync cluster status shows how far it is; to keep it:"
-        raise CommandError(f"{text} aeorsync cluster leave --stay") from None
+        raise CommandError(f"{text} aeorsync cluster leave --stay", Exit.INTERRUPTED) from None
     node_id = ask(node, "GET", "/sync/status")["node_id"]
     if removes and not state["removed"]:
         ask(node, "DELETE", f"{MEMBERS}/{node_id}")

@@ -161,3 +161,14 @@ def test_a_key_that_is_gone_comes_back_unasked_and_no_other_does(
     (tmp_path / "safe.key").write_text(OLD.to_text())
     key("import", tmp_path / "safe.key", "-D", folder.path)
     assert folder.kept_key() == OLD
+
+
+def test_who_may_have_an_identity_file_is_told_that_the_key_is_in_there(
+    aeorsync: Call, folder: DataFolder
+) -> None:
+    (folder.path / "signing.key").unlink()
+    refused = aeorsync("key", "export", "-D", folder.path, "-o", "-", code=Exit.DATA_UNUSABLE)
+    assert "identity file" in refused.err
+    said = aeorsync("leave", "-D", folder.path, "--yes").out
+    assert "identity file" in said
+    assert "with ." not in said

@@ -1,0 +1,16 @@
+"""A node is found only by something that it has."""
+
+import pytest
+
+from aeorsync.cli.admin import node_names
+from aeorsync.cli.node_call import CommandError
+from aeorsync.config.settings import Target
+from tests.support.ports import NOBODY
+
+
+@pytest.mark.parametrize("name", ["", "/", "None"])
+def test_what_a_node_lacks_does_not_name_it(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    behind_nat = {"node_id": 7, "label": None, "name": "laptop", "address": None}
+    monkeypatch.setattr(node_names, "ask", lambda *_: {"items": [behind_nat]})
+    with pytest.raises(CommandError, match="there is no node"):
+        node_names.find(Target(NOBODY, None), name, node_names.MEMBERS)
