@@ -40,17 +40,6 @@ from aeorsync.runtime.redact import printable
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-__all__ = [
-    "CommandError",
-    "JsonOption",
-    "KeyOption",
-    "ProfileOption",
-    "Reply",
-    "UrlOption",
-    "ask",
-    "show",
-]
-
 Reply = dict[str, Any]
 """The JSON object that a node answered."""
 

@@ -12,7 +12,7 @@ from aeorsync.runtime.redact import printable
 
 def undo_command(node: Target, path: str, version: str) -> str:
     """Return the command that brings back a version that was given up on a server."""
-    return _restore_command(node, path, "--version", version)
+    return _command(node, "restore", path, "--version", version)
 
 
 def undo_moment_command(node: Target, path: str, before_ms: int) -> str:
@@ -21,21 +21,18 @@ def undo_moment_command(node: Target, path: str, before_ms: int) -> str:
     # When clocks are put back, a time without its offset means the first of two.
     if moment.replace(tzinfo=None).astimezone() == moment:
         moment = moment.replace(tzinfo=None)
-    return _restore_command(node, path, "--at", moment.isoformat(" ", "milliseconds"))
-
-
-def _restore_command(node: Target, path: str, flag: str, value: str) -> str:
-    words = ["aeorsync", "restore", path, flag, value]
-    words += [] if _is_usual(node) else ["--url", node.url]
-    return printable(shlex.join(words))
+    return _command(node, "restore", path, "--at", moment.isoformat(" ", "milliseconds"))
 
 
 def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:
     """Return the command that brings settled conflicts back."""
-    words = ["aeorsync", "conflicts", "undo", *paths]
-    words += [] if version is None else ["--version", version]
-    words += [] if _is_usual(node) else ["--url", node.url]
-    return printable(shlex.join(words))
+    which = () if version is None else ("--version", version)
+    return _command(node, "conflicts", "undo", *paths, *which)
+
+
+def _command(node: Target, *words: str) -> str:
+    where = () if _is_usual(node) else ("--url", node.url)
+    return printable(shlex.join(("aeorsync", *words, *where)))
 
 
 def _is_usual(node: Target) -> bool:

@@ -101,7 +101,6 @@ _WORDS: Final = {
 _PASSWORD: Final = re.compile(r"password\s*=|://[^/@]*:[^/@]*@", re.IGNORECASE)
 _KEYS: Final = ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")
 _STYLE: Final = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
-MACHINE: Final = "machine"
 
 
 class Settings(msgspec.Struct, frozen=True):
@@ -186,11 +185,10 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     config = stated.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = refuse_contradictions(_with_login(_parsed(given | stated), environment))
+    settings = _consistent(_with_login(_parsed(given | stated), environment))
     if settings.shared is None:
         return settings
-    place = with_keys(settings.shared, environment)
-    return msgspec.structs.replace(settings, shared=place)
+    return msgspec.structs.replace(settings, shared=with_keys(settings.shared, environment))
 
 
 def colours(environment: Mapping[str, str] = os.environ) -> bool:
@@ -316,7 +314,6 @@ def _as_text(setting: Setting, value: object, origin: str) -> Given:
 
 def _parsed(given: Mapping[str, Given]) -> Settings:
     auth, identity_file = values.parse_auth(given["auth"])
-    token = given["join_token"]
     return Settings(
         data=values.parse_path(given["data"]),
         shared=parse_shared(given),
@@ -333,15 +330,15 @@ def _parsed(given: Mapping[str, Given]) -> Settings:
         topology=values.parse_topology(given["topology"]),
         peers_srv=values.parse_srv(given["peers_srv"]),
         peers_srv_interval=values.parse_whole(given["peers_srv_interval"], 0, 86_400),
-        peers=values.parse_urls(given["peers"]),
+        peers=values.parse_list(given["peers"], parse_url),
         join=values.parse_optional_url(given["join"]),
-        join_token=token.text.strip() or None,
+        join_token=given["join_token"].text.strip() or None,
         tls_cert=values.parse_optional_path(given["tls_cert"]),
         tls_key=values.parse_optional_path(given["tls_key"]),
-        tls=values.parse_tls(given["tls"]),
+        tls=values.parse_auto(given["tls"], "; for a certificate of yours, use --tls-cert"),
         fingerprint=values.parse_optional_fingerprint(given["fingerprint"]),
-        cors_origins=values.parse_origins(given["cors_origins"]),
-        trusted_proxies=values.parse_networks(given["trusted_proxies"]),
+        cors_origins=values.parse_list(given["cors_origins"], values.parse_origin),
+        trusted_proxies=values.parse_list(given["trusted_proxies"], values.parse_network),
         console=values.parse_switch(given["console"]),
         share=values.parse_switch(given["share"]),
         share_url=values.parse_optional_url(given["share_url"]),
@@ -427,7 +424,7 @@ def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
         raise s3.refused("names no bucket: write https://HOST/BUCKET")
     if parts.scheme != "https" and not is_loopback(parts.hostname or ""):
         raise s3.refused("is not encrypted: use https")
-    is_machine = credentials == MACHINE
+    is_machine = credentials == "machine"
     return SharedPlace(
         postgres=postgres.text,
         endpoint=f"{parts.scheme}://{parts.netloc}",
@@ -439,7 +436,7 @@ def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
     )
 
 
-def refuse_contradictions(settings: Settings) -> "Settings":
+def _consistent(settings: Settings) -> Settings:
     """Return settings after checking that they do not contradict each other."""
     if settings.auth is AuthMode.DISABLED and not is_loopback(settings.host):
         raise refused(

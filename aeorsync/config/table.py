@@ -13,20 +13,26 @@ WEEK: Final = 7 * 24 * 3600
 MAX_RETENTION_S: Final = 3650 * 24 * 3600
 
 
-class Setting(msgspec.Struct, frozen=True):
+class Setting(msgspec.Struct, frozen=True, kw_only=True):
     """One setting of a node."""
 
     name: str  # its name, which is also that of the field in `Settings`
-    # Its flags on the command line, the long one last; none if it is for experts, and has a
-    # variable and a key only.
-    flags: tuple[str, ...]
+    # Its flags, if not its name with dashes; none if it is for experts, and has a variable and a
+    # key only.
+    other_flags: tuple[str, ...] | None = None
     toml: str  # its dotted key in the TOML file; empty if it must not or cannot be set there
-    default: str  # its default as text; empty for none
+    default: str = ""  # as text; empty for none
     help: str
     metavar: str
     # The type it has in the TOML file. A list, or a table of numbers, may be written as one text
     # with commas.
     kind: type[str | int | bool | list[str] | dict[str, int]] = str
+
+    @property
+    def flags(self) -> tuple[str, ...]:
+        """Return the flags on the command line, the long one last."""
+        usual = (f"--{self.name.replace('_', '-')}",)
+        return usual if self.other_flags is None else self.other_flags
 
     @property
     def flag(self) -> str:
@@ -42,7 +48,7 @@ class Setting(msgspec.Struct, frozen=True):
 SETTINGS: Final = (
     Setting(
         name="data",
-        flags=("-D", "--database"),
+        other_flags=("-D", "--database"),
         toml="storage.database",
         default="data.aeorsync",
         help="Folder that holds all data of this node; made if missing.",
@@ -50,7 +56,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="store",
-        flags=("--store",),
         toml="storage.store",
         default="embedded",
         help="Where the data is: in that folder (embedded), or in PostgreSQL and S3 (shared).",
@@ -58,39 +63,31 @@ SETTINGS: Final = (
     ),
     Setting(
         name="postgres",
-        flags=("--postgres",),
         toml="storage.postgres",
-        default="",
         help="With --store shared: how to connect to the database, without a password.",
         metavar="CONNINFO",
     ),
     Setting(
         name="s3",
-        flags=("--s3",),
         toml="storage.s3",
-        default="",
         help="With --store shared: the bucket, as https://HOST/BUCKET or .../BUCKET/PREFIX.",
         metavar="URL",
     ),
     Setting(
         name="s3_credentials",
-        flags=(),
+        other_flags=(),
         toml="storage.s3_credentials",
-        default="",
         help="File with the keys of the bucket, or machine: those of this virtual machine.",
         metavar="FILE|machine",
     ),
     Setting(
         name="own_url",
-        flags=("--own-url",),
         toml="server.own_url",
-        default="",
         help="With --store shared: URL at which the other processes reach this one.",
         metavar="URL",
     ),
     Setting(
         name="auth",
-        flags=("--auth",),
         toml="auth.mode",
         default="self",
         help="Who may call: self (keys kept by this node), disabled, or file:///path/to/identity.",
@@ -98,7 +95,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="host",
-        flags=("--host",),
         toml="server.host",
         default="0.0.0.0",  # noqa: S104  # a sync server is there to be reached
         help="Address to listen on.",
@@ -106,7 +102,7 @@ SETTINGS: Final = (
     ),
     Setting(
         name="port",
-        flags=("-p", "--port"),
+        other_flags=("-p", "--port"),
         toml="server.port",
         default="6830",
         help="Port to listen on, 0 to 65535; 0 takes any free one.",
@@ -115,7 +111,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="cluster_port",
-        flags=("--cluster-port",),
         toml="server.cluster_port",
         default="0",
         help="Port for dnsplane's nodes, 0 to 65535; 0: none.",
@@ -124,47 +119,36 @@ SETTINGS: Final = (
     ),
     Setting(
         name="cluster_token",
-        flags=("--cluster-token",),
         toml="cluster.token",
-        default="",
         help="Secret that opens the cluster port. Flags show in ps.",
         metavar="TOKEN",
     ),
     Setting(
         name="admin_token",
-        flags=("--admin-token",),
         toml="cluster.admin_token",
-        default="",
         help="Secret that lets others change settings through the cluster port.",
         metavar="TOKEN",
     ),
     Setting(
         name="advertise_url",
-        flags=("--advertise-url",),
         toml="server.advertise_url",
-        default="",
         help="URL under which other nodes reach this one.",
         metavar="URL",
     ),
     Setting(
         name="name",
-        flags=("--name",),
         toml="server.name",
-        default="",
         help="Name of this node, for people; the host name if not given.",
         metavar="NAME",
     ),
     Setting(
         name="zone",
-        flags=("--zone",),
         toml="cluster.zone",
-        default="",
         help="Where this node stands, like a room, site or rack; all nodes see it.",
         metavar="ZONE",
     ),
     Setting(
         name="topology",
-        flags=("--topology",),
         toml="cluster.topology",
         default="mesh",
         help="Which nodes this one links to: all members (mesh), or only those given (explicit).",
@@ -172,15 +156,12 @@ SETTINGS: Final = (
     ),
     Setting(
         name="peers_srv",
-        flags=("--peers-srv",),
         toml="cluster.peers_srv",
-        default="",
         help="SRV records that name nodes: _aeorsync._tcp.example.org, or NAME@SERVER:PORT.",
         metavar="NAME",
     ),
     Setting(
         name="peers_srv_interval",
-        flags=("--peers-srv-interval",),
         toml="cluster.peers_srv_interval_seconds",
         default="60",
         help="Seconds between two looks at the SRV records, 0 to 86400; 0: only at the start.",
@@ -189,48 +170,37 @@ SETTINGS: Final = (
     ),
     Setting(
         name="peers",
-        flags=("--peers",),
         toml="cluster.peers",
-        default="",
         help="URLs of nodes to keep in step with, separated by commas.",
         metavar="URL,...",
         kind=list,
     ),
     Setting(
         name="join",
-        flags=("--join",),
         toml="cluster.join",
-        default="",
         help="URL of a node whose cluster to join; needs a root key of that.",
         metavar="URL",
     ),
     Setting(
         name="join_token",
-        flags=("--join-token",),
         toml="",
-        default="",
         help="Root key of the cluster to join, or a code; else the login's. Flags show in ps.",
         metavar="KEY",
     ),
     Setting(
         name="tls_cert",
-        flags=("--tls-cert",),
         toml="server.tls.cert",
-        default="",
         help="PEM file with the certificate chain; needs the key too.",
         metavar="FILE",
     ),
     Setting(
         name="tls_key",
-        flags=("--tls-key",),
         toml="server.tls.key",
-        default="",
         help="PEM file with the private key; needs the certificate too.",
         metavar="FILE",
     ),
     Setting(
         name="tls",
-        flags=("--tls",),
         toml="server.tls.mode",
         default="off",
         help="auto: answer by HTTPS with a certificate that this node makes and renews itself.",
@@ -238,24 +208,19 @@ SETTINGS: Final = (
     ),
     Setting(
         name="fingerprint",
-        flags=("--fingerprint",),
         toml="cluster.fingerprint",
-        default="",
         help="With --join https://...: the fingerprint that the first start there showed.",
         metavar="SHA256",
     ),
     Setting(
         name="cors_origins",
-        flags=("--cors-origins",),
         toml="server.cors.origins",
-        default="",
         help="Origins whose web pages may call, separated by commas; * for all.",
         metavar="ORIGIN,...",
         kind=list,
     ),
     Setting(
         name="console",
-        flags=("--console",),
         toml="server.console",
         default="on",
         help="Whether browsers get the web console at this address: on or off.",
@@ -264,7 +229,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="share",
-        flags=("--share",),
         toml="server.share",
         default="on",
         help="Whether this node makes and shows public links: on or off.",
@@ -273,15 +237,12 @@ SETTINGS: Final = (
     ),
     Setting(
         name="share_url",
-        flags=("--share-url",),
         toml="server.share_url",
-        default="",
         help="URL at which people without a key reach public links, if it is another.",
         metavar="URL",
     ),
     Setting(
         name="search",
-        flags=("--search",),
         toml="storage.search",
         default="auto",
         help="auto: the first search begins an index, which then follows the files.",
@@ -289,42 +250,33 @@ SETTINGS: Final = (
     ),
     Setting(
         name="trusted_proxies",
-        flags=("--trusted-proxies",),
         toml="server.trusted_proxies",
-        default="",
         help="Addresses or networks of proxies, separated by commas, that say who is calling.",
         metavar="ADDRESS,...",
         kind=list,
     ),
     Setting(
         name="cluster_ca",
-        flags=("--cluster-ca",),
         toml="cluster.ca",
-        default="",
         help="PEM file of the authorities that sign peers' certificates, instead of the system's.",
         metavar="FILE",
     ),
     Setting(
         name="replica_only",
-        flags=("--replica-only",),
         toml="cluster.replica_only",
-        default="",
         help="Whether this node takes files from others and gives none: on or off.",
         metavar="on|off",
         kind=bool,
     ),
     Setting(
         name="reject_local_writes",
-        flags=("--reject-local-writes",),
         toml="cluster.reject_local_writes",
-        default="",
         help="Whether this node refuses changes of files by clients: on or off.",
         metavar="on|off",
         kind=bool,
     ),
     Setting(
         name="jwt_expiry",
-        flags=("--jwt-expiry",),
         toml="auth.jwt_expiry_seconds",
         default=str(WEEK),
         help=f"Seconds a token is good for, 60 to {4 * WEEK}.",
@@ -333,7 +285,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="log_format",
-        flags=("--log-format",),
         toml="server.log_format",
         default="pretty",
         help="How to log to stderr: pretty (for people) or json (one object a line).",
@@ -341,7 +292,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="sync_interval",
-        flags=("--sync-interval",),
         toml="cluster.sync_interval_seconds",
         default="30",
         help="Seconds between pulls from each peer when no event asks for one, 1 to 3600.",
@@ -350,16 +300,14 @@ SETTINGS: Final = (
     ),
     Setting(
         name="failure_detector",
-        flags=(),
+        other_flags=(),
         toml="cluster.failure_detector",
-        default="",
         help="When a peer that is silent is suspected, and when it has failed.",
         metavar="NAME=NUMBER,...",
         kind=dict,
     ),
     Setting(
         name="replace_after",
-        flags=("--replace-after",),
         toml="cluster.replace_after_seconds",
         default="600",
         help="Seconds a node may be away until others take over its copies, 10 to 2592000.",
@@ -368,7 +316,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="auto_sync",
-        flags=("--auto-sync",),
         toml="cluster.auto_sync",
         default="on",
         help="Whether files are exchanged with peers as they change (on) or on request (off).",
@@ -377,7 +324,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="consistency",
-        flags=("--consistency",),
         toml="cluster.consistency",
         default="eventual",
         help="Nodes that must hold a change before it is answered: eventual, quorum, strong, N.",
@@ -385,7 +331,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="ack_timeout",
-        flags=("--ack-timeout",),
         toml="cluster.ack_timeout_seconds",
         default="5",
         help=f"Seconds to wait for these nodes, 1 to {MAX_ACK_TIMEOUT_S}.",
@@ -394,7 +339,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="compression",
-        flags=("--compression",),
         toml="cluster.compression",
         default="zstd",
         help="How peers pack what they send, if their link does not say: zstd, gzip or none.",
@@ -402,7 +346,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="bandwidth_limit",
-        flags=("--bandwidth-limit",),
         toml="cluster.bandwidth_limit",
         default="0",
         help="Thousands of bytes a second over a link that does not say; 0: no limit.",
@@ -411,7 +354,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="gc_interval",
-        flags=("--gc-interval",),
         toml="storage.gc_interval_hours",
         default="24",
         help="Hours till garbage is collected at the latest, 0 to 8760; 0: only when asked to.",
@@ -420,7 +362,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="grave_retention",
-        flags=("--grave-retention",),
         toml="storage.grave_retention",
         default="30d",
         help="How long deletions are remembered at least, like 30d, 12h, 90m or 10s.",
@@ -428,7 +369,6 @@ SETTINGS: Final = (
     ),
     Setting(
         name="keep_versions",
-        flags=("--keep-versions",),
         toml="storage.keep_versions",
         default="30d",
         help="How long versions that newer ones replace can be had again; 0: not at all.",
@@ -436,9 +376,8 @@ SETTINGS: Final = (
     ),
     Setting(
         name="config",
-        flags=("-c", "--config"),
+        other_flags=("-c", "--config"),
         toml="",
-        default="",
         help="TOML file with settings; flags and the environment win over it.",
         metavar="FILE",
     ),

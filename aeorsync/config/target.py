@@ -46,8 +46,10 @@ def target(
     ``url``, ``key`` and ``profile`` are the texts of the flags; None if not given.
     """
     stored = _chosen(profile, environment)
-    asked = _asked_url(url, environment, is_profile_asked=profile is not None)
-    address = asked or (stored.url if stored is not None else DEFAULT_URL)
+    unless_profile = environment if profile is None else {}
+    address = DEFAULT_URL if stored is None else stored.url
+    if asked := _asked(url, "--url", URL_VARIABLE, unless_profile):
+        address = values.parse_url(asked)
     is_its = stored is not None and stored.url == address
     if profile is not None and not is_its:
         raise refused(
@@ -55,12 +57,12 @@ def target(
         )
     if not is_its:
         stored = next((one for one in _others(environment) if one.url == address), None)
-    origin, secret = _asked_key(key, environment, is_profile_asked=profile is not None)
+    secret = _asked(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
-        origin, secret = f"profile {stored.name}", stored.key
+        secret = Given(stored.key or "", f"profile {stored.name}")
     authorities = variable(environment, CA_VARIABLE)
     ca = Path(authorities) if authorities else stored.cluster_ca if stored is not None else None
-    return Target(address, _checked_key(secret, origin), ca)
+    return Target(address, None if secret is None else _checked_key(secret), ca)
 
 
 def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:
@@ -70,7 +72,8 @@ def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:
 
 def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the profile that a flag or the variable names; None if neither does."""
-    return flag if flag is not None else variable(environment, PROFILE_VARIABLE) or None
+    asked = _asked(flag, "--profile", PROFILE_VARIABLE, environment)
+    return None if asked is None else asked.text
 
 
 def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
@@ -92,17 +95,12 @@ def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
 def _chosen(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
     """Return the profile that a flag or a variable names, or the default one."""
     profiles = Profiles.find(environment)
-    name, origin = (
-        profile_name(profile, environment),
-        PROFILE_VARIABLE if profile is None else "--profile",
-    )
-    if name is None:
-        return profiles.get(DEFAULT_PROFILE)
-    found = profiles.get(name)
-    if found is None:
+    asked = _asked(profile, "--profile", PROFILE_VARIABLE, environment)
+    found = profiles.get(DEFAULT_PROFILE if asked is None else asked.text)
+    if found is None and asked is not None:
         known = ", ".join(one.name for one in profiles.all())
         hint = f"known are {known}" if known else "log in first: aeorsync login URL"
-        raise refused(f"{origin}: there is no profile {name!r:.80}; {hint}")
+        raise refused(f"{asked.origin}: there is no profile {asked.text!r:.80}; {hint}")
     return found
 
 
@@ -110,38 +108,23 @@ def _others(environment: Mapping[str, str]) -> list[Profile]:
     return Profiles.find(environment).all()
 
 
-def _asked_url(
-    url: str | None, environment: Mapping[str, str], *, is_profile_asked: bool
-) -> str | None:
-    if url is not None:
-        return values.parse_url(Given(url, "--url"))
-    text = variable(environment, URL_VARIABLE)
-    if is_profile_asked or not text:
-        return None
-    return values.parse_url(Given(text, URL_VARIABLE))
+def _asked(text: str | None, flag: str, name: str, environment: Mapping[str, str]) -> Given | None:
+    """Return the text of a flag if it was given, else that of a variable unless it is empty."""
+    if text is not None:
+        return Given(text, flag)
+    text = variable(environment, name)
+    return Given(text, name) if text else None
 
 
-def _asked_key(
-    key: str | None, environment: Mapping[str, str], *, is_profile_asked: bool
-) -> tuple[str, str | None]:
-    """Return the origin of the given key, and the key; None if none was given."""
-    if key is not None:
-        return "--key", key
-    text = variable(environment, KEY_VARIABLE)
-    return KEY_VARIABLE, (text if text and not is_profile_asked else None)
-
-
-def _checked_key(secret: str | None, origin: str) -> str | None:
-    secret = (secret or "").strip()
+def _checked_key(given: Given) -> str | None:
+    secret = given.text.strip()
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         # The message does not quote the text, because it is a secret.
-        raise refused(f"{origin}: not an API key or a token")
+        raise refused(f"{given.origin}: not an API key or a token")
     return secret or None
 
 
 def fingerprint_given(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the fingerprint that a flag or a variable gives for a first contact; else None."""
-    if flag is not None:
-        return values.parse_optional_fingerprint(Given(flag, "--fingerprint"))
-    text = variable(environment, FINGERPRINT_VARIABLE)
-    return values.parse_optional_fingerprint(Given(text, FINGERPRINT_VARIABLE))
+    asked = _asked(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
+    return None if asked is None else values.parse_optional_fingerprint(asked)

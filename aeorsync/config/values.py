@@ -11,7 +11,7 @@ A secret may stand in a variable, or in a file that a variable names:
 
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import IntEnum, StrEnum
 from pathlib import Path
 from typing import Final, Literal
@@ -181,20 +181,14 @@ def parse_optional_url(given: Given) -> str | None:
     return parse_url(Given(given.text.strip(), given.origin)) if given.text else None
 
 
-def parse_urls(given: Given) -> tuple[str, ...]:
-    """Return the URLs of a comma list, each once, in their order."""
+def parse_list(given: Given, parse: Callable[[Given], str]) -> tuple[str, ...]:
+    """Return the values of a comma list, each once, in their order."""
     texts = [text.strip() for text in given.text.split(",")]
-    urls = [parse_url(Given(text, given.origin)) for text in texts if text]
-    return tuple(dict.fromkeys(urls))
+    return tuple(dict.fromkeys(parse(Given(text, given.origin)) for text in texts if text))
 
 
-def parse_origins(given: Given) -> tuple[str, ...]:
-    """Return the origins of a comma list, each once, in their order; ``*`` stands for all."""
-    texts = [text.strip() for text in given.text.split(",")]
-    return tuple(dict.fromkeys(_origin(Given(text, given.origin)) for text in texts if text))
-
-
-def _origin(given: Given) -> str:
+def parse_origin(given: Given) -> str:
+    """Return an origin as browsers spell it; ``*`` stands for all."""
     if given.text == "*":
         return given.text
     if urlsplit(parse_url(given)).path or given.text.endswith("/"):
@@ -202,13 +196,8 @@ def _origin(given: Given) -> str:
     return parse_url(given).lower()
 
 
-def parse_networks(given: Given) -> tuple[str, ...]:
-    """Return the addresses and networks of a comma list as networks, each once, in their order."""
-    texts = [text.strip() for text in given.text.split(",")]
-    return tuple(dict.fromkeys(_network(Given(text, given.origin)) for text in texts if text))
-
-
-def _network(given: Given) -> str:
+def parse_network(given: Given) -> str:
+    """Return an address or a network as a network."""
     try:
         return str(ipaddress.ip_network(given.text))
     except ValueError as error:
@@ -309,11 +298,6 @@ def parse_auto(given: Given, hint: str = "") -> bool:
     if given.text.lower() in {"auto", "off"}:
         return given.text.lower() == "auto"
     raise given.refused(f"is neither auto nor off{hint}")
-
-
-def parse_tls(given: Given) -> bool:
-    """Return whether a node makes its own certificate."""
-    return parse_auto(given, "; for a certificate of yours, use --tls-cert")
 
 
 def parse_optional_fingerprint(given: Given) -> str | None:

@@ -231,9 +231,35 @@ def test_auth_modes(text: str, mode: AuthMode, file: Path | None) -> None:
     assert (settings.auth, settings.identity_file) == (mode, file)
 
 
-@pytest.mark.parametrize("text", ["", "selff", "true", "1", "off", "file://", "file:/x", "/x"])
-def test_an_unknown_auth_mode_is_refused_never_guessed(text: str) -> None:
-    assert "--auth" in refusal(auth=text, host="127.0.0.1")
+NOT_MEANT = {
+    "auth": ("not", ["", "selff", "true", "1", "off", "file://", "file:/x", "/x"]),
+    "host": (
+        "address",
+        ["", "127.0.0.1:6830", "a b", "http://a", "::1:zz", "a/b", "a\nb", "::1%a\n"],
+    ),
+    "data": ("name of a file", ["", "a\nb", "a\0b", "\x1b[2J"]),
+    "name": ("not a name", ["a\x1b[2J"]),
+    "log_format": ("pretty or json", ["xml"]),
+    "grave_retention": (
+        "like 30d, 12h",
+        ["", "0s", "3651d", "10", "d", "1w", "-1d", "1.5h", "1h30m", "٣d"],
+    ),
+    "cors_origins": (
+        "not",
+        ["app.example", "https://app.example/", "https://app.example/x", "null"],
+    ),
+    "trusted_proxies": ("network", ["localhost", "10.0.0.1/8", "1.2.3.4:80", "*"]),
+}
+"""What the refusal says, and texts that a setting cannot mean."""
+
+
+@pytest.mark.parametrize("name", NOT_MEANT)
+def test_what_cannot_be_meant_is_refused_by_its_flag_never_guessed(name: str) -> None:
+    flag = next(setting.flag for setting in SETTINGS if setting.name == name)
+    reason, texts = NOT_MEANT[name]
+    for text in texts:
+        message = refusal(**{"host": "127.0.0.1", name: text})
+        assert (message.startswith(flag), reason in message, message.isprintable()) == (True,) * 3
 
 
 def test_an_unknown_auth_mode_is_told_the_known_ones() -> None:
@@ -260,13 +286,6 @@ def test_auth_may_not_be_disabled_where_others_reach(host: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "host", ["", "127.0.0.1:6830", "a b", "http://a", "::1:zz", "a/b", "a\nb", "::1%a\n"]
-)
-def test_a_host_that_is_none_is_refused(host: str) -> None:
-    assert "--host" in refusal(host=host)
-
-
-@pytest.mark.parametrize(
     ("name", "low", "high"),
     [
         ("port", 0, 65_535),
@@ -288,13 +307,6 @@ def test_a_number_is_taken_within_its_range_only(name: str, low: int, high: int)
 )
 def test_a_time_is_a_number_with_a_unit(text: str, seconds: int) -> None:
     assert told(grave_retention=text).grave_retention == seconds
-
-
-@pytest.mark.parametrize(
-    "text", ["", "0s", "3651d", "10", "d", "1w", "-1d", "1.5h", "1h30m", "٣d"]
-)
-def test_what_is_no_time_is_refused_with_an_example(text: str) -> None:
-    assert "like 30d, 12h" in refusal(grave_retention=text)
 
 
 @pytest.mark.parametrize(
@@ -383,17 +395,6 @@ def test_a_tilde_is_the_home_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "--database" in refusal(data="~nobody-of-that-name/x")
 
 
-@pytest.mark.parametrize("text", ["", "a\nb", "a\0b", "\x1b[2J"])
-def test_a_folder_without_a_plain_name_is_refused(text: str) -> None:
-    message = refusal(data=text)
-    assert message.startswith("--database")
-    assert message.isprintable()
-
-
-def test_an_unknown_log_format_is_refused() -> None:
-    assert "pretty or json" in refusal(log_format="xml")
-
-
 def test_every_setting_but_the_file_itself_is_a_field() -> None:
     # These make one field, `shared`.
     place = {"store", "postgres", "s3", "s3_credentials", "own_url"}
@@ -448,23 +449,13 @@ def test_origins_are_those_of_browsers() -> None:
     settings = told({"AEORSYNC_CORS_ORIGINS": origins})
     assert settings.cors_origins == ("https://app.example", "http://localhost:3000")
     assert told(cors_origins="*").cors_origins == ("*",)
-    for bad in ("app.example", "https://app.example/", "https://app.example/x", "null"):
-        with pytest.raises(StartupError, match="--cors-origins"):
-            told(cors_origins=bad)
 
 
 def test_proxies_are_addresses_or_networks() -> None:
     settings = told(trusted_proxies="127.0.0.1, ::1,10.0.0.0/8, 127.0.0.1/32")
     assert settings.trusted_proxies == ("127.0.0.1/32", "::1/128", "10.0.0.0/8")
-    for bad in ("localhost", "10.0.0.1/8", "1.2.3.4:80", "*"):
-        with pytest.raises(StartupError, match="--trusted-proxies"):
-            told(trusted_proxies=bad)
 
 
 def test_a_misspelt_variable_is_told_and_those_of_others_are_not() -> None:
     told = list(misspelt({"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}))
     assert told == ["nothing reads the variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]
-
-
-def test_a_name_that_would_act_on_a_terminal_is_refused() -> None:
-    assert refusal(name="a\x1b[2J").startswith("--name")

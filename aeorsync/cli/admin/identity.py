@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
-from rich.console import Console
+from rich.text import Text
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import JsonOption
+from aeorsync.cli.node_call import JsonOption, show
 from aeorsync.cli.output.confirm import YesOption, confirm
+from aeorsync.cli.output.text import count
 from aeorsync.cli.setting_option import DataFolderOption, option
 from aeorsync.config.settings import Exit, load
 from aeorsync.core.text import decode_text
@@ -230,19 +231,12 @@ def emergency_reset(
             is_agreed=yes,
         )
         text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())
-    _tell_root_key(text, revoked, as_json=as_json)
+    keys = count(revoked, "root key was", "root keys were")
+    lines = (
+        Text(f"{keys} revoked. New root key, shown only this once. Keep it safe:"),
+        Text(f"  {text}", "bold yellow"),
+        Text("Start the node: the other nodes of its cluster hear of it when they are linked."),
+    )
+    show({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
     if folder.root_key.exists():
         write_once(folder.root_key, f"{text}\n".encode())
-
-
-def _tell_root_key(text: str, revoked: int, *, as_json: bool) -> None:
-    if as_json:
-        print(json.dumps({"root_key": text, "revoked": revoked}))  # noqa: T201  # the product
-        return
-    keys = "1 root key was" if revoked == 1 else f"{revoked} root keys were"
-    console = Console(highlight=False, soft_wrap=True)
-    console.print(f"{keys} revoked. New root key, shown only this once. Keep it safe:")
-    console.print(f"  {text}", style="bold yellow")
-    console.print(
-        "Start the node: the other nodes of its cluster hear of it when they are linked."
-    )

@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 from rich.text import Text
 
+from aeorsync.cli.node_call import show
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import say, say_json
 from aeorsync.cluster.members.join import contents_of_cluster
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
@@ -49,7 +49,8 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
         old = _present_key(folder, file)
         if old == key and (repository is None or is_expected(repository, key)):
             text = f"{place} has the signing key {key.fingerprint} already; nothing was changed"
-            _tell({"fingerprint": key.fingerprint, "replaced": False}, text, as_json=as_json)
+            facts = {"fingerprint": key.fingerprint, "replaced": False}
+            show(facts, lambda _: [Text(text)], as_json=as_json)
             return
         meaning = "" if is_agreed or repository is None else _meaning(repository, key)
         if old is not None or meaning:
@@ -77,11 +78,11 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
             f"; {old.fingerprint} is gone. Void from now on: tokens (log in again), ETags and"
             " bases (read again), links to nodes with another key (import it there, too)"
         )
-    facts: dict[str, object] = {"fingerprint": key.fingerprint, "replaced": old is not None}
+    facts = {"fingerprint": key.fingerprint, "replaced": old is not None}
     if root_key is not None:
         facts["root_key"] = root_key
         text += f"\nRoot key of {file}, shown only this once. Keep it safe:\n  {root_key}"
-    _tell(facts, text, as_json=as_json)
+    show(facts, lambda _: [Text(text)], as_json=as_json)
 
 
 def _present_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
@@ -148,10 +149,3 @@ def _stopped(settings: Settings, folder: DataFolder) -> Iterator[Repository | No
             yield None
         finally:
             lock.release()
-
-
-def _tell(facts: dict[str, object], text: str, *, as_json: bool) -> None:
-    if as_json:
-        say_json(facts)
-    else:
-        say(Text(text))

@@ -7,7 +7,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from aeorsync.cli.node_call import Reply, ask
-from aeorsync.cli.output.tables import peer_name
+from aeorsync.cli.output.tables import lasting, peer_name
 from aeorsync.cli.output.text import count, size, table
 from aeorsync.config.settings import Target
 from aeorsync.runtime.clock import SystemClock
@@ -39,7 +39,6 @@ _WIDEST: Final = 32
 _BRIEF_MS: Final = 2_000
 """Nodes that lack something for less are in step for a person."""
 _LONG_MS: Final = 86_400_000
-_UNITS: Final = ((86_400, "d"), (3_600, "h"), (60, "min"))
 
 
 def collected(node: Target) -> Reply:
@@ -180,14 +179,7 @@ def name_cell(name: str) -> Text:
 def lag(node: Reply) -> str:
     """Return for how long a node and the asked one have not been in step; empty while they are."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
-    if late_ms < _BRIEF_MS:
-        return ""
-    return _lasting(late_ms // 1000)
-
-
-def _lasting(seconds: int) -> str:
-    unit, word = next((one for one in _UNITS if seconds >= one[0]), (1, "s"))
-    return f"{seconds // unit} {word}"
+    return "" if late_ms < _BRIEF_MS else lasting(late_ms // 1000)
 
 
 def role(node: Reply) -> str:
@@ -202,7 +194,7 @@ def _work(node: Reply) -> Iterator[str]:
         yield words(leaving)
     if moves and moves["lacking"]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
-        time = f", about {_lasting(left // rate)} left" if rate and left > rate else ""
+        time = f", about {lasting(left // rate)} left" if rate and left > rate else ""
         some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
         yield f"fetches {count(moves['lacking'], 'file')} ({size(left)}{some}){time}"
     if moves and moves["problem"]:

@@ -49,10 +49,6 @@ _PAST: Final = 20
 _MAX_LINES: Final = 500
 _MAX_PATHS: Final = 20
 """Lines for one event; a commit may have thousands of paths."""
-_CSS = """
-Vertical { height: auto; max-width: 76; border: solid ansi_default; padding: 0 1; }
-#head { text-style: bold; }
-"""
 
 
 class Row:
@@ -105,14 +101,14 @@ def _progress(link: dict[str, Any] | None) -> str:
     return f"{done:,} of {total:,} files, {size}  {printable(running['path'] or '')}"
 
 
-class Question(ModalScreen[bool]):
-    """Asks for a yes; anything else is a no."""
+class Box(ModalScreen[bool]):
+    """A text in the middle of the screen."""
 
-    CSS = "Question { align: center middle; }" + _CSS
-    BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("y", "answer(True)", "Yes, do it"),
-        Binding("n,escape,enter,q", "answer(False)", "No"),
-    ]
+    DEFAULT_CSS = """
+    Box { align: center middle; }
+    Box > Vertical { height: auto; max-width: 76; border: solid ansi_default; padding: 0 1; }
+    #head { text-style: bold; }
+    """
 
     def __init__(self, head: str, text: str) -> None:
         super().__init__()
@@ -130,26 +126,19 @@ class Question(ModalScreen[bool]):
         self.dismiss(is_sure)
 
 
-class Shown(ModalScreen[None]):
+class Question(Box):
+    """Asks for a yes; anything else is a no."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("y", "answer(True)", "Yes, do it"),
+        Binding("n,escape,enter,q", "answer(False)", "No"),
+    ]
+
+
+class Shown(Box):
     """Shows a text until a key is pressed."""
 
-    CSS = "Shown { align: center middle; }" + _CSS
-    BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,enter,q", "close", "Close")]
-
-    def __init__(self, head: str, text: str) -> None:
-        super().__init__()
-        self._texts = head, text
-
-    def compose(self) -> ComposeResult:
-        """Place the texts."""
-        with Vertical():
-            yield Static(self._texts[0], id="head", markup=False)
-            yield Static(self._texts[1], markup=False)
-        yield Footer()
-
-    def action_close(self) -> None:
-        """Close it."""
-        self.dismiss()
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,enter,q", "answer(False)", "Close")]
 
 
 class ClusterView(App[None]):
@@ -310,16 +299,17 @@ class ClusterView(App[None]):
 
     # -- what one does there -----------------------------------------------------------------
 
-    async def _do(self, work: Callable[[], Awaitable[str]]) -> None:
-        """Do something on the node, and say what came of it."""
-        try:
-            self.notify(await work(), markup=False)
-        except AeorError as error:
-            self.notify(printable(words(error)), severity="error", markup=False)
-        self._news.set()
-
     def _start(self, work: Callable[[], Awaitable[str]]) -> None:
-        self.run_worker(self._do(work))
+        """Do something on the node, and say what came of it."""
+
+        async def careful() -> None:
+            try:
+                self.notify(await work(), markup=False)
+            except AeorError as error:
+                self.notify(printable(words(error)), severity="error", markup=False)
+            self._news.set()
+
+        self.run_worker(careful())
 
     def action_pause(self) -> None:
         """Pause the link to the chosen node, or resume it."""

@@ -73,13 +73,13 @@ def missed(report: dict[str, Any], direction: str) -> str | None:
 
 def ago(ms: int) -> str:
     """Return how long ago a time was, in words; 0 stands for never."""
-    if not ms:
-        return "never"
-    seconds = max(0, SystemClock().now_ms() - ms) // 1000
-    for word, size in _UNITS:
-        if seconds >= size:
-            return f"{seconds // size} {word} ago"
-    return f"{seconds} s ago"
+    return f"{lasting(max(0, SystemClock().now_ms() - ms) // 1000)} ago" if ms else "never"
+
+
+def lasting(seconds: int) -> str:
+    """Return a length of time in its largest unit."""
+    word, size = next((one for one in _UNITS if seconds >= one[1]), ("s", 1))
+    return f"{seconds // size} {word}"
 
 
 def _clock(peer: dict[str, Any]) -> str:

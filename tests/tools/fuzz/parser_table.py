@@ -1371,18 +1371,23 @@ PARSERS: Final[tuple[Parser, ...]] = (
         ("config.values:parse_url", "config.values:parse_optional_url"),
         lambda url: raw(url or ""),
     ),
-    Parser("URLs", given(values.parse_urls), [b", ".join(URLS)], ("config.values:parse_urls",)),
+    Parser(
+        "URLs",
+        given(partial(values.parse_list, parse=values.parse_url)),
+        [b", ".join(URLS)],
+        ("config.values:parse_list",),
+    ),
     Parser(
         "origins",
-        given(values.parse_origins),
-        [b"*, https://a.b"],
-        ("config.values:parse_origins",),
+        given(values.parse_origin),
+        lines("*", "https://a.b"),
+        ("config.values:parse_origin",),
     ),
     Parser(
         "networks",
-        given(values.parse_networks),
-        lines("127.0.0.1", "10.0.0.0/8, ::1", "fe80::1%eth0"),
-        ("config.values:parse_networks",),
+        given(values.parse_network),
+        lines("127.0.0.1", "10.0.0.0/8", "::1", "fe80::1%eth0"),
+        ("config.values:parse_network",),
     ),
     Parser(
         "host",
@@ -1485,12 +1490,6 @@ PARSERS: Final[tuple[Parser, ...]] = (
         parse_sign,
         lines('{"user":1000,"inode":7,"places":["00"],"direction":"both"}'),
         ("cli.sync.overlaps:parse_sign",),
-    ),
-    Parser(
-        "own certificate",
-        given(values.parse_tls),
-        lines("auto", "OFF", "on"),
-        ("config.values:parse_tls",),
     ),
     Parser(
         "given fingerprint",
