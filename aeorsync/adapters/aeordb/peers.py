@@ -40,6 +40,7 @@ from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
 from aeorsync.adapters.aeordb.remote import AeordbPeer, greet
 from aeorsync.adapters.aeordb.states import (
     GONE,
+    PRIVATE,
     KnownState,
     absolute_target,
     is_private,
@@ -72,8 +73,6 @@ from aeorsync.wire.sync import Changes, DiffReply
 
 _OWED = 1_000
 """Paths, at most, that a page sends again because the peer did not take them."""
-
-
 LOOK_S: Final = 10.0
 """Longest time a peer waits for its answer while this node pulls from it."""
 LOOK_AGAIN_S: Final = 2.0
@@ -134,25 +133,6 @@ class AeordbSession:
         return report
 
 
-async def open_aeordb_session(link: Link, remote: Remote, book: AeordbPeerBook) -> AeordbSession:
-    """Find out which AeorDB node answers at the address of a link, and begin a session with it.
-
-    Raises:
-        AwayError: This node may not exchange anything yet; see `cluster.members.absence`.
-        ConflictError: Another link leads to that node.
-        DeniedError: This node has a shared store.
-        UnavailableError: No AeorDB node answers.
-    """
-    if link.context.absence is not None:
-        await link.context.absence.require_over()
-    link.versionless = peer = await greet(remote)
-    refuse_shared(link.context.repository.store)
-    if peer.node_id is not None:
-        await link.meet(peer.node_id)
-    link.step(LinkEvent.CONNECTED, "looking how it is")
-    return AeordbSession(link, peer, book)
-
-
 # Being pulled
 
 
@@ -169,8 +149,22 @@ class AeordbPeers:
         self._wall = wall
 
     async def connect(self, link: Link, remote: Remote) -> AeordbSession:
-        """Find out which AeorDB node answers, and begin a session with it."""
-        return await open_aeordb_session(link, remote, self._book)
+        """Find out which AeorDB node answers at the address of a link, and begin a session.
+
+        Raises:
+            AwayError: This node may not exchange anything yet; see `cluster.members.absence`.
+            ConflictError: Another link leads to that node.
+            DeniedError: This node has a shared store.
+            UnavailableError: No AeorDB node answers.
+        """
+        if link.context.absence is not None:
+            await link.context.absence.require_over()
+        link.versionless = peer = await greet(remote)
+        refuse_shared(link.context.repository.store)
+        if peer.node_id is not None:
+            await link.meet(peer.node_id)
+        link.step(LinkEvent.CONNECTED, "looking how it is")
+        return AeordbSession(link, peer, self._book)
 
     async def doubt(self) -> None:
         """Record that an AeorDB node did not get all chunks that it requested."""
@@ -194,6 +188,8 @@ class AeordbPeers:
             root = since or print_token(0, 0, start(self._repository, head))
             return DiffReply(root_hash=root, changes=Changes())
         if puller.link is None:
+            wanted = msgspec.structs.replace(reader_filter.wanted, excluded=PRIVATE)
+            reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_plain(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, shows_graves=True)
         reply = await bridge.run(self.page, puller.link.record.id, since, reader_filter)

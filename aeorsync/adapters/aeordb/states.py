@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 import msgspec
 from blake3 import blake3
 
+from aeorsync.core.globs import Globs
 from aeorsync.core.paths import TreePath, resolve_link
 from aeorsync.core.replication.cursors import Cursor, parse_hex, print_hex
 from aeorsync.core.versions import Entry, Vector
@@ -36,6 +37,11 @@ GONE: Final = b""
 
 _FIRST_NAMES: Final = frozenset({".aeordb-system", ".aeordb-config", ".aeordb-conflicts"})
 _NAMES: Final = frozenset({".aeordb-indexes", ".aeordb-logs", ".aeordb-permissions"})
+PRIVATE: Final = Globs.parse(
+    [f"/{name}{below}" for name in _FIRST_NAMES for below in ("", "/**")]
+    + [f"/**/{name}{below}" for name in _NAMES for below in ("", "/**")]
+)
+"""The paths of `is_private`, for a filter."""
 _TAG: Final = b"aeorsync peer 1\0"
 _MARKED_TAG: Final = b"aeorsync peer 2\0"
 _FIXED: Final = struct.Struct(">QQ")

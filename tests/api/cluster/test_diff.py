@@ -192,8 +192,12 @@ def test_the_system_namespace_is_for_peers_and_for_root_that_asks(call: Browser)
         assert (chunk_id(b"secret").hex() in answer["chunk_hashes_needed"]) is sees, (scope, body)
 
 
-def test_a_peer_without_versions_gets_nothing_of_the_system_namespace(call: Browser) -> None:
+def test_a_peer_without_versions_gets_nothing_that_it_would_take_for_its_own(
+    call: Browser,
+) -> None:
     keep_a_secret(call)
+    put_many(call.repository, ["/.aeordb-config/cors.json", "/.aeordb-permissions"])
+    put(call.repository, "/.aeordb-logs/old/x", b"x")
     answer = diff(call, call.here.mint(scope=SYNC), current_root_hash="ab" * 32)
     assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, names(b"1"))
 
