@@ -242,7 +242,7 @@ class Member:
             raise ConflictError(f"{address} leads to this node itself; nothing was changed")
         if node_id is not None:
             await self.roster.refuse_removed(node_id)
-            await self.mesh.join(node_id)
+            await bridge.run(self.roster.parted.remove, node_id)
         return await self.links.add(address, {**changes, "meshed": False}, node_id)
 
     async def add_peers(self, addresses: Sequence[str]) -> None:
@@ -299,7 +299,8 @@ class Member:
 
         No mesh makes the link again, before somebody does.
         """
-        await self.mesh.part(self.links.found(node_id).record.peer_id, Remover.HERE)
+        peer_id = self.links.found(node_id).record.peer_id
+        await bridge.run(self.roster.parted.add, peer_id, Remover.HERE)
         record = await self.links.forget(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
@@ -310,7 +311,7 @@ class Member:
 
         Returns its record; None when there was no link to that node.
         """
-        await self.mesh.part(node_id, Remover.THERE)
+        await bridge.run(self.roster.parted.add, node_id, Remover.THERE)
         return await self.links.forget(node_id)
 
     async def trigger(

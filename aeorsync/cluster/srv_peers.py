@@ -14,7 +14,6 @@ import msgspec
 from aeorsync.cluster.member import Member
 from aeorsync.core.addresses import Service, parse_address
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
@@ -102,19 +101,9 @@ class SrvPeers:
         if node_id in {None, member.node_id}:
             return node_id
         member.links.discovery.hear(node_id, address)
-        if member.links.known(node_id) is None and await self._may_link(node_id):
+        if member.links.known(node_id) is None and await member.roster.linkable([node_id]):
             try:
                 await member.add_peer(address, node_id=node_id)
             except AeorError as error:
                 _log.info("peer of an SRV record not added", peer=address, why=error.message)
         return node_id
-
-    async def _may_link(self, node_id: int) -> bool:
-        """Return whether nobody removed the link to a node, and it leads around no known limit."""
-        roster = self._member.roster
-        facts = await bridge.run(roster.facts.all)
-        # Of a new node nothing is known before its first link.
-        is_known = node_id in facts or any(node_id in one.limited for one in facts.values())
-        if is_known and node_id not in await roster.part():
-            return False
-        return await self._member.mesh.may_link(node_id)

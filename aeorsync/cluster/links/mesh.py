@@ -28,7 +28,7 @@ from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.registry import LinkRegistry
 from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import PartedNodes, Remover
+from aeorsync.cluster.peers.records import Remover
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
@@ -74,7 +74,6 @@ class Mesh:
         self._links = links
         self._roster = roster
         self._leaving = leaving
-        self._parted = PartedNodes(context.repository)
         self._searches: dict[int, _Search] = {}
         self._greeted: set[int] = set()
         self._revoked: set[int] = set()
@@ -92,18 +91,6 @@ class Mesh:
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._roster.changed()
-
-    async def part(self, node_id: int, remover: Remover) -> None:
-        """Make no link to a node until somebody does, since one was removed; durable on return."""
-        await bridge.run(self._parted.add, node_id, remover)
-
-    async def join(self, node_id: int) -> None:
-        """Forget what `part` remembers, since somebody wants the link; durable on return."""
-        await bridge.run(self._parted.remove, node_id)
-
-    async def may_link(self, node_id: int) -> bool:
-        """Return whether nobody has removed the link to a node."""
-        return node_id not in await bridge.run(self._parted.all)
 
     def greet(self, node_id: int) -> None:
         """Take in that a node has a link to this one, and so can probably be reached."""
@@ -128,8 +115,8 @@ class Mesh:
         linked = {link.record.node_id for link in self._links.all.values()}
         if None in linked or linked & staying:
             return
-        allowed = await self._roster.part() - (await bridge.run(self._parted.all)).keys()
-        heir = min(staying & allowed | {self._context.node_id})
+        others = await self._roster.linkable(staying & await self._roster.part())
+        heir = min(others | {self._context.node_id})
         if heir == self._context.node_id:
             return
         with suppress(AeorError):
@@ -156,15 +143,13 @@ class Mesh:
         if own.topology is not Topology.MESH:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
         greeted, self._greeted = self._greeted, set()
-        parted = await self._unwanted(greeted)
-        wanted = {
+        await self._rejoin(greeted)
+        wanted = await self._roster.linkable(
             node_id
-            for node_id in part & members.keys() & facts.keys()
-            if not members[node_id].is_removed
-            and facts[node_id].topology is Topology.MESH
-            and self._links.known(node_id) is None
-        }
-        return await self._seek(wanted - parted - {self._context.node_id}, greeted, len(members))
+            for node_id in members.keys() & facts.keys()
+            if facts[node_id].topology is Topology.MESH and self._links.known(node_id) is None
+        )
+        return await self._seek(wanted, greeted, len(members))
 
     async def _say(self, own: NodeFacts, members: Iterable[int]) -> None:
         """Tell all others which links somebody made here, and whether this node has its files."""
@@ -211,14 +196,12 @@ class Mesh:
                 facts.amend(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
-    async def _unwanted(self, greeted: set[int]) -> set[int]:
-        """Return the nodes to which nobody wants a link."""
-        parted = await bridge.run(self._parted.all)
+    async def _rejoin(self, greeted: set[int]) -> None:
+        """Allow links again to the nodes that had removed theirs, and now have one."""
+        parted = await bridge.run(self._roster.parted.all)
         for node_id in greeted:
             if parted.get(node_id) is Remover.THERE:
-                await self.join(node_id)
-                del parted[node_id]
-        return set(parted)
+                await bridge.run(self._roster.parted.remove, node_id)
 
     # Members without a link
 

@@ -36,7 +36,6 @@ from aeorsync.cluster.peers.records import (
     RESTARTING,
     LinkBook,
     LinkRecord,
-    PartedNodes,
     PeerState,
     Removal,
     is_id,
@@ -282,21 +281,11 @@ class LinkRegistry:
                 if unanswered or not known.is_active:
                     settings |= _moved(known.record, address)
                 await self._change(known, settings)
-            elif await self._is_welcome(node_id):
+            elif node_id in await self._roster.linkable(await self._roster.present()):
                 await self._add(address, settings, node_id)
             for link in here:
                 if link in unanswered or (link is not known and self._is_given_up(link)):
                     await self._remove(link)
-
-    async def _is_welcome(self, node_id: int) -> bool:
-        """Return whether a node may get a link that nobody has asked for."""
-        parted = await bridge.run(PartedNodes(self._context.repository).all)
-        others = await self._roster.present() - {self._context.node_id}
-        # Nodes of the first release do not say to whom they are linked.
-        is_silent = node_id not in await bridge.run(self._roster.facts.all)
-        return node_id in others - parted.keys() and (
-            is_silent or node_id in await self._roster.part()
-        )
 
     def _is_given_up(self, link: Link) -> bool:
         """Return whether a link whose address another node took may be removed."""

@@ -8,12 +8,13 @@ data folder, or with its files after `cluster.members.leave`.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from aeorsync.cluster.peers.records import PartedNodes
 from aeorsync.core.replication.topology import part_of
 from aeorsync.errors import (
     AeorError,
@@ -69,6 +70,7 @@ class Roster:
         self.revocations = Revocations(repository)
         self._repository = repository
         self.facts = NodeFactsBook(repository, own)
+        self.parted = PartedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)
         self._gone = FollowedRecords(repository, MEMBERS, self._records.gone, frozenset[int]())
@@ -119,6 +121,18 @@ class Roster:
             {node_id: fact.linked for node_id, fact in facts.items()},
             {node_id: fact.limited for node_id, fact in facts.items()},
         )
+
+    async def linkable(self, node_ids: Iterable[int]) -> set[int]:
+        """Return those of some nodes that may get a link which no person has asked for.
+
+        Nobody has removed them or the link to them, and it leads around no limit that is known.
+        Nothing is known of a node before its first link, nor of one of the first release.
+        """
+        facts = await bridge.run(self.facts.all)
+        known = set(facts).union(*(one.limited for one in facts.values()))
+        parted = await bridge.run(self.parted.all)
+        beyond = known - await self.part()
+        return set(node_ids).difference(beyond, parted, await self.removed(), [self.node_id])
 
     async def changed(self) -> None:
         """Wait for a change of members, of what they say or of revocations since the last call."""

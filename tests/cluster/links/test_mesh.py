@@ -157,11 +157,14 @@ async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
             assert [one.node_id for one in member.peers()] == ([2] if between == "nothing" else [])
 
 
-@pytest.mark.parametrize("between", ["a filter", "a removed link"])
+@pytest.mark.parametrize("between", ["a filter", "a filter to an old node", "a removed link"])
 async def test_who_is_to_have_no_link_gets_none_by_taking_the_address_of_a_peer(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network, between: str
 ) -> None:
-    say(ours, 3, topology=Topology.EXPLICIT, limited=(2,) if between == "a filter" else ())
+    if between == "a filter to an old node":  # which says nothing about itself
+        say(ours, 2, limited=(3,))
+    else:
+        say(ours, 3, topology=Topology.EXPLICIT, limited=(2,) if between == "a filter" else ())
     if between == "a removed link":
         PartedNodes(ours).add(3, Remover.HERE)
     async with network.member(B, facts=ME) as member:
