@@ -103,6 +103,22 @@ def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> 
         assert not absence(b)
 
 
+def test_a_copy_that_ran_alone_while_the_others_forgot_asks_too(tmp_path: Path) -> None:
+    with pair(tmp_path, *SHORT) as (a, b):
+        a.put("/gone")
+        settle(a, b)
+        copy = backup(b)
+        a.delete("/gone")
+        wait_until(lambda: not b.paths())
+        wait_until(lambda: not a.get("/files/deleted")["items"])
+        a.stop()
+        put_back(b, copy)
+        b.post("/sync/absence", files="keep")  # nobody seems to be left
+        a.start()
+        wait_until(lambda: absence(b).get("files") == 1 or a.paths())
+        assert a.paths() == set()
+
+
 def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}

@@ -21,6 +21,7 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.knowledge import Ack
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import (
+    AwayError,
     ConflictError,
     DeniedError,
     NotFoundError,
@@ -151,8 +152,16 @@ async def require_not_away(call: Call) -> None:
 
     A node that only compares, and takes nothing, is still answered.
     """
-    if LOOK_HEADER not in call.request.headers:
-        await call.node.member.absence.require_over()
+    if LOOK_HEADER in call.request.headers:
+        return
+    member = call.node.member
+    node_id = caller_id(call.request.scope) if call.caller.is_peer else None
+    try:
+        await member.absence.require_over(for_node=node_id is not None)
+    except AwayError:
+        if node_id is not None and member.absence.is_over:
+            member.wake(node_id)  # so that it is asked while it waits
+        raise
 
 
 class _Told(NamedTuple):

@@ -12,6 +12,10 @@ A node cannot know that it was restored, but it knows when it last ran:
     its files
     a peer has                              it waits until a person decides (`decide`)
 
+A restored node may also run alone until those tombstones are gone. So if it meets the first node
+after a start only when the retention time has passed, it asks that one, too. Until then it serves
+folder clients. Nodes that call have to wait, but at most `PATIENCE_S`: it may reach none of them.
+
 A node that joins another cluster with its files is in the same place: each side has tidied up by
 itself, and the deletions of one were never meant for the other. So it looks before it exchanges
 anything, however short it was away. Files that it has deleted and the cluster still has come back.
@@ -74,6 +78,9 @@ EXAMPLES: Final = 100
 """Most paths that are listed of those that a person has to decide about."""
 APART: Final = Note("life", "apart", FLAG)
 """Local record of a node that joins another cluster with its files, until it has looked there."""
+UNMET: Final = Note("life", "unmet", packed(int))
+"""Local record of when a node last ran before a start, until it has met another node since."""
+_FOUND: Final = Note("life", "found", packed(dict[bytes, tuple[Dot, ...]]))
 _LAST: Final = Note("life", "last", packed(int))
 _DELETIONS: Final = Note("life", "deletions", packed(dict[bytes, Vector]))
 _BATCH: Final = 1000
@@ -85,11 +92,9 @@ _Judge: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
 _NODES: Final = 128
 _PASSES: Final = 10
 _BREATH_S: Final = 0.05
+_ALONE: Final = "if none ever will, stop this node and let it go on alone: aeorsync leave -D DATA"
 
 _log = get_logger(__name__)
-
-
-_FOUND: Final = Note("life", "found", packed(Entries))
 
 
 class Return(msgspec.Struct, frozen=True):
@@ -138,6 +143,8 @@ class Absence:
         self._unsure: set[int] = set()
         self._found: Entries | None = None
         self._is_apart = False
+        self._unmet: int | None = None
+        self._held_since: float | None = None  # when a calling node first had to wait
         self._began = wall.monotonic()
         self.is_over = True  # whether this node may exchange files
 
@@ -146,6 +153,7 @@ class Absence:
         self._is_apart = bool(await bridge.run(APART.read, self._repository))
         if self._retention_s is not None or self._is_apart:
             self._since = await bridge.run(self._last)
+            await bridge.run(self._note_start)
             self._found = await bridge.run(_FOUND.read, self._repository)
             self.is_over = self._found is None and not self._is_apart
             await self.review()
@@ -177,13 +185,14 @@ class Absence:
         """Return what keeps this node from exchanging files; None if nothing does."""
         if self.is_over:
             return None
+        since = self._unmet or self._since
         if self._found is None:
-            return Return(self._since, None, (), self._is_apart)
+            return Return(since, None, (), self._is_apart)
         paths = [from_key(key) for key in self._found]
-        return Return(self._since, len(paths), tuple(sorted(paths)[:EXAMPLES]), self._is_apart)
+        return Return(since, len(paths), tuple(sorted(paths)[:EXAMPLES]), self._is_apart)
 
-    async def require_over(self) -> None:
-        """Raise AwayError if this node may not exchange files yet.
+    async def require_over(self, *, for_node: bool = False) -> None:
+        """Raise AwayError if this node may not exchange files yet, with a client or another node.
 
         The text names no path, since the caller may not be allowed to see all of them.
         """
@@ -193,6 +202,13 @@ class Absence:
                 "this node was away for longer than deletions are remembered; it exchanges files"
                 " again when it is settled what was deleted meanwhile: see aeorsync status there"
             )
+        if for_node and self._is_overdue():
+            if self._held_since is None:
+                self._held_since = self._wall.monotonic()
+            if self._wall.monotonic() - self._held_since < PATIENCE_S:
+                raise AwayError("this node was alone for long; it first asks what was deleted")
+        if for_node:
+            await self._meet()
 
     async def look(self, node_id: int, dial: Callable[[], Remote]) -> None:
         """If this node was away, ask a peer which files it deleted, before any exchange with it.
@@ -200,7 +216,8 @@ class Absence:
         AwayError if a person has to decide first, or another node has to answer.
         """
         await self.review()
-        if self.is_over:
+        if self.is_over and not self._is_overdue():
+            await self._meet()
             return
         if self._found is None:
             remote = dial()
@@ -224,6 +241,11 @@ class Absence:
             raise ConflictError("there is nothing to decide: this node exchanges files already")
         if deletes and self._found is None:
             raise ConflictError("no other node has answered yet, so nobody knows what was deleted")
+        if self._is_apart and self._found is None:
+            # Without the comparison, the deletions of each side would take files of the other.
+            raise ConflictError(f"no node of the cluster has answered yet; {_ALONE}")
+        if self._found is not None:
+            await self._meet()
         found = self._found or {}
         count = await bridge.run(self._delete, found, author) if deletes else 0
         if not deletes:
@@ -232,17 +254,20 @@ class Absence:
         return count
 
     async def _weigh(self, node_id: int, found: Found) -> None:
-        if self.is_over or self._found is not None:
+        if self._found is not None or (self.is_over and not self._is_overdue()):
             return  # another peer answered first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
         self._found = files or None  # at once, so that no other peer's answer ends the absence
+        self.is_over = self.is_over and not files
         try:
             await bridge.run(self._take_in, found, system, files)
         except BaseException:
             if files:
                 self._found = None  # the next connection looks again
             raise
+        if self._found is None:
+            await self._meet()
         if self.is_over:
             return
         pending = None if self._found is None else self.tell()
@@ -268,6 +293,19 @@ class Absence:
         with suppress(AeorError):  # a full disk; `run` notes it later
             await bridge.run(_LAST.write, self._repository, self._since)
 
+    async def _meet(self) -> None:
+        """Store that this node has met another one, and so hears of what was deleted."""
+        if self._unmet is not None:
+            self._unmet = None
+            with suppress(AeorError):  # a full disk; at worst it asks once more
+                await bridge.run(UNMET.remove, self._repository)
+
+    def _is_overdue(self) -> bool:
+        """Return whether this node was started, and has met nobody for the retention time."""
+        if self._retention_s is None or self._unmet is None:
+            return False
+        return self._wall.now_ms() - self._unmet >= self._retention_s * 1000
+
     def _is_late(self) -> bool:
         """Return whether this node did not run for the retention time or longer."""
         if self._retention_s is None or not self._since:
@@ -284,10 +322,19 @@ class Absence:
             return wall_ms(self._repository.head.stamp)
         return last
 
+    def _note_start(self) -> None:
+        """Store that this node has yet to meet one of the others, if there are any."""
+        self._unmet = UNMET.read(self._repository)
+        with suppress(AeorError):  # a full disk, or a damaged record that a peer will mend
+            if self._unmet is None and self._since and self._other_members():
+                self._unmet = self._since
+                UNMET.write(self._repository, self._since)
+
     def _companions(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""
-        if not LinkBook(self._repository).links():
-            return frozenset()
+        return self._other_members() if LinkBook(self._repository).links() else frozenset()
+
+    def _other_members(self) -> frozenset[int]:
         members = Members(self._repository).all().values()
         others = (member.node_id for member in members if not member.is_removed)
         return frozenset(others) - {self._repository.head.node}
@@ -356,9 +403,10 @@ def _meaning(told: Return) -> str:
     if told.apart:
         away = "this node was in a cluster of its own, which may have deleted other files"
     if told.files is None:
+        way_on = _ALONE if told.apart else "if none is left to ask: aeorsync peers decide keep"
         return (
-            f"{away}, so it exchanges nothing before another node says what was deleted since; if"
-            " none is left to ask: aeorsync peers decide keep"
+            f"{away}, so it exchanges nothing before another node says what was deleted since;"
+            f" {way_on}"
         )
     paths = ", ".join(told.examples[:3]) + (", ..." if told.files > 3 else "")  # noqa: PLR2004
     noun = "file" if told.files == 1 else "files"

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.members.absence import end_absence
+from aeorsync.cluster.members.absence import UNMET, end_absence
 from aeorsync.cluster.peers.records import LinkBook, PartedNodes
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import visible_versions
@@ -31,9 +31,11 @@ EXAMPLES: Final = 10
 def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
     """Remove all links and members, and make a new node id and signing key. Blocking.
 
-    The links are removed first, so a node that is interrupted and still has the old key exchanges
-    nothing either. Calling this again completes it.
+    The key is replaced first: a node that is interrupted and still has the old one would be linked
+    again by the mesh. Calling this again completes it.
     """
+    folder.forget_grant()
+    key = leave_key(folder, repository)
     book = LinkBook(repository)
     for link in book.links():
         book.remove(link)
@@ -43,12 +45,12 @@ def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
     for address in JOINED.all(repository):
         JOINED.at(address).remove(repository)
     JOINING.remove(repository)
-    folder.forget_grant()
+    UNMET.remove(repository)
     end_absence(repository)  # what the others deleted is nothing to it any more
     _take_new_id(repository)
     Members(repository).leave()
     REMOVED.remove(repository)
-    return leave_key(folder, repository)
+    return key
 
 
 def _take_new_id(repository: Repository) -> None:

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import PATIENCE_S, Absence, Found
+from aeorsync.cluster.members.absence import APART, PATIENCE_S, Absence, Found
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
@@ -164,6 +164,48 @@ async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Return
     with pytest.raises(ConflictError, match="no other node"):
         await away.decide(deletes=True)
     assert (await away.decide(deletes=False), away.is_over) == (0, True)
+    with pytest.raises(AwayError, match="/x"):  # one was left after all
+        await node.hear(8, node.forgotten())
+    await away.decide(deletes=False)
+    await node.hear(8, node.forgotten())
+
+
+async def test_who_joins_with_files_cannot_skip_the_comparison(node: Returning) -> None:
+    APART.write(node.repository, value=True)
+    away = await node.start(after_days=0)
+    with pytest.raises(ConflictError, match="aeorsync leave"):
+        await away.decide(deletes=False)
+    assert not away.is_over
+
+
+async def ran_alone(node: Returning) -> Absence:
+    """Start a copy that is 20 days old, and go on for 20 more without reaching anybody."""
+    await (await node.start(after_days=20))._live()
+    away = await node.start(after_days=20)
+    await away.require_over()  # folder clients are served
+    return away
+
+
+async def test_an_old_copy_that_ran_alone_for_long_asks_whom_it_meets(node: Returning) -> None:
+    away = await ran_alone(node)
+    with pytest.raises(AwayError, match="/x"):
+        await node.hear(8, node.forgotten())
+    assert await away.decide(deletes=True) == 1
+
+
+@pytest.mark.parametrize("is_reached", [True, False])
+async def test_who_ran_alone_for_long_lets_a_node_wait_until_it_has_asked_or_cannot(
+    node: Returning, *, is_reached: bool
+) -> None:
+    away = await ran_alone(node)
+    with pytest.raises(AwayError):
+        await away.require_over(for_node=True)
+    if is_reached:
+        await node.hear(8, UNSURE)
+    else:
+        node.clock.now += int(PATIENCE_S * 1000)
+    await away.require_over(for_node=True)
+    await (await node.start(after_days=1)).require_over(for_node=True)
 
 
 def old_key(node: Returning) -> str:

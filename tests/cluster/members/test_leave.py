@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -14,6 +15,7 @@ from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.records.members import JOINING, Members
 from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.signing_key import kept_or_new
 from tests.support.clock import FakeClock
 from tests.support.repositories import exchange, files, memory_repository, put, put_many
 
@@ -38,6 +40,14 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         await alone.begin()
         await alone.require_over()
         assert (alone.tell(), JOINING.read(repository)) == (None, None)
+
+
+def test_who_is_cut_short_while_leaving_cannot_be_linked_again(folder: DataFolder) -> None:
+    with closing(open_repository(folder, 7)) as repository:
+        old = kept_or_new(folder, repository)
+        with patch.object(repository, "commit", side_effect=SystemExit), pytest.raises(SystemExit):
+            go_alone(folder, repository)
+        assert folder.kept_key().fingerprint != old.fingerprint
 
 
 def test_who_leaves_is_another_node_that_may_write_where_it_could(folder: DataFolder) -> None:
