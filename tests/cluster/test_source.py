@@ -18,6 +18,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
+from tests.storage.stores import lose
 from tests.support.clock import FakeClock
 from tests.support.keeping import Keeps
 from tests.support.loops import beside, run, until
@@ -30,7 +31,7 @@ BODIES = {chunk_id(body): body for body in (b"%d" % number for number in range(6
 
 def damaged(repository: Repository) -> Repository:
     put(repository, "/a", b"precious")
-    repository._store.quarantine([NAME])
+    lose(repository._store, [NAME])
     return repository
 
 
@@ -196,7 +197,7 @@ async def test_what_was_damaged_here_stays_once_it_is_back_also_where_others_kee
 ) -> None:
     lost, other, *_ = BODIES
     ours.store_small(BODIES[lost])
-    ours.store.quarantine([lost])
+    lose(ours.store, [lost])
     async with borrowing(ours, [Lender(lost, other)]) as borrower:
         assert await borrower.bring([lost, other])
     assert (ours.missing([lost, other]), ours.plain_chunk(other)) == ({other}, BODIES[other])

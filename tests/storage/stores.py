@@ -36,10 +36,9 @@ def keep(store: Store, *chunks: StoredChunk) -> None:
 
 
 def lose(store: Store, names: Sequence[bytes]) -> None:
-    """Have chunks lost. A shared store looks for itself, and keeps what is intact."""
-    if store.is_shared:
-        store.flush()
-        store.sweep((), names, 1 << 60)
+    """Have chunks lost, as a reader has found out."""
+    store.flush()
+    store.sweep((), names, 1 << 60)
     store.quarantine(names)
 
 

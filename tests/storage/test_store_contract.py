@@ -13,6 +13,7 @@ from aeorsync.errors import CorruptError, StaleError
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import (
     BEFORE_ALL,
+    LOST,
     PERMIT,
     TOUCH_MS,
     Change,
@@ -76,6 +77,14 @@ def test_quarantined_chunks_are_gone_until_they_are_put_again(store: Store) -> N
         assert store.missing([sound.id, B.id]) == {sound.id}
         store.put_chunks([sound])
         assert has_all(store, sound)
+
+
+def test_a_chunk_that_came_after_a_reader_had_missed_it_is_not_quarantined(store: Store) -> None:
+    keep(store, A)
+    store.put_chunks([B])
+    store.quarantine([A.id, B.id])
+    assert has_all(store, A, B)
+    assert not LOST.all(store)
 
 
 def test_chunks_are_listed_in_pages_by_name_and_as_they_lie(

@@ -28,6 +28,7 @@ from aeorsync.storage.store.base import (
     begin_epoch,
     known_epochs,
 )
+from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.disk_space import Room
 from aeorsync.storage.store.movable import Metadata
 
@@ -122,6 +123,8 @@ class MemoryStore:
         """See the contract."""
         with self._lock:
             for name in ids:
+                if any(map(is_sound, self.peek([name]))):
+                    continue
                 self._chunks.pop(name, None)
                 self._notes.setdefault(LOST.space, {})[name.hex()] = b""
 

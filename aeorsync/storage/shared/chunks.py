@@ -184,15 +184,16 @@ class Chunks(Records):
         return [read[name] for name in ids if name in read]
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract. What is intact stays: somebody may have sent it again meanwhile."""
+        """See the contract."""
         found, places = self._locate(ids)
-        self._pending.drop([name for name, chunk in found.items() if not is_sound(chunk)])
+        sound = {name for name, chunk in found.items() if is_sound(chunk)}
+        self._pending.drop(found.keys() - sound)
         # The bucket may have sent wrong bytes only once. If it does not answer, nobody knows.
         self._packs.forget()
         read, _ = self._packs.read(places)
-        sound = {name for name, chunk in read.items() if is_sound(chunk)}
+        sound.update(name for name, chunk in read.items() if is_sound(chunk))
         damaged = {name: at for name, at in places.items() if name not in sound}
-        self._lose(damaged, [name for name in ids if name not in places])
+        self._lose(damaged, [name for name in ids if name not in places and name not in sound])
 
     @property
     def held_back(self) -> str | None:

@@ -260,8 +260,8 @@ class Store(Protocol):
     def quarantine(self, ids: Collection[bytes]) -> None:
         """Remove damaged chunks from the index, so that intact ones can be put in their place.
 
-        Writes an empty local record for each, named by its id in hex, as one of `LOST`;
-        durable on return.
+        What is intact stays: somebody may have sent it since it was missed. Each of the others
+        gets an empty local record, named by its id in hex, as one of `LOST`; durable on return.
         """
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:

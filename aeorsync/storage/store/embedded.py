@@ -43,6 +43,7 @@ from aeorsync.storage.store.compaction import (
     find_records,
     is_whole,
 )
+from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.database import REMEDY, Database
 from aeorsync.storage.store.disk_space import DiskRoom, lent
 from aeorsync.storage.store.lock import FolderLock
@@ -225,31 +226,26 @@ class EmbeddedStore(Records):
     @lent
     def quarantine(self, ids: Collection[bytes]) -> None:
         """See the contract."""
-        places = self._find(ids)
-        self._require_lost(places)
-        self._pending.drop(ids)
-        with self._database.transaction() as db:
-            note_places(db, places)
-            db.executemany("DELETE FROM chunks WHERE id = ?", ((name,) for name in ids))
-            for name in ids:
-                write_note(db, LOST.space, name.hex(), b"")
+        places = self._locate(ids)
+        absent = [name for name in ids if name not in places]
+        damaged = {n: at for n, at in places.items() if not any(map(is_sound, self.peek([n])))}
+        self._lose(damaged, absent)
 
     @lent
-    def _lose(self, places: dict[bytes, Location]) -> None:
-        """Remove chunks from the index that are not where it says, and record where that was."""
-        self._require_lost(places)
+    def _lose(self, places: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
+        """Remove chunks from the index that are not where it says, and record where that was.
+
+        Those that are ``absent`` from the index are recorded as lost, too. Raises
+        `UnavailableError`, and changes nothing, if the packs may be only out of sight.
+        """
+        if places and not is_lost(self._packs.place()):
+            raise UnavailableError(f"{_AWAY}; nothing was changed")
         self._pending.lose(places)
         with self._database.transaction() as db:
             forget_locations(db, places)
             note_places(db, places)
-
-    def _require_lost(self, places: Collection[bytes]) -> None:
-        """Check that chunks are lost, not only out of sight.
-
-        Raises `UnavailableError` if nobody knows; nothing was changed.
-        """
-        if places and not is_lost(self._packs.place()):
-            raise UnavailableError(f"{_AWAY}; nothing was changed")
+            for name in absent:
+                write_note(db, LOST.space, name.hex(), b"")
 
     def objection(self) -> str | None:
         """See the contract."""

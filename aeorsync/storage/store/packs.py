@@ -478,7 +478,7 @@ class Pending:
                     self.size += place.stored
 
     def drop(self, names: Collection[bytes]) -> None:
-        """Remove chunks that are indexed now, or damaged."""
+        """Remove chunks that are indexed now."""
         with self._lock:
             for name in names:
                 self._forget(name)

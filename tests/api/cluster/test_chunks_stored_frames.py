@@ -22,6 +22,7 @@ from aeorsync.storage.store.compression import pack, unpack
 from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
+from tests.storage.stores import lose
 from tests.support.repositories import open_repository
 
 pytestmark = pytest.mark.usefixtures("in_folder")
@@ -119,7 +120,7 @@ def test_a_chunk_that_is_lost_meanwhile_comes_from_a_peer_or_the_answer_breaks_o
 
     def late(names: Collection[bytes]) -> object:
         found = ranges(names)
-        repository.store.quarantine([NAMES[50]])
+        lose(repository.store, [NAMES[50]])
         return found
 
     with (

@@ -16,6 +16,7 @@ from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
 from aeorsync.wire.framing import Codec, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE
 from tests.cluster.pairs import MIB, content_of, ids_of, put_each
+from tests.storage.stores import lose
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, noise, put_large, remove
 from tests.support.peer import FakePeer
@@ -85,7 +86,7 @@ def test_what_a_moved_file_lost_here_comes_again(
     put_large(theirs, "/big", OLD)
     cycle(ours, peer)
     lost = ids_of(ours, "/big")[:1]
-    ours.store.quarantine(lost)
+    lose(ours.store, lost)
     theirs.commit(partial(rename, path=parse("/big"), to=parse("/moved"))).result(30)
     peer.requests.clear()
     assert cycle(ours, peer).chunks == 1

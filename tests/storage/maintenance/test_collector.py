@@ -35,6 +35,7 @@ from tests.storage.shortcuts import (
     tree_nodes,
     winner,
 )
+from tests.storage.stores import lose
 from tests.support.clock import FakeClock, SetClock
 from tests.support.cycles import noise, put_large, remove
 from tests.support.repositories import (
@@ -108,7 +109,7 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
     assert collect(node, clock).chunks in {0, 1}  # the last chunk of the part is in no other
     assert get(node, "/big") == data
     overwrite(node)
-    node.store.quarantine([winner(node, "/big").content.refs[:32]])
+    lose(node.store, [winner(node, "/big").content.refs[:32]])
     report = collect(node, clock)
     assert (report.chunks, "damaged" in report.held_back) == (0, True)
     assert chunk_id(OLD) in held(node)
@@ -394,7 +395,7 @@ def test_a_damaged_file_can_be_renamed_after_a_collection(
 ) -> None:
     put(node, "/a", OLD)
     collect(node, clock)
-    node.store.quarantine([chunk_id(OLD)])
+    lose(node.store, [chunk_id(OLD)])
     do(node, rename, "/a", "/b")
     with pytest.raises(CorruptError):
         get(node, "/b")

@@ -6,6 +6,7 @@ from aeorsync.core.paths import join
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import held, put_record
+from tests.storage.stores import lose
 
 
 def standing(node: Repository) -> dict[int, bool]:
@@ -16,7 +17,7 @@ def test_members_are_known_though_their_records_are_damaged(node: Repository) ->
     members = Members(node)
     members.write([5, 6])
     members.remove(6)
-    node.store.quarantine(held(node))
+    lose(node.store, held(node))
     assert standing(node) == {5: False, 6: True}
 
 

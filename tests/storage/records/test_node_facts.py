@@ -12,6 +12,7 @@ from aeorsync.storage.records.node_facts import MAX_ADDRESSES, NODES, NodeFacts,
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import held, put_record
+from tests.storage.stores import lose
 
 NAS = NodeFacts("nas", ("http://nas:1",), "1.0", "attic", Topology.MESH)
 
@@ -76,7 +77,7 @@ def test_of_a_record_only_what_this_version_knows_counts(node: Repository) -> No
 
 def test_a_damaged_record_hides_only_one_node(node: Repository) -> None:
     write(node, "6.json", b'{"name": "b"}')
-    node.store.quarantine(held(node))
+    lose(node.store, held(node))
     write(node, "7.json", b'{"name": "c"}')
     assert NodeFactsBook(node).names() == {7: "c"}
 

@@ -17,6 +17,7 @@ from aeorsync.storage.store.base import LOST
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import Move
 from tests.storage.shared.places import Place
+from tests.storage.stores import lose
 from tests.support.postgres import Server
 from tests.support.repositories import files, open_repository, put
 
@@ -35,7 +36,7 @@ def test_a_node_keeps_its_records_and_takes_them_with_it_or_refuses_what_it_cann
                 node.set_note("links", "☾", b"far")
         else:
             node.set_note("links", "☾", notes.setdefault("☾", b"far"))
-        node.store.quarantine([lost])
+        lose(node.store, [lost])
         assert (node.notes("links"), node.damage.lost(9)) == (notes, [lost])
     with (
         closing(SharedStore(conninfo, bucket, first_head(8), WALL)) as source,

@@ -24,6 +24,7 @@ from tests.storage.stores import (
     has_all,
     ids,
     keep,
+    lose,
     open_files,
     pack_files,
 )
@@ -119,7 +120,8 @@ def test_a_chunk_that_a_reader_cannot_read_during_a_compaction_keeps_its_pack(
     store: EmbeddedStore,
 ) -> None:
     def read_badly() -> bool:
-        store.quarantine([KEPT[0].id])
+        with patch.object(store._packs, "read_all", lambda places: ({}, set(places))):
+            store.quarantine([KEPT[0].id])
         return True
 
     drop(store)
@@ -232,7 +234,7 @@ def test_removed_packs_keep_no_file_open(store: EmbeddedStore) -> None:
 def test_lost_rows_are_found_in_the_packs_and_wrong_bytes_are_not(
     store: EmbeddedStore, tmp_path: Path
 ) -> None:
-    store.quarantine(lost := ids(CHUNKS[:3]))
+    lose(store, lost := ids(CHUNKS[:3]))
     flip(*pack_files(tmp_path), IN_THE_FIRST)
     assert store.recover([*lost, chunk_id(b"never was")]) == set(lost[1:])
     assert store.missing(lost) == {lost[0]}

@@ -30,6 +30,7 @@ from aeorsync.storage.transfer.archive import MAGIC, ArchiveReader, ArchiveWrite
 from aeorsync.storage.transfer.exporting import export, stream
 from aeorsync.storage.transfer.importing import import_archive
 from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
+from tests.storage.stores import lose
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, remove
 from tests.support.keeping import Keeps
@@ -157,7 +158,7 @@ def test_an_export_that_fails_leaves_no_file_and_replaces_none(
 ) -> None:
     with pytest.raises(NotFoundError, match="no snapshot nobody"):
         write(source, tmp_path, snapshot="nobody")
-    source.store.quarantine([chunk_id(b"7 " * 100)])
+    lose(source.store, [chunk_id(b"7 " * 100)])
     with pytest.raises(CorruptError, match="/d3/f7 cannot be exported"):
         write(source, tmp_path)
     assert (list(tmp_path.iterdir()), kept_roots(source)) == ([], {})
