@@ -47,7 +47,7 @@ _TIDY: Final = """async () => {
     const rest = () => new Promise((go) => setTimeout(go, 40));
     for (const dialog of all("dialog")) dialog.close();
     document.querySelector("#main").replaceChildren();
-    location.hash = "#/history?between=tests";
+    location.hash = `#/history?between=${performance.now()}`; // the same one draws nothing
     for (let quiet = 0, turns = 0; quiet < 2; turns++) {
         if (turns > 100) return false;
         await rest();
