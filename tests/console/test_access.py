@@ -3,7 +3,8 @@
 import re
 
 import httpx
-from playwright.sync_api import Page, expect
+import pytest
+from playwright.sync_api import Page, Route, expect
 
 from tests.console.conftest import (
     act,
@@ -18,7 +19,7 @@ from tests.support.browser import (
     go,
     look,
 )
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 
 def choose_photos(page: Page) -> None:
@@ -189,3 +190,47 @@ def test_a_code_is_typed_where_the_page_asks_for_a_key(
     press(stranger, "Sign in")
     expect(stranger.get_by_role("link", name="ideas.md")).to_have_count(0)
     expect(stranger.get_by_text("notes").first).to_be_visible()
+
+
+def test_rules_that_were_made_elsewhere_are_not_taken_for_reading_everything(
+    page: Page, client: httpx.Client
+) -> None:
+    person = {"username": "omar", "rules": [{"/notes/*.md": "-r------"}]}
+    client.post("/system/users", json=person).raise_for_status()
+    go(page, "access")
+    act(page, "omar", "Change what they may do")
+    says(page.get_by_role("dialog"), "So far: read notes/*.md.")
+    look(page, "access-other-rules")
+    press(page, "Save")
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    users = client.get("/system/users").json()["items"]
+    (rules,) = [one["rules"] for one in users if one["username"] == "omar"]
+    assert rules == [{"glob": "/notes/*.md", "permitted": "-r------"}]
+
+
+@pytest.mark.parametrize(
+    ("place", "opens", "button"),
+    [("access", "Add a device", "Make a code"), ("cluster", "Add a node", "Show the command")],
+)
+def test_a_double_click_makes_one_code_and_a_closed_dialog_waits_for_nobody(
+    page: Page, place: str, opens: str, button: str
+) -> None:
+    held: list[Route] = []
+    page.route("**/invitations", lambda route: held.append(route))  # noqa: PLW0108
+    go(page, place)
+    press(page, opens)
+    page.get_by_role("button", name=button).dblclick()
+    wait_until(lambda: page.title() and held)
+    page.keyboard.press("Escape")
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    count_timers = """() => {
+        const { setInterval } = window;
+        window.timers = 0;
+        window.setInterval = () => timers++;
+        return () => Object.assign(window, { setInterval });
+    }"""
+    with altered(page, count_timers):
+        held[0].continue_()
+        at_rest = "new Promise((go) => setTimeout(go, 200)).then(() => !unanswered)"
+        wait_until(lambda: page.evaluate(at_rest) or len(held) > 1)
+        assert (len(held), page.evaluate("timers")) == (1, 0)

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.conftest import ADAS, BOBS, PLAN, disagree, press, put, read, says, sizes, waits
-from tests.support.browser import PHONE, audit, go, look
+from tests.support.browser import PHONE, Troubles, audit, go, look
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")
@@ -241,3 +241,19 @@ def test_the_words_about_a_version_have_room_in_a_window_of_middle_size(
     box = page.get_by_role("heading", name="shown for now").bounding_box()
     assert box is not None
     assert box["width"] > 200
+
+
+def test_of_many_at_once_no_version_is_given_up_that_came_unseen(
+    page: Page, client: httpx.Client, folder: str, troubles: Troubles
+) -> None:
+    troubles.expect("412")
+    for name in ("a.txt", "b.txt"):
+        disagree(client, f"{folder}/{name}")
+    opened(page)
+    page.get_by_role("checkbox", name="Choose all").check()
+    press(page, "Resolve…")
+    disagree(client, f"{folder}/b.txt", b"a third one", base=None)
+    page.get_by_role("menuitem", name="Keep what is shown for now").click()
+    says(page.locator("#notices"), "resolved.")
+    assert waits(client) == [f"{folder}/b.txt"]
+    says(page, "Not done: 1 of 2. Somebody was faster")

@@ -1,12 +1,13 @@
 """Somebody renames, moves, deletes and brings back; every step can be undone."""
 
 import io
+import shlex
 import zipfile
 from pathlib import Path
 
 import httpx
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import APIResponse, Page, Route, expect
 
 from tests.console.conftest import (
     act,
@@ -21,8 +22,9 @@ from tests.support.browser import (
     audit,
     go,
     look,
+    requests,
 )
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 TREE = ("a.txt", "b.txt", "inner/c.txt", "inner/deep/d.txt")
 
@@ -195,16 +197,65 @@ def test_a_link_leads_somebody_else_to_the_same_file(here: Page) -> None:
     expect(here.get_by_role("region", name="Text of the file")).to_have_text("a.txt")
 
 
-def test_a_folder_tells_how_other_programs_reach_it(page: Page, node: NodeProcess) -> None:
-    go(page, "files/Photos")
+def test_a_folder_tells_how_other_programs_reach_it(
+    page: Page, node: NodeProcess, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/Tom's (old)/a.txt", b"")
+    go(page, f"files{folder}/Tom's (old)")
+    url = f"{node.url}/dav{folder}/Tom's%20(old)/"
     press(page, "Connect")
     dialog = page.get_by_role("dialog", name="Connect another program")
     what = dialog.get_by_label("What to paste")
-    expect(what).to_have_text(f"{node.url}/dav/Photos/")
+    expect(what).to_have_text(url)
     audit(page, "files-connect")
     dialog.get_by_role("radio", name="Linux").check()
-    expect(what).to_have_text(f"{node.url.replace('http', 'dav')}/dav/Photos/")
+    expect(what).to_have_text(url.replace("http", "dav"))
     dialog.get_by_role("radio", name="rclone").check()
     expect(what).to_contain_text("vendor=owncloud")
+    assert f"url={url}" in shlex.split(what.inner_text())
     dialog.get_by_role("link", name="make one for it").click()
     expect(page.get_by_role("heading", name="Access")).to_be_visible()
+
+
+def test_a_delete_key_that_is_held_down_takes_one_file(
+    here: Page, client: httpx.Client, folder: str
+) -> None:
+    here.get_by_role("row").filter(has_text="a.txt").focus()
+    here.keyboard.down("Delete")
+    expect(here.get_by_role("row").filter(has_text="b.txt")).to_be_focused()
+    with requests(here) as asked:
+        here.keyboard.down("Delete")
+        here.keyboard.up("Delete")
+        here.evaluate("fetch('/console/session').then(() => {})")
+    assert not [one for one in asked if one.method == "POST"]
+    assert "b.txt" in sizes(client, folder)
+
+
+def test_a_refusal_is_told_also_when_its_dialog_is_closed_by_then(
+    here: Page, troubles: Troubles
+) -> None:
+    troubles.expect("409")
+    held: list[Route] = []
+    here.route("**/a.txt", lambda route: held.append(route))  # noqa: PLW0108
+    act(here, "a.txt", "Rename")
+    here.get_by_label("New name").fill("b.txt")
+    press(here, "Rename")
+    here.keyboard.press("Escape")
+    expect(here.get_by_role("dialog")).to_have_count(0)
+    held[0].continue_()
+    expect(here.get_by_role("alert")).to_contain_text("b.txt")
+
+
+def test_an_answer_that_was_overtaken_brings_no_old_list_back(
+    here: Page, client: httpx.Client, folder: str
+) -> None:
+    held: list[tuple[Route, APIResponse]] = []
+    here.route(f"**/files{folder}/?*", lambda way: held.append((way, way.fetch())), times=1)
+    delete(client, f"{folder}/a.txt")
+    wait_until(lambda: here.title() and held)
+    put(client, f"{folder}/new.txt", b"")
+    expect(here.get_by_role("link", name="new.txt")).to_be_visible()
+    with here.expect_event("requestfinished", lambda one: one == held[0][0].request):
+        held[0][0].fulfill(response=held[0][1])
+    here.evaluate("new Promise((go) => setTimeout(() => requestAnimationFrame(go), 100))")
+    assert here.get_by_role("link", name="new.txt").count() == 1

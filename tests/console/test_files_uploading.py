@@ -166,11 +166,13 @@ def test_a_file_whose_name_is_taken_is_skipped_or_kept_beside_as_somebody_says(
     answer(here, "Skip")
     expect(uploads(here)).to_be_hidden()
     assert sizes(client, folder) == {"a.txt": 6}
-    choose(here, "Files", mine)
+    second = mine.with_name("a (2).txt")  # the first name that is free comes with it
+    second.write_bytes(b"second")
+    choose(here, "Files", mine, second)
     answer(here, "Keep both")
-    expect(stored(here, 1)).to_be_visible()
+    expect(stored(here, 2)).to_be_visible()
     found = {name: read(client, f"{folder}/{name}") for name in sizes(client, folder)}
-    assert found == {"a.txt": b"theirs", "a (2).txt": b"mine!"}
+    assert found == {"a.txt": b"theirs", "a (2).txt": b"second", "a (3).txt": b"mine!"}
 
 
 def test_one_click_takes_back_that_an_upload_replaced_a_file(
@@ -321,3 +323,29 @@ def test_a_device_that_slept_does_not_expect_to_need_as_long_again(
         expect(panel.get_by_text(FIRST_STRETCH)).not_to_have_count(0)
         assert panel.get_by_text("minutes left").count() == 0
     press(here, "Cancel all uploads")
+
+
+def test_a_file_that_is_saved_anew_while_it_waits_is_named_and_not_tried_for_ever(
+    here: Page, mine: Path, troubles: Troubles
+) -> None:
+    troubles.expect("ERR_UPLOAD_FILE_CHANGED")
+
+    def save(route: Route) -> None:
+        large(mine, 100)
+        route.continue_()
+
+    mine.write_bytes(os.urandom(50))
+    here.route("**/blobs/check", save, times=1)
+    choose(here, "Files", mine)
+    says(uploads(here), "it was changed or removed meanwhile")
+
+
+def test_an_upload_whose_worker_did_not_come_can_be_tried_again(
+    here: Page, mine: Path, troubles: Troubles
+) -> None:
+    troubles.expect("ERR_FAILED")
+    here.reload()
+    here.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
+    choose(here, "Files", mine)
+    press(here, "Try a.txt again")
+    expect(stored(here, 1)).to_be_visible()

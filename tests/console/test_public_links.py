@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -106,7 +107,7 @@ def test_files_are_handed_in(
     assert set(sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
 
-def test_a_link_is_made_copied_and_ended(page: Page) -> None:
+def test_a_link_is_made_copied_and_ended(page: Page, client: httpx.Client) -> None:
     go(page, "files")
     page.get_by_role("checkbox", name="Choose Photos").check()
     page.get_by_role("button", name="Share", exact=True).click()
@@ -114,11 +115,26 @@ def test_a_link_is_made_copied_and_ended(page: Page) -> None:
     expect(asked.get_by_role("radio", name="Look and download")).to_be_checked()
     audit(page, "share")
     asked.get_by_label("Title on the page").fill("For the grandparents")
+    last = datetime.now(UTC).replace(hour=23, minute=59, second=0) + timedelta(days=3)
+    asked.get_by_label("Works").select_option("until a day…")
+    asked.get_by_label("Last day").fill(last.date().isoformat())
     press(asked, "Copy a link")
     ready = page.get_by_role("dialog", name="The link is")
     expect(ready.get_by_label("The link", exact=True)).to_contain_text("/s/")
     expect(ready.get_by_text("until", exact=False).first).to_be_visible()
     audit(page, "share-made")
+    made = max(client.get("/auth/keys/admin").json()["items"], key=lambda key: key["created_at"])
+    assert made["expires_at"] / 1000 == pytest.approx(last.timestamp(), abs=120)
     press(ready, "End For the grandparents")
     press(page.get_by_role("dialog", name="End “For the grandparents”?"), "End")
     expect(ready.get_by_text("For the grandparents")).to_have_count(0)
+
+
+def test_a_file_that_was_refused_is_not_said_to_be_handed_in(
+    stranger: Page, folder: str, share: Callable[..., str], troubles: Troubles
+) -> None:
+    troubles.expect("status of [45]")
+    stranger.goto(share(folder, hand_in=True, space=10))
+    file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
+    stranger.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]
+    expect(stranger.locator("#said")).to_have_text("Not handed in: 1 file.")

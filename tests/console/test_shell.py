@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from tests.console.conftest import press, put, says
 from tests.support.browser import PHONE, Troubles, audit, go, sign_in
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 PAGES = ["Overview", "Files", "History", "Conflicts", "Cluster", "Snapshots", "Access", "Upkeep"]
 
@@ -181,3 +181,29 @@ def test_a_file_dropped_where_no_files_are_shown_does_not_leave_the_page(page: P
     drop = "document.body.dispatchEvent(new DragEvent('drop', {bubbles: true, cancelable: true}))"
     expect(page.get_by_role("heading", level=1)).to_be_visible()
     assert page.evaluate(drop) is False
+
+
+def test_a_tab_that_is_opened_in_the_background_gives_its_connection_back(
+    page: Page, node: NodeProcess
+) -> None:
+    """A browser keeps six to one server: so many tabs would leave none for any request."""
+    tab = page.context.new_page()
+    tab.add_init_script("""{
+        Object.defineProperty(document, "hidden", { value: true });
+        const later = setTimeout;
+        window.setTimeout = (work, wait) => later(work, wait === 20_000 ? 300 : wait);
+        window.EventSource = class extends EventSource {
+            close = () => (super.close(), (window.isClosed = true));
+        };
+    }""")
+    tab.goto(f"{node.url}/console/#/history")
+    wait_until(lambda: tab.evaluate("window.isClosed"))
+
+
+def test_signing_out_on_a_phone_says_when_it_failed(page: Page, troubles: Troubles) -> None:
+    troubles.expect("ERR_FAILED")
+    page.set_viewport_size(PHONE)
+    page.route("**/console/session", lambda route: route.abort())
+    page.get_by_role("button", name="More", exact=True).click()
+    page.get_by_role("menuitem", name="Sign out").click()
+    expect(page.get_by_role("alert")).to_contain_text("this may not be done")

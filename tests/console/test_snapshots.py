@@ -31,9 +31,9 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
     audit(page, "snapshots")
     act(page, "Before", "Rename")
-    page.get_by_role("textbox", name="Name").fill("Moving day")
+    page.get_by_role("textbox", name="Name").fill("auto-repair day")
     press(page, "Rename")
-    act(page, "Moving day", "Delete")
+    act(page, "auto-repair day", "Delete")
     press(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_role("heading", name="No snapshot yet")).to_be_visible()
 

@@ -1,10 +1,11 @@
 """A node says how it is, and does what it is asked to."""
 
 import httpx
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.console.conftest import arrive, press, says
-from tests.support.browser import audit
+from tests.support.browser import audit, look, sign_in
+from tests.support.nodes import NodeProcess
 
 
 def test_the_node_tells_how_it_is_and_checks_its_files(page: Page) -> None:
@@ -22,6 +23,8 @@ def test_space_is_freed_after_saying_how_much(page: Page) -> None:
     dialog = page.get_by_role("dialog", name="Free space")
     expect(dialog.get_by_role("status")).not_to_be_empty()
     expect(dialog.get_by_role("button", name="Free it")).to_be_disabled()
+    expect(dialog.get_by_role("checkbox", name="earlier versions")).not_to_be_checked()
+    look(page, "upkeep-free")
     press(dialog, "Cancel")
 
 
@@ -40,7 +43,30 @@ def test_the_timetable_and_how_long_snapshots_stay_are_changed_by_keyboard(
     page.keyboard.press("Enter")
     table = page.get_by_role("region", name="Timetable")
     expect(table.get_by_role("cell", name="Take a snapshot Keeps")).to_be_visible()
+    people = page.get_by_role("combobox", name="Snapshots that people took")
+    people.press("ArrowDown")  # by a slip, and a month is all that would be left
+    question = page.get_by_role("dialog", name="Keep them for 1 month?")
+    look(page, "upkeep-shorter")
+    press(question, "Cancel")
+    expect(people).to_have_value("0")
     page.get_by_role("combobox", name="Automatic snapshots").select_option("3")
+    press(page.get_by_role("dialog"), "Delete older ones")
     says(page, "Saved, for all nodes.")
     kept = client.get("/system/lifecycle").json()["snapshot_retention"]
-    assert kept["auto_months"] == 3
+    assert (kept["auto_months"], kept["manual_months"]) == (3, 0)
+
+
+def test_the_timetable_goes_by_the_day_and_the_clock_of_whoever_looks(
+    browser: Browser, node: NodeProcess, client: httpx.Client
+) -> None:
+    # Three hours ahead of UTC, and two in former winters.
+    with browser.new_context(locale="en-GB", timezone_id="Europe/Istanbul") as context:
+        page = context.new_page()
+        sign_in(page, node, place="upkeep")
+        page.get_by_role("button", name="Add", exact=True).click()
+        page.get_by_role("combobox", name="What").select_option("verify")
+        page.get_by_role("combobox", name="When").select_option("Mondays")
+        page.get_by_label("At", exact=True).fill("00:45")
+        press(page.get_by_role("dialog"), "Add")
+        says(page, "Mondays at 00:45")
+    assert "45 21 * * 0" in [one["schedule"] for one in client.get("/system/cron").json()["items"]]

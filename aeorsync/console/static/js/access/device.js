@@ -36,6 +36,7 @@ export async function addDevice(came) {
       ),
       waiting(t`the device`),
     );
+    if (!dialog.open) return;
     place.querySelector("button")?.focus();
     stop = follow(made, ({ state, label }) => {
       dialog.close();

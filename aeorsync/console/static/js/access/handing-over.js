@@ -6,7 +6,7 @@ import { icon } from "../parts/icons.js";
 import { isLocal } from "../parts/nodes.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { date, nameOf } from "../parts/words.js";
+import { date, nameOf, quoted } from "../parts/words.js";
 import { who } from "../session.js";
 import { grantsOf, inWords } from "./rules.js";
 import { sight } from "./sight.js";
@@ -107,6 +107,3 @@ async function program(url, path, key) {
     h("p", { class: "soft" }, t`It lists what is there. Whatever speaks HTTP can use the key like this.`),
   ];
 }
-
-/** As one word of a shell. @param {string} text */
-const quoted = (text) => (/^[\w@%+=:,./~-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);

@@ -6,9 +6,8 @@ import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date } from "../parts/words.js";
 import { who } from "../session.js";
-import { ruleBuilder } from "./builder.js";
+import { ruleBuilder, ruleChanger } from "./builder.js";
 import { showKey } from "./handing-over.js";
-import { grantsOf } from "./rules.js";
 
 /** @typedef {import("../shapes.js").Key} Key */
 
@@ -112,26 +111,21 @@ export async function newKey(made, userId) {
 /** Only root changes more than the name. @param {Key} key @param {() => unknown} changed */
 export function changeKey({ key_id: id, label, expires_at: end, rules, public_link: link }, changed) {
   const isRoot = who().is_root;
-  const mayLimit = isRoot && !link; // what a public link may do follows from its path
-  const grants = grantsOf(rules);
-  const builder = ruleBuilder(grants ?? undefined);
-  const replace = h("input", { type: "checkbox", onchange: () => (builder.element.hidden = !replace.checked) });
+  const limit = isRoot && !link ? ruleChanger(rules) : null; // what a public link may do follows from its path
   const life = h("select", null, h("option", { value: "" }, t`Until ${date(end)}, as it is`), lives());
-  builder.element.hidden = !grants;
   form(
     t`Change the key`,
     [
       field(t`What is it for?`, labelInput(label ?? "")),
       isRoot && field(t`Good for`, life, t`Counted from now.`),
-      mayLimit && !grants && h("label", { class: "check" }, replace, t`Limit it to what you choose now`),
-      mayLimit && builder.element,
+      ...(limit?.parts ?? []),
     ],
     t`Save`,
     async (given) => {
       const json = {
         label: String(given.get("label")).trim(),
         ...(life.value && { expires_in_days: Number(life.value) }),
-        ...(mayLimit && !builder.element.hidden && { rules: builder.rules() }),
+        ...limit?.change(),
       };
       await call("PATCH", `/auth/keys/${isRoot ? "admin/" : ""}${id}`, { json });
       note(t`Saved. It holds from the next request on, on all nodes.`);

@@ -76,7 +76,7 @@ export function policies(signal) {
     /** @type {() => import("../parts/menus.js").Choice[]} */
     const choices = () => [
       { label: t`Change`, icon: "upkeep", go: () => edit(policy) },
-      { label: t`Remove`, icon: "trash", danger: true, go: () => remove().catch(problem) },
+      { label: t`Remove`, icon: "trash", danger: true, go: () => remove() },
     ];
     return [
       h("strong", null, folder),

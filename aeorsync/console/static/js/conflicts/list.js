@@ -3,7 +3,7 @@ import { moment } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { openMenu } from "../parts/menus.js";
-import { doing, problem } from "../parts/notices.js";
+import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count, folderOf, list as listed, nameOf } from "../parts/words.js";
 import { nodeOf, personOf } from "./names.js";
@@ -61,7 +61,7 @@ export function conflictList(folder, link, changed, isPrivate) {
   resolve.onclick = () => {
     const them = all.filter(({ path }) => chosen.has(path));
     const go = (/** @type {(conflict: Conflict) => Version | "both"} */ choose) => () =>
-      resolveMany(them, choose).catch(problem).finally(changed);
+      resolveMany(them, choose).finally(changed);
     const people = them
       .map(({ versions }) => versions.map(authorOf))
       .reduce((common, names) => common.filter((name) => names.filter((other) => other === name).length === 1));

@@ -1,4 +1,5 @@
 /** The ways to resolve a conflict. Each can be taken back, also later, as long as nobody wrote there since. */
+import { each } from "../files/each.js";
 import { Refusal, at, call, encoded, send } from "../parts/api.js";
 import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
@@ -34,10 +35,12 @@ export async function undo(decision) {
     await call("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
   } else {
     for (let from = 0; from < paths.length; from += MOST) {
+      /** @type {{items: {resolved: boolean, error: string}[]}} */
       const { items } = await call("POST", "/sync/conflicts", {
         json: { undo: Object.fromEntries(paths.slice(from, from + MOST)) },
       });
-      refuse(items, t`stay as they are`);
+      const left = items.filter((item) => !item.resolved);
+      if (left.length) throw new Error(`${some(left.length, "file")} ${t`stay as they are`}: ${left[0].error}.`);
     }
   }
   decisions.splice(decisions.indexOf(decision), 1);
@@ -94,31 +97,13 @@ export async function combine({ path, etag, versions }, bytes) {
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */
 export async function resolveMany(conflicts, choose) {
-  /** @type {Map<string, string[]>} */
-  const alike = new Map();
-  /** @type {{path: string, resolved: boolean, version: string, error: string}[]} */
-  const done = [];
-  for (const conflict of conflicts) {
-    const { path, versions } = conflict;
-    ours.add(path);
+  /** @type {Record<string, string>} */
+  const versions = {};
+  // A request for many names no ETags, and would give up versions that came since somebody looked.
+  const done = await each(conflicts, async (conflict) => {
     const choice = choose(conflict);
-    const pick = choice === "both" ? choice : choice.is_winner ? "winner" : versions.length === 2 ? "loser" : null;
-    if (pick) alike.set(pick, [...(alike.get(pick) ?? []), path]);
-    else done.push({ path, error: "", ...(await resolve(conflict, { pick: /** @type {Version} */ (choice).id })) });
-  }
-  for (const [pick, paths] of alike)
-    for (let from = 0; from < paths.length; from += MOST) {
-      const json = { pick, paths: paths.slice(from, from + MOST) };
-      done.push(...(await call("POST", "/sync/conflicts", { json })).items);
-    }
-  const resolved = done.filter((item) => item.resolved);
-  const versions = Object.fromEntries(resolved.map(({ path, version }) => [path, version]));
-  if (resolved.length) tell(t`${some(resolved.length, "conflict")} resolved.`, versions);
-  refuse(done, t`still wait`);
-}
-
-/** @param {{resolved: boolean, error: string}[]} items @param {string} what */
-function refuse(items, what) {
-  const left = items.filter((item) => !item.resolved);
-  if (left.length) throw new Error(`${some(left.length, "file")} ${what}: ${left[0].error}.`);
+    const { version } = await resolve(conflict, choice === "both" ? { keep_both: "" } : { pick: choice.id });
+    versions[conflict.path] = version;
+  });
+  if (done.length) tell(t`${some(done.length, "conflict")} resolved.`, versions);
 }

@@ -93,7 +93,8 @@ export function browse(bar, place, here, signal) {
         " ": () => chosen.pick(entry, event.shiftKey),
         Backspace: () => ((isBack = true), (location.hash = link(folderOf(path)))),
         F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, stay),
-        Delete: () => mayDelete() && (remove(some()).catch(problem), clear()),
+        // A key that is held down would go on with the rows that move up.
+        Delete: () => !event.repeat && mayDelete() && (remove(some()).catch(problem), clear()),
       });
       const act = acts[event.key];
       if (act) act();
@@ -245,20 +246,20 @@ function choicesOf(entry, snapshot, open, link) {
   const choices = [
     { label: t`Open`, icon: "next", go: open },
     isFolder && { label: t`Details`, icon: "file", go: details },
-    { label: t`Download`, icon: "download", go: () => download([entry], snapshot).catch(problem) },
+    { label: t`Download`, icon: "download", go: () => download([entry], snapshot) },
     !!snapshot &&
       who().is_root && {
         label: t`Restore`,
         icon: "undo",
-        go: () => restoreFrom([entry], snapshot).catch(problem),
+        go: () => restoreFrom([entry], snapshot),
       },
     isPlain && {
       label: t`History`,
       icon: "history",
       go: () => (location.hash = isFolder ? momentLink(entry.path) : historyLink(entry.path)),
     },
-    isPlain && { label: t`Share`, icon: "link", go: () => share(entry).catch(problem) },
-    !snapshot && { label: t`Copy link`, icon: "copy", go: () => copyLink(entry).catch(problem) },
+    isPlain && { label: t`Share`, icon: "link", go: () => share(entry) },
+    !snapshot && { label: t`Copy link`, icon: "copy", go: () => copyLink(entry) },
     isPlain && may(entry, "u") && { label: t`Rename`, icon: "file", go: () => rename(entry) },
     isPlain && may(entry, "u") && { label: t`Move`, icon: "files", go: () => moveAway([entry]) },
     !snapshot &&
@@ -266,7 +267,7 @@ function choicesOf(entry, snapshot, open, link) {
         label: t`Delete`,
         icon: "trash",
         danger: true,
-        go: () => remove([entry]).catch(problem),
+        go: () => remove([entry]),
       },
   ];
   return choices.filter((choice) => choice !== false);

@@ -5,6 +5,7 @@ import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { isLocal } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
+import { quoted } from "../parts/words.js";
 import { who } from "../session.js";
 
 /** @typedef {import("../parts/dom.js").Child} Child */
@@ -14,7 +15,7 @@ const SYSTEMS = [
   ["Mac", (url) => [url, t`In the Finder: Go, Connect to Server. Paste this address.`]],
   ["Windows", (url) => [`net use * ${url} /user:me *`, windows(url)]],
   ["Linux", (url) => [url.replace("http", "dav"), t`In Files: Other Locations. In Dolphin, write webdav for dav.`]],
-  ["rclone", (url) => [`rclone config create node webdav url=${url} vendor=owncloud user=me`, t`Then: rclone config password node pass KEY`]],
+  ["rclone", (url) => [`rclone config create node webdav url=${quoted(url)} vendor=owncloud user=me`, t`Then: rclone config password node pass KEY`]],
   [t`An app`, (url) => [url, t`Choose WebDAV in the settings of the app, and give it this address.`]],
 ];
 

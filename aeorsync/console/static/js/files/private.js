@@ -7,7 +7,7 @@ import { empty } from "../parts/bits.js";
 import { copyable } from "../parts/dialogs.js";
 import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
-import { list, nameOf, size, some } from "../parts/words.js";
+import { list, nameOf, quoted, size, some } from "../parts/words.js";
 
 const PAGE = 10_000;
 
@@ -90,9 +90,6 @@ export const stayed = (roots = []) => (roots.length ? ` ${t`Private, and left un
 
 /** @param {string} root */
 export const unsearched = (root) => t`${root} is private: nodes cannot search it.`;
-
-/** A word for a shell. @param {string} word */
-const quoted = (word) => (/^[\w%/:.~-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
 /** What stands in place of its contents. @param {string} root @param {string | null} snapshot @param {AbortSignal} signal */
 export function privateFolder(root, snapshot, signal) {

@@ -21,7 +21,7 @@ export async function share({ path, name, entry_type: kind }) {
   const links = await linksTo(path);
   const isFolder = kind === 3;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
-  const last = h("input", { name: "last", type: "date", min: day(1), max: day(3650), "aria-label": t`Last day`, hidden: true });
+  const last = h("input", { name: "last", type: "date", min: day(1), max: day(3649), "aria-label": t`Last day`, hidden: true });
   const life = h(
     "select",
     { name: "days" },
@@ -65,7 +65,7 @@ export async function share({ path, name, entry_type: kind }) {
     t`Copy a link`,
     async (given) => {
       const handsIn = given.get("purpose") === "hand-in";
-      const days = Number(life.value) || Math.ceil((Date.parse(`${last.value}T23:59`) - Date.now()) / A_DAY);
+      const lasts = Number(life.value) * A_DAY || Date.parse(`${last.value}T23:59`) - Date.now();
       const link = {
         path,
         title: title.value.trim() || null,
@@ -74,7 +74,8 @@ export async function share({ path, name, entry_type: kind }) {
         downloads: handsIn || !most.value ? null : Number(most.value),
         space: handsIn ? Number(space.value) * 1e9 : null,
       };
-      const { url, expires_at: end } = await call("POST", "/auth/keys", { json: { public_link: link, expires_in_days: days } });
+      const json = { public_link: link, expires_in_minutes: Math.floor(lasts / 60_000) };
+      const { url, expires_at: end } = await call("POST", "/auth/keys", { json });
       await ready(url, end, handsIn, isFolder, path);
     },
   );
@@ -85,7 +86,7 @@ const choice = (value, label, hint, onchange, checked) =>
   h("label", null, h("input", { type: "radio", name: "purpose", value, checked, onchange }), h("strong", null, label), h("small", null, hint));
 
 /** @param {number} ahead in days */
-const day = (ahead) => new Date(Date.now() + ahead * A_DAY).toISOString().slice(0, 10);
+const day = (ahead) => new Date(Date.now() + ahead * A_DAY).toLocaleDateString("sv"); // as the field wants it
 
 /** @param {string} url @param {number} end @param {boolean} handsIn @param {boolean} isFolder @param {string} path */
 async function ready(url, end, handsIn, isFolder, path) {

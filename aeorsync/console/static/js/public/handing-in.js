@@ -27,7 +27,10 @@ export function handIn(shown) {
     running += 1;
     await work();
     running -= 1;
-    if (!running && !waiting.length) say(t`All files are handed in.`);
+    if (!running && !waiting.length) {
+      const refused = rows.querySelectorAll(".bad").length;
+      say(refused ? t`Not handed in: ${some(refused, "file")}.` : t`All files are handed in.`);
+    }
     next();
   };
   const take = (/** @type {Found[]} */ files) => {

@@ -7,11 +7,12 @@ import { gathered, listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, folderOf, list, nameOf, snapshotName } from "../parts/words.js";
-import { changesSince } from "./changes.js";
 import { restoreAll, restorePath } from "./restoring.js";
 
-/** @typedef {import("../shapes.js").Snapshot} Snapshot @typedef {import("./changes.js").Change} Change */
+/** @typedef {import("../shapes.js").Snapshot} Snapshot */
+/** @typedef {{path: string, change_type: "added" | "modified" | "deleted", entry_type: 2 | 3 | 8, content_type: string | null}} Change */
 
+const MOST = 1000;
 const WORDS = /** @type {const} */ ([
   ["modified", t`changed`],
   ["deleted", t`deleted`],
@@ -48,9 +49,13 @@ export async function showSince(main, id, signal) {
     place,
   );
   const draw = async () => {
-    const { changes, hasMore } = await changesSince(id, signal);
-    told.textContent = (hasMore ? t`at least ` : "") + summary(changes);
-    refill(place, content(snapshot, changes, hasMore));
+    /** @type {{items: Change[], next: string | null}} */
+    const { items: all, next } = await get(`/versions/snapshots/${id}/changes?limit=${MOST}`, signal);
+    // A folder goes without saying where something in it is told.
+    const folders = new Set(all.map(({ path }) => folderOf(path)));
+    const changes = all.filter(({ path, entry_type: kind }) => kind !== 3 || !folders.has(path));
+    told.textContent = (next ? t`at least ` : "") + summary(changes);
+    refill(place, content(snapshot, changes, !!next));
   };
   const soon = gathered(500, () => draw().catch(problem));
   listen(signal, ({ type }) => /^(entries|versions_restored|syncs|reset)/.test(type) && soon());

@@ -81,8 +81,8 @@ async function preview(start) {
     free.onclick = doing(() => start("gc", { deleted: also.checked }).then(close));
     return [
       told,
-      h("label", { class: "check" }, also, t`Also what deleted files had`),
-      h("p", { class: "soft" }, t`Deleted files can then be brought back only from snapshots and other nodes.`),
+      h("label", { class: "check" }, also, t`Also deleted files and earlier versions`),
+      h("p", { class: "soft" }, t`They can then be brought back only from snapshots and other nodes.`),
       h("footer", null, h("button", { onclick: close }, t`Cancel`), free),
     ];
   });

@@ -5,30 +5,38 @@ import { t } from "../../parts/texts.js";
 export const SMALL = 1024 * 1024;
 
 /** @typedef {{ids: Uint8Array, ends: number[]}} Chunks */
+/** @typedef {(file: File, from: number, most: number) => Promise<Chunks>} Cut */
 
-/** Each starts with its first file. @type {{small?: Worker, large?: Worker}} */
-const workers = {};
-/** @type {Map<number, {resolve: (found: Chunks) => void, reject: (error: Error) => void}>} */
-const asked = new Map();
-let last = 0;
-
-function start() {
-  const begun = new Worker(new URL("chunks.worker.js", import.meta.url), { type: "module" });
-  begun.onmessage = ({ data }) => {
-    const waiting = asked.get(data.number);
-    asked.delete(data.number);
-    if (data.isGone) waiting?.reject(new Error(t`It cannot be read on this device, or it was changed or removed meanwhile.`));
-    else waiting?.resolve(data);
+/** A worker that starts with its first file, and again if it could not be loaded. @returns {Cut} */
+function worker() {
+  /** @type {Map<number, {resolve: (found: Chunks) => void, reject: (error: Error) => void}>} */
+  const asked = new Map();
+  /** @type {Worker | null} */
+  let running = null;
+  let last = 0;
+  const start = () => {
+    const begun = new Worker(new URL("chunks.worker.js", import.meta.url), { type: "module" });
+    begun.onmessage = ({ data }) => {
+      const waiting = asked.get(data.number);
+      asked.delete(data.number);
+      if (data.isGone) waiting?.reject(new Error(t`It cannot be read on this device, or it was changed or removed meanwhile.`));
+      else waiting?.resolve(data);
+    };
+    begun.onerror = () => {
+      running = null;
+      for (const { reject } of asked.values()) reject(new Error(t`The connection broke.`));
+      asked.clear();
+    };
+    return begun;
   };
-  return begun;
+  return (file, from, most) =>
+    new Promise((resolve, reject) => {
+      asked.set((last += 1), { resolve, reject });
+      (running ??= start()).postMessage({ number: last, file, start: from, most });
+    });
 }
 
-export const cutter = {
-  /** @param {File} file @param {number} from where a chunk begins @param {number} most bytes, but one chunk at least @returns {Promise<Chunks>} */
-  chunks: (file, from, most) =>
-    new Promise((resolve, reject) => {
-      last += 1;
-      asked.set(last, { resolve, reject });
-      (workers[file.size < SMALL ? "small" : "large"] ??= start()).postMessage({ number: last, file, start: from, most });
-    }),
-};
+const [small, large] = [worker(), worker()];
+
+/** The chunks from where one begins, in at most so many bytes, but one at least. @type {Cut} */
+export const chunksOf = (file, from, most) => (file.size < SMALL ? small : large)(file, from, most);

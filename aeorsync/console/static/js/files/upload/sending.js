@@ -7,7 +7,7 @@
  */
 import { Refusal, call, send } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
-import { SMALL, cutter } from "./cutter.js";
+import { SMALL, chunksOf } from "./cutter.js";
 
 /**
  * @typedef {{file: File, path: string, base: string | null, hash?: string}} Planned `base` and `hash`: ETag and content of
@@ -56,7 +56,7 @@ export async function deliver(files, folders, how) {
         start += taken.size;
         continue;
       }
-      const found = await cutter.chunks(file, start, STRETCH);
+      const found = await chunksOf(file, start, STRETCH);
       ids.push(/** @type {BlobPart} */ (found.ids));
       for (const [at, end] of found.ends.entries()) {
         load.push({ file, start, end, id: found.ids.subarray(at * ID, (at + 1) * ID) });
@@ -93,7 +93,7 @@ const commit = (body, key, signal) =>
  * @returns {Promise<{chunks: string[], size: number} | null>}
  */
 async function bringNew(file, start, most, how, signal) {
-  const { ids } = await cutter.chunks(file, start, 0);
+  const { ids } = await chunksOf(file, start, 0);
   if (!(await lacks([ids.subarray(0, ID)], signal)).size) return null;
   const body = file.slice(start, start + most);
   const url = `/blobs/stretches?last=${start + most >= file.size}`;
@@ -123,6 +123,8 @@ async function bring(chunks, how, signal) {
     await post("/blobs/chunks", frames(wanted), toSend, how.sent, signal);
   } catch (error) {
     how.sent(toSend - total);
+    // Of a file that was changed meanwhile a browser says what it says of a broken connection. Reading it tells.
+    if (!signal.aborted) for (const file of new Set(wanted.map(({ file }) => file))) await chunksOf(file, 0, 0);
     throw error;
   }
 }

@@ -3,7 +3,7 @@ import { call } from "../../parts/api.js";
 import { open } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
 import { t } from "../../parts/texts.js";
-import { date, folderOf, join, nameOf, size, some } from "../../parts/words.js";
+import { date, folderOf, join, nameOf, noted, size, some } from "../../parts/words.js";
 import { visible } from "../names.js";
 import { isSign, refusal } from "../private.js";
 
@@ -38,13 +38,14 @@ export async function plan(files) {
   }
   /** @type {Answer | null} */
   let forAll = null;
+  const coming = new Set(files.map(({ path }) => path));
   for (const [index, [one, old]] of taken.entries()) {
     const rest = taken.length - index - 1;
     /** @type {{answer: Answer, isForAll: boolean}} */
     const told = forAll ? { answer: forAll, isForAll: true } : await ask(one, old, rest);
     if (told.isForAll) forAll = told.answer;
     if (told.answer === "replace") planned.push({ ...one, base: old.etag, hash: old.content_hash });
-    if (told.answer === "both") planned.push({ ...one, path: await free(one.path), base: null });
+    if (told.answer === "both") planned.push({ ...one, path: await free(one.path, coming), base: null });
   }
   return { files: planned, same };
 }
@@ -61,15 +62,12 @@ async function look(paths) {
   return found;
 }
 
-/** "a.txt" becomes "a (2).txt", or the first number that is free. @param {string} path */
-async function free(path) {
-  const name = nameOf(path);
-  const dot = name.lastIndexOf(".") > 0 ? name.lastIndexOf(".") : name.length;
+/** "a.txt" becomes "a (2).txt", or the first number that is free. @param {string} path @param {Set<string>} coming in the same upload */
+async function free(path, coming) {
   for (let first = 2; ; first += 50) {
-    const numbers = Array.from({ length: 50 }, (_, n) => first + n);
-    const names = numbers.map((n) => join(folderOf(path), `${name.slice(0, dot)} (${n})${name.slice(dot)}`));
+    const names = Array.from({ length: 50 }, (_, n) => join(folderOf(path), noted(nameOf(path), first + n)));
     const there = await look(names);
-    const found = names.find((other) => !there.has(other));
+    const found = names.find((other) => !there.has(other) && !coming.has(other));
     if (found) return found;
   }
 }
