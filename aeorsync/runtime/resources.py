@@ -62,13 +62,16 @@ def keep_spare() -> bool:
     return _set(_M_MMAP_THRESHOLD, LARGEST) and _set(_M_TRIM_THRESHOLD, SPARE)
 
 
-def give_back() -> None:
+def give_back(*, also_old: bool = False) -> None:
     """Free all garbage in reference cycles, and return free memory to the system.
 
     Each event stream that breaks off leaves a cycle of a hundred objects. They are in the oldest
     generation by then, where `search_seldom` would keep them for hours. No other Python code runs
-    meanwhile: 10 ms for 60 000 objects.
+    meanwhile: 10 ms for 60 000 objects. ``also_old`` searches among those, too, that were
+    meant to stay for good.
     """
+    if also_old:
+        gc.unfreeze()
     gc.collect()
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:

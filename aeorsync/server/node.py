@@ -48,7 +48,13 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
-from aeorsync.runtime.resources import keep_spare, raise_limit, search_seldom, share_arenas
+from aeorsync.runtime.resources import (
+    give_back,
+    keep_spare,
+    raise_limit,
+    search_seldom,
+    share_arenas,
+)
 from aeorsync.server.addresses import answers_at, known_url, nearby, own_facts, own_url
 from aeorsync.server.background import Background, open_search, srv_peers
 from aeorsync.server.joining import Joiner
@@ -137,6 +143,7 @@ def _serve_on(
     following = serve(settings, announce)
     while following is not None:
         begun.clear()
+        give_back(also_old=True)  # the node that ran before, with its caches
         try:
             settings, following = following, serve(following, tell)
         except AeorError as error:

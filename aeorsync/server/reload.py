@@ -1,8 +1,8 @@
 """Reads the settings and certificates of a running node again when it gets SIGHUP.
 
     settings unchanged          the node uses the certificate files as they are now
-    settings or `cluster_ca`    the node restarts within the same process, and clients that connect
-    changed                     meanwhile wait
+    settings or `cluster_ca`    the node restarts within the same process; clients that connect
+    changed                     meanwhile wait, or get the 503 of a node that starts
     an invalid setting          is logged, and the node runs on as before
 
 The node also restarts like this to join another cluster. Programs that rotate logs send the signal
@@ -12,7 +12,6 @@ every night, and so does a terminal that is closed.
 import asyncio
 import ssl
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -110,7 +109,7 @@ def _replace(shown: ssl.SSLContext, fresh: ssl.SSLContext) -> None:
 
 
 def _read(path: Path | None) -> bytes:
-    # Unreadable files count as empty here; `load_trust` reports them.
-    with suppress(OSError):
+    try:
         return b"" if path is None else path.read_bytes()
-    return b""
+    except OSError:
+        return b""  # `load_trust` reports it

@@ -160,6 +160,9 @@ def listen_at(host: str, port: int, flag: str) -> list[socket.socket]:
     """
     try:
         return _listen(host, port)
+    except UnicodeError as error:
+        text = f"cannot listen on {host}: that is no name or address; choose another --host"
+        raise StartupError(text, Exit.CONFIG) from error
     except OSError as error:
         where = f"{host}:{port}"
         if error.errno == errno.EADDRINUSE:

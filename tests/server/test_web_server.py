@@ -82,6 +82,11 @@ def test_a_port_that_is_taken_at_one_of_them_is_taken(monkeypatch: pytest.Monkey
             listen(settings)
 
 
+def test_a_host_that_can_be_no_name_is_told() -> None:
+    with pytest.raises(StartupError, match=r"cannot listen on a\.\.b"):
+        listen(cast("Settings", Host("a..b")))
+
+
 async def test_a_stop_waits_for_answers_over_tls_and_not_for_idle_clients(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "ours")
     _, cert, _, key = authority.issue("127.0.0.1")

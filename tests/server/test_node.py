@@ -1,0 +1,22 @@
+"""What one run of a node leaves to the next in the same process."""
+
+import weakref
+from unittest.mock import Mock
+
+from aeorsync.config.settings import Settings, load
+from aeorsync.runtime.resources import search_seldom
+from aeorsync.server.node import _serve_on
+
+
+def test_a_restart_frees_the_node_that_ran_before() -> None:
+    former: list[weakref.ref[Mock]] = []
+
+    def serve(settings: Settings, _tell: object) -> Settings | None:
+        node = Mock()
+        node.member.node = node
+        search_seldom()
+        former.append(weakref.ref(node))
+        return settings if len(former) == 1 else None
+
+    _serve_on(load({}, {}), serve, Mock())
+    assert former[0]() is None
