@@ -137,15 +137,7 @@ class App:
         self._authenticator: Authenticator | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request; see the ASGI specification."""
-        if scope["type"] == "http":
-            await self._serve(scope, receive, send)
-        elif scope["type"] == "lifespan":
-            await _run_lifespan(receive, send)
-        else:
-            await send({"type": "websocket.close"})
-
-    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Answer one request of HTTP; the server offers neither lifespan nor WebSockets."""
         scope["raw_path"] = _raw_path(scope)
         sender = _Sender(scope, send, self._gate.node, self._cors)
         try:
@@ -335,10 +327,3 @@ def _report(error: Exception, scope: Scope, sender: _Sender) -> None:
         path=scope["raw_path"].decode("latin-1"),
         exc_info=error,
     )
-
-
-async def _run_lifespan(receive: Receive, send: Send) -> None:
-    """Confirm start and shutdown of the lifespan protocol; `server` starts and stops the node."""
-    for kind in ("startup", "shutdown"):
-        await receive()
-        await send({"type": f"lifespan.{kind}.complete"})

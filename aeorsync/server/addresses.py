@@ -139,12 +139,9 @@ def _reachable_host(join_url: str | None) -> str:
     """Return our address on the way to ``join_url``; localhost when no cluster is joined."""
     if join_url is None:
         return "localhost"
-    host, _, port = join_url.partition("://")[2].partition("/")[0].rpartition(":")
-    host = host or join_url.partition("://")[2].partition("/")[0]
     with contextlib.suppress(OSError, ValueError):
-        info = socket.getaddrinfo(
-            host.strip("[]"), int(port) if port.isdigit() else 80, type=socket.SOCK_DGRAM
-        )[0]
+        url = urlsplit(join_url)
+        info = socket.getaddrinfo(url.hostname, url.port or 80, type=socket.SOCK_DGRAM)[0]
         with socket.socket(info[0], socket.SOCK_DGRAM) as probe:
             # Connecting a datagram socket sends nothing; it only chooses our address.
             probe.connect(info[4])

@@ -49,10 +49,7 @@ if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
 _ANY: Final = {"0.0.0.0", "::"}  # noqa: S104
-
-
 _FIRST_KEYS_S: Final = 10
-
 
 OVERDUE: Final = "overdue"
 """In place of a timetable item, in a task that was started because garbage collection was overdue.
@@ -72,8 +69,6 @@ _SETTLE_S: Final = 600
 """
 _LOOK_S: Final = 10.0
 _REST_S: Final = 120.0
-
-
 _KEYS_PAUSE_S: Final = 1.0
 """Seconds between two looks at what was written, which may be much."""
 
@@ -217,7 +212,6 @@ def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[
                 await _ask(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _SETTLE_S and await _is_overdue(node, now_ms):
                 await _ask(node, "gc", {}, OVERDUE)
-            # A clock that was set back must not make everything due once more.
             looked_ms = now_ms
 
     return loop

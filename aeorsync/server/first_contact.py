@@ -4,11 +4,7 @@ from aeorsync.cluster.members.join import Dial, dialer, refusals
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import StartupError
-from aeorsync.remote.authorities import (
-    ask_authority,
-    ask_to_trust,
-    is_trusted,
-)
+from aeorsync.remote.authorities import ask_authority, ask_to_trust, is_trusted
 from aeorsync.remote.trust import trust_cluster
 
 

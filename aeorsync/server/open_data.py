@@ -206,11 +206,16 @@ async def join_existing(
     """
     if not settings.join or _has_joined(folder, repository, settings.join):
         return None
-    if not settings.merge:
-        await _require_merge_consent(settings, repository, _present_key(folder, identity), dial)
+    if not settings.merge and settings.join_token is not None:
+        key = _present_key(folder, identity)
+        names = [] if key is None else [key.fingerprint, *former_names(repository, key)]
+        ours = None if key is None else partial(peer_token, key, SystemClock())
+        await require_consent(repository, names, settings.join, settings.join_token, ours, dial)
     granted = await ask()
     if settings.merge:
-        await bridge.run(_snapshot_before_merge, repository)
+        before = partial(auto_snapshot, repository, reason="join")
+        with contextlib.suppress(DeniedError):  # automatic snapshots are switched off
+            await bridge.run(lambda: commit(repository, before).result())
     return granted
 
 
@@ -246,23 +251,6 @@ def _present_key(folder: DataFolder, identity: Identity | None) -> SigningKey | 
     if identity is not None:
         return SigningKey.from_text(identity.signing_key)
     return folder.kept_key() if folder.has_key else None
-
-
-async def _require_merge_consent(
-    settings: Settings, repository: Repository, key: SigningKey | None, dial: Dial
-) -> None:
-    if settings.join is None or settings.join_token is None:
-        return
-    wall = SystemClock()
-    names = [] if key is None else [key.fingerprint, *former_names(repository, key)]
-    ours = None if key is None else partial(peer_token, key, wall)
-    await require_consent(repository, names, settings.join, settings.join_token, ours, dial)
-
-
-def _snapshot_before_merge(repository: Repository) -> None:
-    """Take a snapshot of this node's data before it is merged with that of the cluster."""
-    with contextlib.suppress(DeniedError):  # automatic snapshots are switched off
-        commit(repository, partial(auto_snapshot, repository, reason="join")).result()
 
 
 # Keys

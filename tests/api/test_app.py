@@ -2,7 +2,6 @@
 
 import asyncio
 import errno
-from unittest.mock import AsyncMock
 from uuid import UUID
 
 import httpx
@@ -171,7 +170,7 @@ def test_a_body_that_an_editor_saved_may_have_a_byte_order_mark_but_no_code_page
 
 
 # The gate
-async def test_while_starting_only_health_answers_and_a_failed_start_says_so() -> None:
+async def test_while_starting_only_health_answers() -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))
     gate.report("joining", "Asking for admission.", 0.25)
@@ -186,12 +185,6 @@ async def test_while_starting_only_health_answers_and_a_failed_start_says_so() -
     for method, url in (("GET", "/files/a"), ("PUT", "/files/a"), ("GET", "/no"), ("GET", "/")):
         other = await client.request(method, url)
         assert (other.status_code, set(other.json())) == (503, set(body)), url
-
-    gate.fail("The disk is read-only.")
-    for url in ("/system/health", "/files"):
-        reply = await client.get(url)
-        assert reply.status_code == 500
-        assert (reply.json()["status"], reply.json()["phase"]) == ("failed", "startup_failed")
 
 
 async def test_a_page_that_listens_while_a_node_starts_or_stops_comes_again(call: Browser) -> None:
@@ -209,16 +202,3 @@ async def test_a_page_that_listens_while_a_node_starts_or_stops_comes_again(call
     gate.close()
     assert (await asyncio.wait_for(client.get("/events/me"), 10)).status_code == 200
     assert (await client.get("/files")).status_code == 503
-
-
-@pytest.mark.parametrize(
-    ("kind", "answers"),
-    [
-        ("lifespan", ["lifespan.startup.complete", "lifespan.shutdown.complete"]),
-        ("websocket", ["websocket.close"]),
-    ],
-)
-async def test_it_speaks_lifespan_and_refuses_websockets(kind: str, answers: list[str]) -> None:
-    receive, send = AsyncMock(return_value={"type": "lifespan.any"}), AsyncMock()
-    await App(StartupGate(FakeClock()), ENDPOINTS)({"type": kind}, receive, send)
-    assert [sent.args[0]["type"] for sent in send.call_args_list] == answers

@@ -196,6 +196,9 @@ async def test_who_does_not_take_an_answer_is_let_go(
 async def test_an_answer_without_framing_that_is_given_up_does_not_end_like_a_whole_one(
     site: Site,
 ) -> None:
+    with slow_reader(site, 12, 256 * KIB) as talk:
+        talk.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        assert await asyncio.to_thread(read_all, talk) > 12 * MIB
     for leaves in (False, True):
         with patch.object(http1, "SEND_SECONDS", 0.2), slow_reader(site, 50, 256 * KIB) as talk:
             talk.sendall(b"GET / HTTP/1.0\r\n\r\n")

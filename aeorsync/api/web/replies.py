@@ -342,7 +342,6 @@ class StartingReply(msgspec.Struct, frozen=True):
     """A node that is not ready yet; the two ``_at`` are RFC 3339.
 
     Attributes:
-        status: ``failed`` is for ever: the process is about to end.
         phase: Word for what it is doing.
         message: Sentence for a person.
         version: Of the software.
@@ -353,7 +352,7 @@ class StartingReply(msgspec.Struct, frozen=True):
         elapsed_ms: Milliseconds since ``started_at``.
     """
 
-    status: Literal["starting", "failed"]
+    status: Literal["starting"]
     phase: str
     message: str
     version: str

@@ -3,7 +3,6 @@
     starting    `GET /system/health` gets 200 and other requests 503, both with the progress of
                 the start. An event stream for pages begins, sends no events, and ends when the
                 node is ready.
-    failed      every request gets 500, with the reason
     open        the node answers
 
 A node that is shutting down answers like one that is starting.
@@ -12,9 +11,7 @@ A node that is shutting down answers like one that is starting.
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Literal
 
 from starlette.responses import Response
 
@@ -27,30 +24,16 @@ from aeorsync.runtime.clock import WallClock
 
 PULSE_S = 2
 """While the node starts, event streams are sent an empty comment so often."""
-_STATUSES = {"starting": (200, 503), "failed": (500, 500)}
-
-
-@dataclass(frozen=True, slots=True)
-class _Progress:
-    """The progress of the start."""
-
-    status: Literal["starting", "failed"]
-    phase: str
-    message: str
-    progress: float
-    updated_ms: int
 
 
 class StartupGate:
-    """Closed until the node is ready. `report` may be called from any thread."""
+    """Closed until the node is ready. Belongs to the event loop."""
 
     def __init__(self, wall: WallClock) -> None:
         self._wall = wall
         self._started_ms = wall.now_ms()
         self._began = wall.monotonic()
-        self._progress = _Progress(
-            "starting", "opening", "The node is starting.", 0.0, self._started_ms
-        )
+        self.report("opening", "The node is starting.", 0.0)
         self._node: Node | None = None
         self._is_decided = asyncio.Event()
 
@@ -62,23 +45,12 @@ class StartupGate:
     @property
     def waiting(self) -> str | None:
         """One sentence for a person about why the node does not answer; None once it is ready."""
-        return self._progress.message if self._node is None else None
+        return self._message if self._node is None else None
 
     def report(self, phase: str, message: str, progress: float) -> None:
         """Set what answers report: a word for programs, a sentence for a person, and 0 to 1."""
-        now = self._wall.now_ms()
-        self._progress = _Progress("starting", phase, message, min(max(progress, 0.0), 1.0), now)
-
-    def fail(self, message: str) -> None:
-        """Answer every request with this error from now on: the start failed."""
-        self._progress = replace(
-            self._progress,
-            status="failed",
-            phase="startup_failed",
-            message=message,
-            updated_ms=self._wall.now_ms(),
-        )
-        self._is_decided.set()
+        self._phase, self._message, self._progress = phase, message, progress
+        self._updated_ms = self._wall.now_ms()
 
     def open(self, node: Node) -> None:
         """Let the node answer requests from now on."""
@@ -93,24 +65,22 @@ class StartupGate:
 
     def respond(self, endpoint: Endpoint | None) -> Response:
         """Answer while the node is not ready; ``endpoint`` is None for an unknown path."""
-        now = self._progress
-        if now.status == "starting" and endpoint is not None and endpoint.is_for_pages:
+        if endpoint is not None and endpoint.is_for_pages:
             # The `EventSource` of a page connects again when a stream ends, never after a refusal.
             return EventStream(self._silence(), PULSE_S)
         is_health = endpoint is not None and not endpoint.needs_ready
         reply = StartingReply(
-            status=now.status,
-            phase=now.phase,
-            message=now.message,
+            status="starting",
+            phase=self._phase,
+            message=self._message,
             version=__version__,
             started_at=_rfc3339(self._started_ms),
-            updated_at=_rfc3339(now.updated_ms),
-            progress=now.progress,
+            updated_at=_rfc3339(self._updated_ms),
+            progress=self._progress,
             eta=None,
             elapsed_ms=int((self._wall.monotonic() - self._began) * 1000),
         )
-        as_health, as_other = _STATUSES[now.status]
-        return answer(reply, as_health if is_health else as_other)
+        return answer(reply, 200 if is_health else 503)
 
     async def _silence(self) -> AsyncGenerator[bytes, None]:
         while True:

@@ -10,7 +10,6 @@ supervisor logs the error and calls it again, after a pause that grows with each
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from types import TracebackType
 from typing import Self
 
 from aeorsync.runtime import randomness
@@ -47,12 +46,7 @@ class Supervisor:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self._end(list(self._tasks.values()))
 
     def start(self, name: str, loop: Callable[[], Awaitable[None]]) -> None:

@@ -62,11 +62,6 @@ class Bucket:
         self._level = rate * BURST_S
         self._at = now
 
-    @property
-    def rate(self) -> float:
-        """Most per second on average; 0 for no limit."""
-        return self._rate
-
     def change(self, rate: float, now: float) -> None:
         """Use another rate from now on; a debt remains, unless the new rate is unlimited."""
         self._refill(now)

@@ -42,17 +42,12 @@ class Event(NamedTuple):
     name: str  # the entry of the folder that changed; empty for the folder itself
 
 
-def _find() -> ctypes.CDLL | None:
-    library = ctypes.CDLL(None, use_errno=True)
-    return library if hasattr(library, "inotify_init1") else None
-
-
-_library = _find()
+_library = ctypes.CDLL(None, use_errno=True)
 
 
 def available() -> bool:
     """Whether the system has inotify."""
-    return _library is not None
+    return hasattr(_library, "inotify_init1")
 
 
 def open_queue() -> int:
@@ -73,7 +68,7 @@ def watch(queue: int, folder: int, mask: Mask) -> int:
 
 def unwatch(queue: int, number: int) -> None:
     """Stop watching a folder; harmless when it is not watched."""
-    if _library is not None:
+    if available():
         _library.inotify_rm_watch(queue, number)
 
 
@@ -91,7 +86,7 @@ def read(queue: int) -> Iterator[Event]:
 
 
 def _call(name: str, *values: object) -> int:
-    if _library is None:
+    if not available():
         raise OSError("this system has no inotify")
     number = int(getattr(_library, name)(*values))
     if number < 0:

@@ -21,7 +21,6 @@ import errno
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
 from typing import Final
 
 _NOREPLACE: Final = 1
@@ -34,29 +33,10 @@ class NoExchangeError(OSError):
     """The file system cannot swap two names; nothing happened."""
 
 
-@cache
-def _find() -> Callable[..., int] | None:
-    library = ctypes.CDLL(None, use_errno=True)
-    function = getattr(library, "renameat2", None)
-    if function is None:
-        return None
-    path = ctypes.c_char_p
-    function.argtypes = [ctypes.c_int, path, ctypes.c_int, path, ctypes.c_uint]
-    function.restype = ctypes.c_int
-    call: Callable[..., int] = function
-    return call
-
-
-def _late(*values: object) -> int:
-    """Call ``renameat2``, which is looked up when it is first needed."""
-    call = _find()
-    if call is None:
-        ctypes.set_errno(errno.ENOSYS)
-        return -1
-    return call(*values)
-
-
-_renameat2: Callable[..., int] | None = _late
+_renameat2: Callable[..., int] | None = getattr(
+    ctypes.CDLL(None, use_errno=True), "renameat2", None
+)
+"""Takes only ints and bytes, which ctypes passes rightly without being told."""
 
 
 def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
