@@ -128,6 +128,7 @@ def leave_key(folder: DataFolder, repository: Repository) -> SigningKey:
     # What the data does not know, the next start learns; so this may end between any two lines.
     _NAMES.remove(repository)
     folder.save_signing_key(key)
+    _NAMES.write(repository, key.fingerprint)
     _NOTED.write(repository, fingerprint(key))
     return key
 

@@ -1,6 +1,7 @@
 """Data goes on with the signing key that it had, and a new one is made for new data alone."""
 
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -73,10 +74,17 @@ def test_a_node_that_left_goes_on_wherever_that_was_cut_short(node, tmp_path, ke
     folder = DataFolder(tmp_path)
     folder.save_signing_key(keys[0])
     assert kept_or_new(folder, node) == keys[0]
-    new = leave_key(folder, node)
-    folder.save_signing_key(keys[0])  # as if it had ended just before
+    with patch.object(folder, "save_signing_key", side_effect=OSError), pytest.raises(OSError):
+        leave_key(folder, node)
     assert kept_or_new(folder, node) == keys[0]
-    assert kept_or_new(folder, node) != new
+    assert leave_key(folder, node) == kept_or_new(folder, node) != keys[0]
+
+
+def test_a_node_that_left_refuses_the_identity_file_of_its_old_cluster(node, tmp_path, keys):
+    go_on_with(node, keys[0], FILE)
+    leave_key(DataFolder(tmp_path), node)
+    with pytest.raises(StartupError, match=f"{FILE} has the signing key"):
+        go_on_with(node, keys[0], FILE)
 
 
 def settings(file):

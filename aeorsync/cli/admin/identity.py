@@ -34,9 +34,9 @@ _MAX_KEY: Final = 1024
 _LEFT: Final = """\
 {data} has left cluster {old}.
 It is cluster {new} now, alone, with {has}.
-Start it without --join; or with --join URL --merge, to be in a cluster again with
-its files, as a new node. Keys and users are valid here as before; to have a new
-root key, and only that:
+Start it without --join; or with --join URL --merge, to be in a cluster again
+with its files, as a new node. Keys and users are valid here as before; to have
+a new root key, and only that:
     aeorsync emergency-reset -D {data}
 Folders that are synced with this node stop, and say so; to go on with it:
     aeorsync sync forget FOLDER
