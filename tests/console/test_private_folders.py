@@ -135,6 +135,8 @@ def test_a_restore_says_that_it_stays(page: Page, client: httpx.Client, folder: 
     act(page, "own", "Restore")
     expect(page.get_by_text(f"Private, and left unchanged: {folder}/diary.").first).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
+    press(page, "Undo")  # what stayed is not taken for somebody's change
+    says(page, "own is as it was before.")
 
 
 @pytest.mark.usefixtures("no_conflicts")

@@ -1,5 +1,7 @@
 """The past is kept, looked into and brought back, and that can be taken back, too."""
 
+import re
+
 import httpx
 import pytest
 from playwright.sync_api import Page, expect
@@ -77,6 +79,9 @@ def test_everything_comes_back_after_a_question_by_keyboard_alone(
     assert client.get("/files/trip/list.txt").content == b"before"
     expect(page.get_by_role("heading", name="Taken automatically")).to_be_visible()
     expect(page.get_by_role("cell", name="Before a restore", exact=True)).to_be_visible()
+    press(page, "Undo")
+    says(page, "Everything is as it was before.")
+    assert client.get("/files/trip/list.txt").status_code == 404
 
 
 def test_looking_into_a_snapshot_leads_to_the_files_of_then(
@@ -87,3 +92,20 @@ def test_looking_into_a_snapshot_leads_to_the_files_of_then(
     go(page, "snapshots")
     page.get_by_role("link", name="Look into Friday").click()
     expect(page.get_by_text("trip", exact=True).first).to_be_visible()
+
+
+def test_taking_a_restore_back_takes_nothing_unseen_that_others_wrote_since(
+    page: Page, client: httpx.Client
+) -> None:
+    take(client, "Saturday")
+    put(client, "/trip/plan.txt", b"after")
+    go(page, "snapshots")
+    page.get_by_role("link", name="What changed since Saturday").click()
+    press(page, "Bring this folder back: trip")
+    says(page, "trip is back.")
+    put(client, "/trip/theirs.txt", b"of somebody else")
+    press(page, "Undo")
+    expect(page.get_by_text(re.compile("as it was before|here since"))).to_be_visible()
+    assert client.get("/files/trip/theirs.txt").content == b"of somebody else"
+    expect(page.get_by_role("heading", name="Since “Before a restore”")).to_be_visible()
+    expect(page.get_by_role("link", name="theirs.txt")).to_be_visible()

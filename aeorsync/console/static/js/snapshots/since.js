@@ -19,16 +19,16 @@ const WORDS = /** @type {const} */ ([
   ["added", t`new`],
 ]);
 
-/** @param {HTMLElement} main @param {string} id @param {AbortSignal} signal */
-export async function showSince(main, id, signal) {
+/** @param {HTMLElement} main @param {string} which its id or name @param {AbortSignal} signal */
+export async function showSince(main, which, signal) {
   /** @type {{items: Snapshot[]}} */
   const { items } = await get("/versions/snapshots", signal);
-  const snapshot = items.find((item) => item.id === id);
+  const snapshot = items.find((item) => item.id === which || item.name === which);
   if (!snapshot) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
     return refill(main, empty("snapshots", t`This snapshot is gone`, t`It was deleted, or had outlived its time.`, back));
   }
-  const name = snapshotName(snapshot.name);
+  const [id, name] = [snapshot.id, snapshotName(snapshot.name)];
   const place = h("div");
   const told = h("span", null, t`Looking what changed…`);
   refill(
