@@ -152,15 +152,6 @@ def run(folders: Sequence[SyncFolder], how: SyncOptions) -> int:
         return uvloop.run(_run(keepers, how))
 
 
-def worst(codes: Sequence[int]) -> int:
-    """Return the worst of some exit codes."""
-    return min(codes, key=lambda code: (code not in _WORST_FIRST, _rank(code)))
-
-
-def _rank(code: int) -> int:
-    return _WORST_FIRST.index(Exit(code)) if code in _WORST_FIRST else 0
-
-
 async def _run(keepers: "Sequence[FolderKeeper]", how: SyncOptions) -> int:
     stopped: list[signal.Signals] = []
     tasks = [asyncio.create_task(keeper.keep()) for keeper in keepers]
@@ -184,7 +175,9 @@ async def _run(keepers: "Sequence[FolderKeeper]", how: SyncOptions) -> int:
         # For a service manager, stopping a watching process is a success.
         is_service = how.watch and stopped[0] is signal.SIGTERM
         return Exit.OK if is_service else Exit.INTERRUPTED
-    return worst([result for result in results if isinstance(result, int)])
+    codes = [result for result in results if isinstance(result, int)]
+    others = [code for code in codes if code not in _WORST_FIRST]
+    return next(code for code in (*others, *_WORST_FIRST) if code in codes)
 
 
 class FolderKeeper:

@@ -22,6 +22,7 @@ from aeorsync.errors import (
     BusyError,
     CorruptError,
     DeniedError,
+    StartupError,
     UnauthorizedError,
     UnavailableError,
 )
@@ -325,7 +326,10 @@ def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(sync: 
     assert [line.split()[0] for line in lines] == ["problem", "nothing"] * 2
 
 
-def test_all_folders_of_the_file_are_kept_and_the_worst_decides(sync: Call, home: Path) -> None:
+@pytest.mark.parametrize("code", [Exit.NODE_UNREACHABLE, Exit.USAGE])
+def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
+    sync: Call, home: Path, code: Exit
+) -> None:
     (home / "config/aeorsync").mkdir(parents=True)
     (home / "config/aeorsync/aeorsync.toml").write_text(
         f"[[sync]]\nlocal = '{home}/a'\nremote = '{URL}/a'\n"
@@ -334,14 +338,14 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(sync: Call, home
 
     async def play(session: Session, _report: Report) -> Outcome:
         if session.root.name == "a":
-            raise UnavailableError("no answer")
+            raise StartupError("no answer", code)
         return Outcome(downloaded=2)
 
     Session.play = play
-    out = sync("--all", code=Exit.NODE_UNREACHABLE).out
+    out = sync("--all", code=code).out
     assert f"{home}/a: stopped: no answer" in out
     assert f"{home}/b: 2 downloaded" in out
-    sync("status", code=Exit.NODE_UNREACHABLE)
+    sync("status", code=code)
     sync("status", home / "b")
 
 

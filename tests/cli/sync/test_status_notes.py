@@ -11,7 +11,6 @@ from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import FolderRecord, State
 from aeorsync.folder.model.events import Outcome, PassEnded, PassStarted, Problem, Why
 from aeorsync.folder.session import Status
-from tests.support.loops import run
 
 PROBLEM = Problem("a", Why.NAME, "cannot be here")
 
@@ -33,52 +32,42 @@ def state(place: FolderRecord) -> State | None:
     return None if note is None else note.state
 
 
-def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderRecord) -> None:
-    async def scene() -> None:
-        keeping = noter(place)
-        async with keeping.writing(Status):
-            for problems, expected in (
-                ((), State.SYNCED),
-                ((PROBLEM,), State.PROBLEMS),
-                ((), State.SYNCED),
-            ):
-                keeping.take(PassStarted("start", is_full=True))
-                keeping.take(PassEnded(Outcome(problems=problems)))
-                assert state(place) is expected
-
-    run(scene())
+async def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderRecord) -> None:
+    keeping = noter(place)
+    async with keeping.writing(Status):
+        for problems, expected in (
+            ((), State.SYNCED),
+            ((PROBLEM,), State.PROBLEMS),
+            ((), State.SYNCED),
+        ):
+            keeping.take(PassStarted("start", is_full=True))
+            keeping.take(PassEnded(Outcome(problems=problems)))
+            assert state(place) is expected
 
 
-def test_a_note_never_takes_the_place_of_a_later_one(
+async def test_a_note_never_takes_the_place_of_a_later_one(
     place: FolderRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(status_notes, "_EVERY_S", 0.0)
 
-    async def scene() -> None:
-        keeping = noter(place)
-        async with keeping.writing(Status):
-            for number in range(50):
-                problems = (PROBLEM,) if number % 2 else ()
-                keeping.take(PassEnded(Outcome(problems=problems)))
-                await keeping.write()
-                assert state(place) is keeping.note.state
-
-    run(scene())
+    keeping = noter(place)
+    async with keeping.writing(Status):
+        for number in range(50):
+            problems = (PROBLEM,) if number % 2 else ()
+            keeping.take(PassEnded(Outcome(problems=problems)))
+            await keeping.write()
+            assert state(place) is keeping.note.state
 
 
-def test_what_waited_counts_no_more_once_it_has_come(place: FolderRecord) -> None:
+async def test_what_waited_counts_no_more_once_it_has_come(place: FolderRecord) -> None:
     standing = Status(waiting=3)
 
-    async def scene() -> None:
-        nonlocal standing
-        keeping = noter(place)
-        async with keeping.writing(lambda: standing):
-            keeping.take(PassStarted("start", is_full=True))
-            keeping.take(PassEnded(Outcome(problems=(PROBLEM,))))
-            assert keeping.note.waiting == 3
-            standing = Status()
-            keeping.take(PassStarted("retry", is_full=False))
-            keeping.take(PassEnded(Outcome(downloaded=3)))
-            assert keeping.note.waiting == 0
-
-    run(scene())
+    keeping = noter(place)
+    async with keeping.writing(lambda: standing):
+        keeping.take(PassStarted("start", is_full=True))
+        keeping.take(PassEnded(Outcome(problems=(PROBLEM,))))
+        assert keeping.note.waiting == 3
+        standing = Status()
+        keeping.take(PassStarted("retry", is_full=False))
+        keeping.take(PassEnded(Outcome(downloaded=3)))
+        assert keeping.note.waiting == 0
