@@ -100,28 +100,21 @@ class ArchiveWriter:
         self._path = path
         self._require_free()
         self._staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.tmp")
-        self._encoder = ArchiveEncoder()
         try:
             flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
             self._file = os.fdopen(os.open(self._staged, flags, 0o600), "wb")
         except OSError as error:
             raise UnavailableError(f"{path} cannot be written: {error.strerror}") from error
 
-    def header(self, header: Header) -> None:
-        """Write the header; the first call."""
-        self._write(self._encoder.header(header))
-
-    def chunk(self, chunk: StoredChunk) -> None:
-        """Write a stored chunk."""
-        self._write(self._encoder.chunk(chunk))
-
-    def entries(self, items: Items) -> None:
-        """Write a page of entries, whose chunks have been written."""
-        self._write(self._encoder.entries(items))
+    def write(self, data: bytes) -> None:
+        """Write the next bytes of an `ArchiveEncoder`."""
+        try:
+            self._file.write(data)
+        except OSError as error:
+            raise self._refused(error) from error
 
     def finish(self) -> int:
-        """End the archive and give it its name, durably; return its size in bytes."""
-        self._write(self._encoder.end())
+        """Give the archive its name, durably; return its size in bytes."""
         try:
             self._file.flush()
             sync_file(self._file.fileno())
@@ -141,15 +134,8 @@ class ArchiveWriter:
             raise self._refused(error) from error
         return size
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def close(self) -> None:
+        """Remove what was not finished."""
         # The caller has got the error of the write; a file left over has only a temporary name.
         with contextlib.suppress(OSError):
             self._file.close()
@@ -159,12 +145,6 @@ class ArchiveWriter:
     def _require_free(self) -> None:
         if self._path.exists():
             raise ConflictError(f"{self._path} exists already; choose another name")
-
-    def _write(self, data: bytes) -> None:
-        try:
-            self._file.write(data)
-        except OSError as error:
-            raise self._refused(error) from error
 
     def _refused(self, error: OSError) -> UnavailableError:
         return UnavailableError(

@@ -84,16 +84,11 @@ def export(
     Nothing is written if the file exists (`ConflictError`), a file is damaged here
     (`CorruptError`), the disk refuses or other nodes keep a file (`UnavailableError`).
     """
-    with ArchiveWriter(path) as writer, closing(Catalog()) as catalog:
+    with closing(ArchiveWriter(path)) as writer, closing(Catalog()) as catalog:
         with repository.view() as view:
             source = _Source(repository, view, catalog, progress)
-            header, parts = source.plan(now_ms, snapshot, base)
-            writer.header(header)
-            for part in parts:
-                if isinstance(part, StoredChunk):
-                    writer.chunk(part)
-                else:
-                    writer.entries(part)
+            for data in source.archive(now_ms, snapshot, base):
+                writer.write(data)
         size = writer.finish()
     return Exported(source.entries, source.chunks, size, source.forgotten)
 
@@ -113,19 +108,11 @@ def stream(
     Errors about the arguments are raised before the first bytes. If the client stops reading
     early, its file has no end, so an import refuses it.
     """
-    encoder = ArchiveEncoder()
     with closing(Catalog()) as catalog, repository.view() as view:
         source = _Source(repository, view, catalog, quiet, borrow)
-        header, parts = source.plan(now_ms, snapshot, base)
-        yield encoder.header(header)
-        for part in parts:
-            if isinstance(part, StoredChunk):
-                yield encoder.chunk(part)
-            else:
-                yield encoder.entries(part)
+        yield from source.archive(now_ms, snapshot, base)
         if source.forgotten:
             log.warning("a patch lacks deletions that are forgotten", count=source.forgotten)
-        yield encoder.end()
 
 
 def _find(repository: Repository, name: str) -> _Tree:
@@ -159,10 +146,8 @@ class _Source:
     def __post_init__(self) -> None:
         self._cache = NodeCache(self.repository.store)
 
-    def plan(
-        self, now_ms: int, snapshot: str | None, base: str | None
-    ) -> tuple[Header, Iterator[StoredChunk | Items]]:
-        """Return the header, and an iterator of the chunks and pages of entries after it."""
+    def archive(self, now_ms: int, snapshot: str | None, base: str | None) -> Iterator[bytes]:
+        """Yield the header, and then pages of entries, each after the chunks that it needs."""
         head = self.view.head
         target = (
             _find(self.repository, snapshot)
@@ -181,7 +166,17 @@ class _Source:
         )
         if base:
             self.leave_out(below)
-        return header, self._parts(_pages(self.items(below.root, target)))
+        encoder = ArchiveEncoder()
+        yield encoder.header(header)
+        for page in _pages(self.items(below.root, target)):
+            for key, data in page:
+                for content in _live_files(decode_entry(data)):
+                    with _naming(key):
+                        yield from map(encoder.chunk, self._chunks(key, content))
+            yield encoder.entries(page)
+            self.entries += len(page)
+            self.progress("entries", self.entries, 0)
+        yield encoder.end()
 
     def leave_out(self, tree: _Tree) -> None:
         """Mark every chunk of a tree as written, so that the export leaves it out."""
@@ -215,17 +210,6 @@ class _Source:
             if entry is not None and not visible_versions(entry).is_live
             else None
         )
-
-    def _parts(self, pages: Iterator[Items]) -> Iterator[StoredChunk | Items]:
-        """Yield pages of entries, and before each page the chunks that it needs."""
-        for page in pages:
-            for key, data in page:
-                for content in _live_files(decode_entry(data)):
-                    with _naming(key):
-                        yield from self._chunks(key, content)
-            yield page
-            self.entries += len(page)
-            self.progress("entries", self.entries, 0)
 
     def _chunks(self, key: bytes, content: Content) -> Iterator[StoredChunk]:
         names = self._needed(key, content)

@@ -26,7 +26,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer import exporting, importing
-from aeorsync.storage.transfer.archive import MAGIC, ArchiveReader, ArchiveWriter, Header
+from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
 from aeorsync.storage.transfer.exporting import export, stream
 from aeorsync.storage.transfer.importing import import_archive
 from tests.storage.shortcuts import conflict, conflicts, held, put_with_manifest, texts
@@ -220,10 +220,8 @@ def test_a_file_that_was_changed_anywhere_changes_nothing(
 
 def crafted(path: Path, *items: tuple[bytes, bytes], version: int = 1) -> Path:
     """A file whose checks are right and whose contents are not."""
-    with ArchiveWriter(path) as writer:
-        writer.header(Header(version, NOW, 1, b"r" * 32, "current"))
-        writer.entries(items)
-        writer.finish()
+    made, header = ArchiveEncoder(), Header(version, NOW, 1, b"r" * 32, "current")
+    path.write_bytes(made.header(header) + made.entries(items) + made.end())
     return path
 
 
