@@ -21,6 +21,7 @@ from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.sync.screen import Screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private import vault
+from aeorsync.client.private.roots import find_root
 from aeorsync.client.private.server import PrivateServer
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
@@ -57,7 +58,7 @@ async def open_private(
     """
     kept = await bridge.run(read_key, place.folder)
     if kept is None:
-        root = await vault.find_root(client, folder.remote.path)
+        root = await find_root(client, folder.remote.path)
         if root is None and not folder.private:
             if was_private:
                 raise OtherFolderError(

@@ -53,7 +53,7 @@ class AsyncPrivateFolder(PrivatePast):
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return one conflict; a version whose seal does not hold is of the kind ``forged``."""
         own = self._inside(path)
-        with self.store.plainly():
+        with self._server.plainly():
             found = await self._node.conflict(self._server.hide(own), consistency=consistency)
         return await self._shown(own, found)
 
@@ -121,7 +121,7 @@ class AsyncPrivateFolder(PrivatePast):
         given_up = _picked(conflict, version)
         if given_up.is_winner:
             raise ConflictError(f"that is the version of {conflict.path} that readers see")
-        with self.store.plainly():
+        with self._server.plainly():
             await self._server.give_up(conflict.path, given_up.id)
         there = await self._present(conflict.path)
         return Resolved(conflict.path, (there and there.version) or "", _kept([given_up]))

@@ -55,7 +55,7 @@ class PrivatePast(PrivateWrites):
     ) -> History:
         """Return what a path was; a version whose seal does not hold is of the kind ``forged``."""
         own = self._inside(path)
-        with self.store.plainly():
+        with self._server.plainly():
             found = await self._node.history(
                 self._server.hide(own), limit, consistency=consistency
             )
@@ -115,14 +115,14 @@ class PrivatePast(PrivateWrites):
         return await each(sized, (await self._deleted(self._inside(path), consistency))[:limit])
 
     async def _deleted(self, path: str, consistency: Consistency | None) -> list[Trashed]:
-        with self.store.plainly():
+        with self._server.plainly():
             some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
         shown = ((self._server.show(one.path), one) for one in some)
         return [replace(one, path=own, name=own.rpartition("/")[2]) for own, one in shown if own]
 
     async def _last(self, path: str) -> tuple[Entry, State] | None:
         """Return the version that was deleted last at a path; None if its bytes are gone."""
-        with suppress(NotFoundError), self.store.plainly():
+        with suppress(NotFoundError), self._server.plainly():
             kept = (await self._node.history(self._server.hide(path))).kept
             for one in sorted(kept, key=lambda one: one.given_up_at, reverse=True):
                 if one.end == "deleted":
@@ -274,7 +274,7 @@ class PrivatePast(PrivateWrites):
             raise NotFoundError(text) from error
         changes, unknown, after = [], list[str](), None
         while True:
-            with self.store.plainly():
+            with self._server.plainly():
                 hidden = self._server.hide(path)
                 page = await self._node.restore(hidden, at=at, dry_run=True, after=after)
             for one in page.changes:

@@ -188,7 +188,7 @@ class PrivateReads(AsyncClient):
         waiting, is_strange = [self._server.hide(folder.path)], False
 
         async def read(hidden: str) -> list[Entry]:
-            with suppress(NotFoundError), self.store.plainly():  # it was deleted meanwhile
+            with suppress(NotFoundError), self._server.plainly():  # it was deleted meanwhile
                 some = self._node.list(hidden, after="", snapshot=state.snapshot, fork=state.fork)
                 return [one async for one in some]
             return []

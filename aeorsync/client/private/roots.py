@@ -4,19 +4,16 @@ It asks about each folder on the way, from the top down, and stops at the first 
 pay for that with a request for each folder above them, and load nothing of the ciphers.
 """
 
-from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from aeorsync.client.call import place
-from aeorsync.client.calls.changes import pages
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, literal
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
-from aeorsync.wire.sync import Changes, FileAdded
 
 if TYPE_CHECKING:
     from aeorsync.client.calls.syncing import SyncCalls
@@ -142,20 +139,3 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
 def store_of(root: str) -> str:
     """Return the folder on the node that holds what is encrypted."""
     return root + layout.SUFFIX
-
-
-async def list_files(calls: "SyncCalls", globs: Iterable[str]) -> list[FileAdded]:
-    """Return the files that match some globs."""
-    return (await list_changes(calls, globs)).files_added
-
-
-async def list_changes(calls: "SyncCalls", globs: Iterable[str]) -> Changes:
-    """Return all that is there and matches some globs, as if it were added."""
-    found = Changes()
-    async for page in pages(calls.diff, None, list(globs)):
-        if page.begins:
-            found = Changes()
-        found.files_added.extend((*page.changes.files_added, *page.changes.files_modified))
-        found.symlinks_added.extend(page.changes.symlinks_added)
-        found.directories_added.extend(page.changes.directories_added)
-    return found

@@ -15,8 +15,17 @@ node has dropped or put back a version only a caller can tell that remembers wha
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import aclosing, suppress
+import re
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import aclosing, contextmanager, suppress
 from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -42,6 +51,7 @@ from aeorsync.errors import (
     DeniedError,
     ForgedError,
     NotFoundError,
+    OtherFolderError,
     PreconditionError,
     TooDeepError,
 )
@@ -139,6 +149,25 @@ class PrivateServer:
             with suppress(ForgedError):
                 return f"{self.root}/{self.key.show(hidden[len(self._store) + 1 :])}"
         return None
+
+    @contextmanager
+    def plainly(self) -> Iterator[None]:
+        """Have errors of the node name plain paths."""
+
+        def shown(text: str) -> str:
+            hidden = rf"{re.escape(self._store)}(?:/[\w+-]+)*"
+            return re.sub(hidden, lambda one: self.show(one[0]) or one[0], text, flags=re.ASCII)
+
+        try:
+            yield
+        except OtherFolderError:
+            raise
+        except AeorError as error:
+            error.message, error.told = shown(error.message), shown(error.told)
+            error.args = (error.message,)
+            if error.path is not None:
+                error.path = shown(error.path)
+            raise
 
     def _inner(self, path: str) -> str:
         if path != self.root and not path.startswith(f"{self.root}/"):
@@ -406,7 +435,8 @@ class PrivateServer:
             files=[*files, *noting.files],
             links=[],
         )
-        reply = await self._send(hidden, [*heads, *noting.chunks, *chunks], along, consistency)
+        with self.plainly():
+            reply = await self._send(hidden, [*heads, *noting.chunks, *chunks], along, consistency)
         done = [
             replace(
                 told,
@@ -497,23 +527,15 @@ class PrivateServer:
         along: Along | None,
         consistency: Consistency | None,
     ) -> CommitReply:
-        """Commit; an error names the plain path."""
         while True:
             try:
                 return await self._calls.commit(request, chunks, along, consistency=consistency)
             except AeorError as error:
-                hidden = error.path or ""
-                rest = [one for one in request.deletes if one.path != hidden]
-                if hidden.endswith(GOES_ON) and len(rest) < len(request.deletes):
-                    # A version that was not seen stays under this long name.
-                    request = replace(request, deletes=rest, op="")
-                    continue
-                if (path := self.show(hidden)) is not None:
-                    error.path = path
-                    error.message = error.message.replace(hidden, path)
-                    error.told = error.told.replace(hidden, path)
-                    error.args = (error.message,)
-                raise
+                rest = [one for one in request.deletes if one.path != error.path]
+                if len(rest) == len(request.deletes) or not (error.path or "").endswith(GOES_ON):
+                    raise
+                # A version that was not seen stays under this long name.
+                request = replace(request, deletes=rest, op="")
 
     def _told(self, some: Iterable[Committed]) -> list[Committed]:
         return [replace(one, path=path) for one in some if (path := self.show(one.path))]

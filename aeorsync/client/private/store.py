@@ -5,9 +5,7 @@ seal is the beginning of a file that is read.
 """
 
 import mimetypes
-import re
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import accumulate
 from typing import Final, NamedTuple, TypeVar
@@ -29,7 +27,6 @@ from aeorsync.errors import (
     AeorError,
     ForgedError,
     NotFoundError,
-    OtherFolderError,
     PreconditionError,
     UnavailableError,
 )
@@ -102,28 +99,10 @@ class Store:
         self.kdf = f"{vault.store_of(root)}/{layout.KDF}"
         self.moved: dict[str, str] = {}
         """Where the node has versions that were moved with their whole folder, by their ids."""
-        self._hidden = re.compile(rf"{re.escape(vault.store_of(root))}(?:/[\w+-]+)*", re.ASCII)
 
     def part(self, folder: str) -> PrivateServer:
         """Return a server whose list of changes has only a folder in this one."""
         return PrivateServer(self.node, self.root, self.key, part=folder)
-
-    @contextmanager
-    def plainly(self) -> Iterator[None]:
-        """Have errors of the node name plain paths."""
-        try:
-            yield
-        except OtherFolderError:
-            raise
-        except AeorError as error:
-            error.message, error.told = self._shown(error.message), self._shown(error.told)
-            error.args = (error.message,)
-            if error.path is not None:
-                error.path = self._shown(error.path)
-            raise
-
-    def _shown(self, text: str) -> str:
-        return self._hidden.sub(lambda found: self.server.show(found[0]) or found[0], text)
 
     async def require_key(self, state: State = NOW) -> None:
         """Raise `OtherFolderError` unless the folder has our key, now or in another tree."""
@@ -157,7 +136,7 @@ class Store:
     async def look(self, path: str, state: State = NOW, most: int = _HEAD) -> Sealed:
         """Return what is at a path; a version of at most ``most`` bytes is read whole."""
         try:
-            with self.plainly():
+            with self.server.plainly():
                 there = await self.node.stat(self._place(path, state), **state._asdict())
         except NotFoundError:
             await self.require_key()
@@ -190,7 +169,7 @@ class Store:
     async def read_seal(self, path: str, state: State, most: int = _HEAD) -> Sealed:
         """Return what the seal says of a version that is a file on the node."""
         hidden = self._place(path, state)
-        with self.plainly():
+        with self.server.plainly():
             async with self.node.open(hidden, stop=most, **state._asdict()) as download:
                 there, data = download.entry, await download.read()
         try:
@@ -266,7 +245,7 @@ class Store:
     async def _twice(self, sealed: Sealed) -> Pieces:
         reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
         splitter, ids, sizes = Splitter(), [], []
-        with self.plainly():
+        with self.server.plainly():
             async with reading() as download:
                 async for data in download:
                     for piece in splitter.feed(data):
@@ -276,7 +255,7 @@ class Store:
         ids, starts = ids[1:], list(accumulate(sizes))
 
         async def fetch(some: range) -> list[bytes]:
-            with self.plainly():
+            with self.server.plainly():
                 async with reading(start=starts[some.start], stop=starts[some.stop]) as download:
                     found = Splitter().feed(await download.read())
             if list(map(chunk_id, found)) != ids[some.start : some.stop]:

@@ -1,4 +1,4 @@
-"""Finds, makes and opens private folders on a node, and keeps their slots and signs.
+"""Makes and opens private folders on a node, and keeps their slots and signs.
 
 A *root* is the path by which people know a private folder, ``/diary``: that of its sign
 (`core.private.layout`).
@@ -10,12 +10,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from aeorsync.client.calls.changes import pages
 from aeorsync.client.calls.downloading import GetCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import plain_of
-from aeorsync.client.private.roots import find_root as find_root  # noqa: PLC0414
-from aeorsync.client.private.roots import list_changes as list_changes  # noqa: PLC0414
-from aeorsync.client.private.roots import list_files as list_files  # noqa: PLC0414
 from aeorsync.client.private.roots import store_of as store_of  # noqa: PLC0414
 from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids
 from aeorsync.core.paths import literal
@@ -270,6 +268,23 @@ async def _write(
 
 
 # Reading by the calls of a folder client, which tell the chunks of files
+
+
+async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
+    """Return the files that match some globs."""
+    return (await list_changes(calls, globs)).files_added
+
+
+async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
+    """Return all that is there and matches some globs, as if it were added."""
+    found = Changes()
+    async for page in pages(calls.diff, None, list(globs)):
+        if page.begins:
+            found = Changes()
+        found.files_added.extend((*page.changes.files_added, *page.changes.files_modified))
+        found.symlinks_added.extend(page.changes.symlinks_added)
+        found.directories_added.extend(page.changes.directories_added)
+    return found
 
 
 def ids_of(version: FileAdded | Loser) -> list[bytes]:

@@ -93,8 +93,7 @@ class PrivateWrites(PrivateReads):
                 links=[one for one in some if isinstance(one, CommitLink)],
                 on_conflict=on_conflict,
             )
-            with self.store.plainly():
-                replies.append(await self._server.commit(request, chunks, consistency=consistency))
+            replies.append(await self._server.commit(request, chunks, consistency=consistency))
         return replies
 
     # The three ways of `put`

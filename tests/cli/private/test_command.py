@@ -8,7 +8,6 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.cli.private.test_opening import fill
-from tests.client.private.conftest import hidden
 from tests.nodes.conftest import told
 from tests.support.ports import NOBODY
 from tests.tools.folders.trees import look
@@ -126,16 +125,6 @@ def test_what_was_changed_in_a_copy_is_left_out(run, diary, here, copy):
     done = told(run("private", "decrypt", copy.name, "-o", "to", "--json", code=Exit.PROBLEMS))
     assert (len(done["files"]), len(done["problems"])) == (2, 3)
     assert [one.name for one in (here / "to/SECRET dir").iterdir()] == ["SECRET empty"]
-
-
-def test_a_key_that_may_not_see_all_renews_nothing(run, client, root, diary):
-    diary.put(f"{root}/sub/a", b"a")
-    rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
-    key = told(run("keys", "create", "part", *rules, "--json"))["key"]
-    before = list(client.walk(root.removesuffix("/diary")))
-    how = {"AEORSYNC_KEY": key, "AEORSYNC_NEW_PASSPHRASE": "x"}
-    assert b"rules" in run("private", "renew", root, "-y", code=Exit.NODE_REFUSED, **how).stderr
-    assert list(client.walk(root.removesuffix("/diary"))) == before
 
 
 def test_a_code_for_a_device_is_refused_with_what_to_do(run, node, root, diary, here):

@@ -216,14 +216,16 @@ def test_nothing_plain_is_put_where_one_was_before_its_parent_moved(run, client,
     run("put", "-", f"{above}/plain/x", give=b"x")
 
 
-def test_a_key_that_may_not_see_all_of_it_neither_moves_nor_deletes_it(run, client, root, diary):
+def test_a_key_that_may_not_see_all_of_it_renews_deletes_and_moves_none(run, client, root, diary):
     diary.put(f"{root}/sub/a", b"a")
     rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
     key = told(run("keys", "create", "part", *rules, "--json"))["key"]
-    refused = run("rm", "-ry", root, code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
-    assert f"aeorsync rm -r {root}.private {root}".encode() in refused.stderr
-    done = run("mv", root, f"{root}2", code=Exit.NODE_REFUSED, AEORSYNC_KEY=key)
-    assert (client.read(root), diary.read(f"{root}/sub/a")) == (SIGN, b"a")
+    how = {"code": Exit.NODE_REFUSED, "AEORSYNC_KEY": key, "AEORSYNC_NEW_PASSPHRASE": "x"}
+    before = list(client.walk(root.removesuffix("/diary")))
+    assert b"rules" in run("private", "renew", root, "-y", **how).stderr
+    assert f"rm -r {root}.private {root}".encode() in run("rm", "-ry", root, **how).stderr
+    done = run("mv", root, f"{root}2", **how)
+    assert list(client.walk(root.removesuffix("/diary"))) == before
     for step in done.stderr.decode().partition("nothing of it: ")[2].split("&&"):
         run(*step.split()[1:])
     assert (client.read(f"{root}2"), run("cat", f"{root}2/sub/a").stdout) == (SIGN, b"a")
