@@ -4,8 +4,6 @@ Root itself is not one of them. The `rules` of a user limit all keys of the user
 deactivated or deleted, these keys are refused from the next request on, on every node.
 """
 
-from uuid import UUID
-
 import msgspec
 from msgspec import UNSET
 
@@ -77,7 +75,11 @@ async def list_users(call: Call) -> Json[UsersReply]:
 @routes.add("GET", "/system/users/{user_id}", errors=(NotFoundError,))
 async def show_user(call: Call) -> Json[UserReply]:
     """Show a user."""
-    return answer(await bridge.run(_reply, call.node, id_of(call, "user_id")))
+    user_id = id_of(call, "user_id")
+    for reply in await bridge.run(_replies, call.node):
+        if reply.user_id == user_id:
+            return answer(reply)
+    raise no_user()
 
 
 @routes.add(
@@ -140,10 +142,3 @@ def _replies(node: Node) -> list[UserReply]:
         UserReply(**msgspec.structs.asdict(user), is_duplicate=user.user_id in doubles)
         for user in users
     ]
-
-
-def _reply(node: Node, user_id: UUID) -> UserReply:
-    for reply in _replies(node):
-        if reply.user_id == user_id:
-            return reply
-    raise no_user()

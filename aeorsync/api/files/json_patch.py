@@ -94,7 +94,7 @@ async def _try(call: Call, statement: Statement, patch: bytes, depth: int) -> Js
     with call.node.limits.budget.share(call.caller.payer) as share:
         content = await _merged(call, statement, old, share, patch, depth)
     operation = _operation(statement, old, content, call.caller.access)
-    status = 201 if _is_new(old) else 200
+    status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
     return await call.commit(
         lambda by: call.node.tree.commit(operation, by),
         lambda done: uploads.reply(call, statement, *done, status=status),
@@ -146,10 +146,6 @@ def _find(tree: Revision, statement: Statement, access: Access) -> _Old:
         )
     edited = visible_versions(Entry(tuple(known))).winner
     return _Old(entry, None if edited.deleted else edited)
-
-
-def _is_new(old: _Old) -> bool:
-    return old.entry is None or not visible_versions(old.entry).is_live
 
 
 def _check_document(path: TreePath, version: Version) -> None:

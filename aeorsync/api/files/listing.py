@@ -17,6 +17,7 @@ from contextlib import aclosing, closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice, takewhile
+from operator import attrgetter
 from typing import Any, Final
 
 import msgspec
@@ -54,7 +55,13 @@ HIDDEN = "/.aeordb-"
 """Names at the root that begin like this are not listed."""
 SHORT = 1000
 """Rows that are sorted in memory at once; a longer folder becomes a `LongListing`."""
-_SORTS = ("name", "size", "mtime", "created_at", "updated_at")
+_NUMBERS = {
+    "size": "content.size",
+    "mtime": "mtime",
+    "created_at": "created",
+    "updated_at": "updated",
+}
+_SORTS = ("name", *_NUMBERS)
 _ORDERS = ("asc", "desc")
 _SORTING = ("sort", "order", "offset")
 _BEHIND = b"\0\xff"
@@ -424,28 +431,15 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
     def by_name(row: Child) -> bytes:
         return f"{paths.name(row.path).casefold()}\0{row.path}".encode()
 
-    def number(value: int) -> bytes:
-        return (value + _SIGN).to_bytes(9, "big")
+    if sort == "name":
+        return by_name
+    number = attrgetter(_NUMBERS[sort])
 
-    def by_size(row: Child) -> bytes:
-        return number(0 if row.version is None else row.version.content.size) + by_name(row)
+    def by_number(row: Child) -> bytes:
+        value: int = 0 if row.version is None else number(row.version)
+        return (value + _SIGN).to_bytes(9, "big") + by_name(row)
 
-    def by_created(row: Child) -> bytes:
-        return number(0 if row.version is None else row.version.created) + by_name(row)
-
-    def by_updated(row: Child) -> bytes:
-        return number(0 if row.version is None else row.version.updated) + by_name(row)
-
-    def by_mtime(row: Child) -> bytes:
-        return number(0 if row.version is None else row.version.mtime) + by_name(row)
-
-    return {
-        "name": by_name,
-        "size": by_size,
-        "mtime": by_mtime,
-        "created_at": by_created,
-        "updated_at": by_updated,
-    }[sort]
+    return by_number
 
 
 class LongListing(Response):

@@ -124,7 +124,7 @@ class _Plan:
     def add(self, path: TreePath, top: str) -> None:
         """Add the entry at a path, and everything below it, under the name ``top``."""
         found = resolve.find(self.view, path, follow=False, access=self.caller.access)
-        if _is_hidden(path):
+        if path.startswith(HIDDEN):
             raise missing(path)
         data = None if found.entry is None else encode_entry(found.entry)
         if found.sight is not None and found.kind != Kind.DIRECTORY:
@@ -145,7 +145,7 @@ class _Plan:
             version = visible_versions(decode_entry(data)).winner
             is_folder = version.kind == Kind.DIRECTORY
             below = below if is_folder else key + b"\0"
-            if _is_hidden(path) or not self._shows(path, is_folder=is_folder):
+            if path.startswith(HIDDEN) or not self._shows(path, is_folder=is_folder):
                 continue
             inner = safe(f"{top}{path[cut:]}".lstrip("/"))
             self._take_entry(inner + "/" * is_folder, path, data, version)
@@ -342,10 +342,6 @@ def _level(version: Version, head: bytes) -> int:
 
 def _time(mtime_ns: int) -> datetime:
     return datetime.fromtimestamp(min(max(mtime_ns // _NS, _FIRST_S), _LAST_S), UTC)
-
-
-def _is_hidden(path: TreePath) -> bool:
-    return path.startswith(HIDDEN)
 
 
 class Names:
