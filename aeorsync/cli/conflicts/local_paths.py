@@ -11,11 +11,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-import blake3
-
 from aeorsync.cli import file_client
 from aeorsync.cli.commands import Server
 from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.files.hashes import hash_of
 from aeorsync.client.model import ConflictVersion
 from aeorsync.config import settings
 from aeorsync.config.folders import parse_local
@@ -101,6 +100,5 @@ def _content(file: Path) -> str | None:
         return str(file.readlink())
     if not file.is_file():
         return None
-    hasher = blake3.blake3()
-    hasher.update_mmap(file)
-    return hasher.hexdigest()
+    with file.open("rb") as opened:
+        return hash_of(opened).hex()

@@ -2,9 +2,9 @@
 
 import shlex
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 from urllib.parse import parse_qs, urlsplit
 
 from msgspec.structs import astuple
@@ -27,6 +27,7 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
+T = TypeVar("T")
 _WHAT: Final = {
     "ConcurrentModify": "both edited",
     "ConcurrentCreate": "both made it",
@@ -111,9 +112,17 @@ def resolve(
 ) -> None:
     """Settle conflicts."""
     node = wanted[0].node
-    done, failed = on_paths(
-        wanted, lambda client: _resolve(client, wanted, pick, are_globs=are_globs, dry_run=dry_run)
-    )
+
+    async def choose(
+        client: AsyncClient, conflict: Conflict, where: ServerPath | None
+    ) -> _Settled:
+        chosen = _chosen_version(conflict, pick, where)
+        if dry_run:
+            return _Settled(conflict, chosen)
+        made = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
+        return _Settled(conflict, chosen, made.kept)
+
+    done, failed = _on_conflicts(wanted, choose, are_globs=are_globs)
     if as_json:
         resolved = [
             {"path": one.conflict.path, "version": one.chosen.id, "kept": to_json(one.kept)}
@@ -135,9 +144,12 @@ def keep_both(
     wanted: Sequence[ServerPath], name: str, pick: str | None, *, are_globs: bool, as_json: bool
 ) -> None:
     """Settle conflicts, and save the versions that do not stay beside their paths."""
-    done, failed = on_paths(
-        wanted, lambda client: _keep(client, wanted, name, pick, are_globs=are_globs)
-    )
+
+    async def keep(client: AsyncClient, conflict: Conflict, where: ServerPath | None) -> Resolved:
+        stays = None if pick is None else _chosen_version(conflict, pick, where).id
+        return await client.keep_both(conflict.path, name, stays, if_match=conflict.etag)
+
+    done, failed = _on_conflicts(wanted, keep, are_globs=are_globs)
     if as_json:
         say_json({"resolved": to_json(done), "errors": failed})
     else:
@@ -155,25 +167,27 @@ def keep_both(
     _tell_failed(failed)
 
 
-async def _keep(
-    client: AsyncClient,
+def _on_conflicts(
     wanted: Sequence[ServerPath],
-    name: str,
-    pick: str | None,
+    act: Callable[[AsyncClient, Conflict, ServerPath | None], Awaitable[T]],
     *,
     are_globs: bool,
-) -> tuple[list[Resolved], _Failed]:
-    done: list[Resolved] = []
-    failed: _Failed = []
-    for conflict, where in await _meant(client, wanted, are_globs=are_globs):
-        try:
-            stays = None if pick is None else _chosen_version(conflict, pick, where).id
-            done.append(await client.keep_both(conflict.path, name, stays, if_match=conflict.etag))
-        except AeorError as error:
-            if error.retry or (len(wanted) == 1 and not are_globs):
-                raise
-            failed.append({"path": conflict.path, "error": words(error)})
-    return done, failed
+) -> tuple[list[T], _Failed]:
+    """Do something with the wanted conflicts; return the results, and why others failed."""
+
+    async def work(client: AsyncClient) -> tuple[list[T], _Failed]:
+        done: list[T] = []
+        failed: _Failed = []
+        for conflict, where in await _meant(client, wanted, are_globs=are_globs):
+            try:
+                done.append(await act(client, conflict, where))
+            except AeorError as error:
+                if error.retry or (len(wanted) == 1 and not are_globs):
+                    raise
+                failed.append({"path": conflict.path, "error": words(error)})
+        return done, failed
+
+    return on_paths(wanted, work)
 
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
@@ -228,28 +242,6 @@ def _tell_failed(failed: _Failed, wish: str = "settled") -> None:
         say(Text(text, "yellow"), err=True)
     if failed:
         raise CommandError(f"{count(len(failed), 'conflict')} not {wish}", is_told=True)
-
-
-async def _resolve(
-    client: AsyncClient, wanted: Sequence[ServerPath], pick: str, *, are_globs: bool, dry_run: bool
-) -> tuple[list[_Settled], _Failed]:
-    """Settle the wanted conflicts; returns the settled ones, and why others were not settled."""
-    done: list[_Settled] = []
-    failed: _Failed = []
-    for conflict, where in await _meant(client, wanted, are_globs=are_globs):
-        try:
-            chosen = _chosen_version(conflict, pick, where)
-            kept: Sequence[Kept] = ()
-            if not dry_run:
-                made = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
-                kept = made.kept
-        except AeorError as error:
-            if error.retry or (len(wanted) == 1 and not are_globs):
-                raise
-            failed.append({"path": conflict.path, "error": words(error)})
-        else:
-            done.append(_Settled(conflict, chosen, kept))
-    return done, failed
 
 
 def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Text]:

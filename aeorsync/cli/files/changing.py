@@ -16,6 +16,7 @@ from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
 from aeorsync.cli.private.opening import Look, on_paths
 from aeorsync.config.settings import Exit
+from aeorsync.core.paths import join, name
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ def mv(
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
 
         into = await _is_into(client, sources, to)
-        goals = [_in(to, source.path) if into else to.path for source in sources]
+        goals = [join(to.path, name(source.path)) if into else to.path for source in sources]
         if replace:
             await _require_files(client, goals)
         moved: list[dict[str, str | int]] = []
@@ -168,10 +169,12 @@ def cp(
         if await _is_into(client, sources, to):
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
-                await wholes.refuse_sign(client, _in(to, path))
+                await wholes.refuse_sign(client, join(to.path, name(path)))
             done = await client.copy(rest, to.path) if rest else Copied([], [])
             for root in roots:
-                done.copied.extend((await wholes.copy(client, root, _in(to, root))).copied)
+                done.copied.extend(
+                    (await wholes.copy(client, root, join(to.path, name(root)))).copied
+                )
             return done
         if roots:
             return await wholes.copy(client, roots[0], to.path)
@@ -270,10 +273,6 @@ async def _delete(
         else:
             gone.append(one.path)
     return gone, failed
-
-
-def _in(folder: ServerPath, path: str) -> str:
-    return f"{folder.path.rstrip('/')}/{path.rpartition('/')[2]}"
 
 
 def _several(paths: list[str], server: Server) -> list[ServerPath]:

@@ -6,7 +6,8 @@ from dataclasses import dataclass, field
 from aeorsync.cli.files.transfer_report import Report
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
-from aeorsync.client.model import MomentChange
+from aeorsync.client.model import Entry, MomentChange
+from aeorsync.core.hashing import parse_hash
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
@@ -55,9 +56,9 @@ class FolderThen:
         bare: Callable[[str], str] = str
         if as_private(client):
             from aeorsync.core.private.seals import bare  # noqa: PLC0415  # loads the ciphers
-        for inside, state in found.items():
+        for listed, state in found.items():
             if state.version:
-                path = scope.absolute(inside)
+                path = scope.absolute(listed)
                 self.places[path] = path, bare(state.version)
         for path in self.unknown:
             if found.pop(scope.relative(path) or "", None) is not None:
@@ -77,10 +78,7 @@ class FolderThen:
                 found[inside] = RemoteState(Kind.DIRECTORY)
             else:
                 place = change.was_at or path, change.version
-                entry = await client.stat(place[0], version=place[1])
-                content = (entry.target or "").encode() or bytes.fromhex(entry.content_hash or "")
-                closed = 0 if entry.mode is None else parse_closed(entry.mode)
-                found[inside] = RemoteState(entry.entry_type, content, entry.size, closed=closed)
+                found[inside] = state_of(await client.stat(place[0], version=place[1]))
                 self.places[path] = place
 
 
@@ -95,3 +93,12 @@ async def folder_at(client: AsyncClient, path: str, at: int) -> FolderThen | Non
     except NotFoundError:
         is_folder = any(one.version for one in then.changes.values())
     return then if is_folder else None
+
+
+def state_of(entry: Entry) -> RemoteState:
+    """Return an entry without its chunks, so that it is fetched alone."""
+    content = (entry.target or "").encode()
+    if not content and entry.content_hash:
+        content = parse_hash(entry.content_hash)
+    closed = 0 if entry.mode is None else parse_closed(entry.mode)
+    return RemoteState(entry.entry_type, content, entry.size, closed=closed)

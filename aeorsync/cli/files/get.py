@@ -13,7 +13,8 @@ from rich.text import Text
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, held, listed
-from aeorsync.cli.files.folder_then import FolderThen, folder_at
+from aeorsync.cli.files.folder_then import FolderThen, folder_at, state_of
+from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.target_folder import TargetFolder, made
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
@@ -23,7 +24,6 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.call import place
 from aeorsync.client.model import Entry
 from aeorsync.config.settings import Exit
-from aeorsync.core.hashing import hasher
 from aeorsync.errors import BadRequestError, BusyError, ConflictError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull
@@ -33,8 +33,6 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
-from aeorsync.wire.headers import parse_closed
-from aeorsync.wire.limits import MIB
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,9 +184,7 @@ class _Run:
             inside = scope.relative(entry.path)
             if not inside:
                 raise BadRequestError(f"the server told of {entry.path!r}, which is not below")
-            content = (entry.target or "").encode() or bytes.fromhex(entry.content_hash or "")
-            closed = 0 if entry.mode is None else parse_closed(entry.mode)
-            found[inside] = RemoteState(entry.entry_type, content, entry.size, closed=closed)
+            found[inside] = state_of(entry)
         return found
 
     async def _inner(
@@ -263,11 +259,8 @@ def _is_same(to: Path, entry: Entry) -> bool:
     """Whether the local file exists and has the same content."""
     if to.is_symlink() or not to.is_file() or to.stat().st_size != entry.size:
         return False
-    seen = hasher()
     with to.open("rb") as file:
-        while piece := file.read(MIB):
-            seen.update(piece)
-    return seen.hexdigest() == entry.content_hash
+        return hash_of(file).hex() == entry.content_hash
 
 
 def _range(text: str, size: int) -> tuple[int, int]:

@@ -2,7 +2,7 @@
 
 from hashlib import file_digest
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, BinaryIO, Final
 
 import typer
 
@@ -50,8 +50,13 @@ def _hash(file: Path) -> str:
     """
     try:
         with file.open("rb") as opened:
-            return file_digest(opened, hasher).hexdigest()  # type: ignore[arg-type]  # anything that has `update`
+            return hash_of(opened).hex()
     except FileNotFoundError as error:
         raise CommandError(f"{file}: no such file here", Exit.NOT_FOUND) from error
     except OSError as error:
         raise CommandError(f"{file} cannot be read: {error.strerror}") from error
+
+
+def hash_of(file: BinaryIO) -> bytes:
+    """Return the content hash of an open file. Blocking."""
+    return file_digest(file, hasher).digest()  # type: ignore[arg-type]  # anything that has `update`

@@ -25,7 +25,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.calls.writing import WriteOptions
 from aeorsync.client.private.roots import Roots, roots_in
 from aeorsync.config.settings import Exit
-from aeorsync.core.paths import parse
+from aeorsync.core.paths import TreePath, join, parse
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, NotFoundError, PreconditionError
 from aeorsync.folder.upload.push import push
@@ -228,5 +228,6 @@ def _in(path: str, source: Path) -> str:
     if source == _STDIN:
         text = "standard input has no name: say the whole path of the file"
         raise CommandError(text, Exit.USAGE)
-    name = source.name if source.name not in {"", ".."} else source.resolve().name
-    return f"{path.rstrip('/')}/{name}"
+    return join(
+        TreePath(path), source.resolve().name if source.name in {"", ".."} else source.name
+    )

@@ -21,8 +21,9 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.files.batches import NO_FILE
+from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.transfer_report import Report
-from aeorsync.core.hashing import content_hash, hasher
+from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names, temp_names
@@ -206,11 +207,5 @@ def _is_same(folder: Directory, name: str, here: Fingerprint, remote: RemoteStat
         return os.fsencode(folder.read_link(name)) == remote.content
     if here.size != remote.size:
         return False
-    seen = hasher()
-    handle = folder.open(name)
-    try:
-        while piece := os.read(handle, MIB):
-            seen.update(piece)
-    finally:
-        os.close(handle)
-    return seen.digest() == remote.content
+    with os.fdopen(folder.open(name), "rb") as file:
+        return hash_of(file) == remote.content

@@ -14,6 +14,7 @@ from typing import BinaryIO, Final
 
 import msgspec
 
+from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.transfer_report import Report
 from aeorsync.cli.node_call import CommandError, exit_code_of, words
 from aeorsync.cli.passphrases import ask_passphrase
@@ -22,7 +23,6 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Splitter
 from aeorsync.config.settings import Exit
-from aeorsync.core.hashing import hasher
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import GOES_ON, FolderKey
 from aeorsync.core.private.seals import Seal
@@ -209,10 +209,7 @@ def _is_there(folder: int, name: str, seal: Seal) -> bool:
         if os.readlink(name, dir_fd=folder) == seal.target:
             return True
     elif seal.kind == "file" and stat.S_ISREG(mode):
-        seen = hasher()
         with _regular(name, folder) as file:
-            while data := file.read(MIB):
-                seen.update(data)
-        if seen.digest() == seal.content:
-            return True
+            if hash_of(file) == seal.content:
+                return True
     raise ConflictError(_THERE)
