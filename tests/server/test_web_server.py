@@ -137,3 +137,21 @@ async def test_a_request_that_outlasts_a_stop_gets_no_answer_and_has_ended_by_th
     assert (site.state.tasks, await reader.read()) == (set(), b"")
     assert not [one for one in caplog.records if one.name == "uvicorn.error"]
     writer.close()
+
+
+async def test_a_slow_reader_over_tls_gets_the_end_of_a_last_answer(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "ours")
+    _, cert, _, key = authority.issue("127.0.0.1")
+
+    def read_late(port: int) -> bytes:
+        wire = socket.create_connection(("127.0.0.1", port), 10)
+        with load_trust(authority.file).wrap_socket(wire, server_hostname="127.0.0.1") as talk:
+            talk.sendall(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
+            time.sleep(0.5)
+            with talk.makefile("rb") as answer:
+                return answer.read()
+
+    long = Response(bytes(8 * MIB) + b"end")
+    with patch("asyncio.constants.SSL_SHUTDOWN_TIMEOUT", 0.1):
+        async with serving(long, ssl_certfile=cert, ssl_keyfile=key) as site:
+            assert (await asyncio.to_thread(read_late, site.port)).endswith(b"end")
