@@ -236,7 +236,7 @@ class _Run:
         chunks = size = 0
         for dead in self._dead_chunks():
             chunks, size = chunks + len(dead), size + sum(row.stored for row in dead)
-        packs = self._compact(lambda: True, dry_run=True)
+        packs = self._compact(dry_run=True)
         return self._report((chunks, size), nodes, packs)
 
     def collect(self) -> Collected:
@@ -257,13 +257,17 @@ class _Run:
         if not self.terms.garbage:
             self.repository.sweep(self._drop_replaced).result()
         self.progress("compacting", 0, 0)
-        packs = self._compact(lambda: not self.stopped.is_set())
+        packs = self._compact()
         if not self.terms.garbage and UNREAD.all(self._store):
             self._held_back = self._held_back or _UNREAD
         self.repository.sweep(self._trim_feed).result()
         return self._report((chunks, size), nodes, packs)
 
-    def _compact(self, goes_on: Callable[[], bool], *, dry_run: bool = False) -> Compacted:
+    def _compact(self, *, dry_run: bool = False) -> Compacted:
+        def goes_on() -> bool:
+            self._check_stop()  # by an error, or a purge would count as done with its bytes here
+            return True
+
         garbage, days = self.terms.garbage, self.terms.backup_days
         return self._store.compact(garbage, goes_on, dry_run=dry_run, backup_days=days)
 
@@ -319,6 +323,7 @@ class _Run:
     def _wait_for_old_readers(self) -> None:
         """Wait for views opened before the first marking, since their trees may be unmarked."""
         for _ in range(_OLD_READERS_S * 10):
+            self.check()
             if not self._has_old_readers() or self.stopped.wait(0.1):
                 return
 

@@ -289,6 +289,18 @@ def test_only_one_collection_runs_at_a_time_and_none_once_the_node_stops(
         only.run()
 
 
+def test_a_collection_that_is_cancelled_rewrites_no_further_pack(
+    node: Repository, clock: FakeClock
+) -> None:
+    leave(node, noise(100_000))
+    clock.now += GRACE_MS + 1
+    check = Mock()
+    before_first(node, "compact", lambda: check.configure_mock(side_effect=BusyError("cancelled")))
+    with pytest.raises(BusyError, match="cancelled"):
+        Collector(node, clock).run(check=check)
+    assert collect(node, clock).freed_bytes > 100_000
+
+
 def test_the_feed_is_trimmed_and_what_is_left_is_whole(node: Repository, clock: FakeClock) -> None:
     put_many(node, [f"/f{number}" for number in range(6)])
     root = node.head.root

@@ -2,7 +2,7 @@
 
 import shutil
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from unittest.mock import patch
@@ -321,6 +321,21 @@ def test_it_goes_on_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) 
     with closing(open_repository(tmp_path, 1, clock)) as node:
         assert carry_out(node, clock)
         assert traces_on_disk(tmp_path, SECRET, OLDER) == []
+
+
+def test_a_node_that_stops_before_its_packs_are_rewritten_has_not_done_its_part(
+    here: Repository, clock: FakeClock, tmp_path: Path
+) -> None:
+    purge(here)
+    collector = Collector(here, clock)
+    collector.run = partial(
+        collector.run, progress=lambda step, *_: step == "compacting" and collector.stop()
+    )
+    purging = Purging(here, collector, clock, lambda: None)
+    with suppress(UnavailableError):
+        any(purging.carry_out() for _ in range(4))
+    assert carry_out(here, clock)
+    assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
 
 def test_what_a_rewritten_snapshot_shares_with_the_present_stays(
