@@ -5,16 +5,9 @@ from typing import TypeVar
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
 from aeorsync.runtime import bridge
-from aeorsync.storage.snapshots.retention import (
-    Lifecycle,
-    Months,
-    Retention,
-    read_lifecycle,
-    write_lifecycle,
-)
+from aeorsync.storage.snapshots.retention import Lifecycle, Months, lifecycle, write_lifecycle
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -39,27 +32,19 @@ class LifecycleChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @routes.add("GET", "/system/lifecycle")
 async def show(call: Call) -> Json[Lifecycle]:
     """How long snapshots are kept."""
-    return answer(await bridge.run(_read, call.node))
+    return answer(await bridge.run(lifecycle, call.node.repository))
 
 
 @routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(ID,))
 async def change(call: Call) -> Json[Lifecycle]:
     """Change how long snapshots are kept."""
     request = await call.body(LifecycleChange)
-    return answer(await bridge.run(_write, call, request))
 
+    def changed(old: Lifecycle) -> Lifecycle:
+        kept = _changed(old.snapshot_retention, request.snapshot_retention)
+        return _changed(old, request, snapshot_retention=kept)
 
-def _read(node: Node) -> Lifecycle:
-    with node.repository.view() as view:
-        return read_lifecycle(view, node.repository.read)
-
-
-def _write(call: Call, request: LifecycleChange) -> Lifecycle:
-    old = _read(call.node)
-    kept: Retention = _changed(old.snapshot_retention, request.snapshot_retention)
-    rules: Lifecycle = _changed(old, request, snapshot_retention=kept)
-    write_lifecycle(call.node.repository, rules, call.intent)
-    return rules
+    return await call.commit(lambda by: write_lifecycle(call.node.repository, changed, by), answer)
 
 
 def _changed(old: T, request: msgspec.Struct, **fields: object) -> T:

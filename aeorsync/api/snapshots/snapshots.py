@@ -6,7 +6,7 @@ One exception: a caller that may write at a path may restore a version that was 
 (`api.snapshots.restores`).
 """
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -33,7 +33,7 @@ from aeorsync.api.snapshots.restores import bring_back, have_here, restore_at, u
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, answer
 from aeorsync.core.paths import ROOT, TreePath
-from aeorsync.core.versions import Content, Version
+from aeorsync.core.versions import Version
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -227,7 +227,7 @@ async def _restore_from(
     version: str | UnsetType = UNSET,
 ) -> Json[RestoredPathReply]:
     repository = call.node.repository
-    await have_here(call.node, lambda: _contents_at(call.node, path, trees))
+    await have_here(call.node, lambda: restore.contents_at(repository, path, trees))
     make_reply = partial(
         RestoredPathReply,
         size=await bridge.run(_size, call.node, path, trees),
@@ -317,13 +317,6 @@ async def find_whole(node: Node, text: str) -> Snapshot:
     root = snapshot.trees[0]
     await have_here(node, lambda: restore.contents_of_tree(node.repository, root))
     return snapshot
-
-
-def _contents_at(
-    node: Node, path: TreePath, trees: tuple[bytes, bytes]
-) -> Generator[Content, None, None]:
-    with node.repository.view() as view:
-        yield from restore.contents_at(view.at(*trees), path)
 
 
 def _size(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:

@@ -48,16 +48,28 @@ def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
     with repository.view() as view:
         for key, _, data in repository.differences(view.head.root, root):
             if data is not None and not is_system_key(key):
-                yield from (version.content for version in decode_entry(data).versions)
+                yield from _contents(data)
 
 
-def contents_at(view: View, path: TreePath) -> Iterator[Content]:
-    """Yield the contents at and below a path, to check that they are here before a restore."""
-    own = view.live_data(to_key(path))
-    for data in [] if own is None else [own]:
-        yield from (version.content for version in decode_entry(data).versions)
-    for _, data in view.walk(path):
-        yield from (version.content for version in decode_entry(data).versions)
+def contents_at(
+    repository: Repository, path: TreePath, trees: tuple[bytes, bytes]
+) -> Iterator[Content]:
+    """Yield the contents that `restore_path` would write, to check that they are here."""
+    with repository.view().at(*trees) as then:
+        for _, data in _at(then, path):
+            yield from _contents(data)
+
+
+def _contents(data: bytes) -> Iterator[Content]:
+    # A deletion that is one side of a conflict comes back without the bytes of what it deleted.
+    return (version.content for version in decode_entry(data).versions if not version.deleted)
+
+
+def _at(view: View, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the keys and live entries at a path and below it."""
+    if (own := view.live_data(to_key(path))) is not None:
+        yield to_key(path), own
+    yield from view.walk(path)
 
 
 def restore_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> Restored:
@@ -79,17 +91,12 @@ def restore_path(
     is in place of a parent folder.
     """
     refuse_restore(draft.view, path)
-    then = draft.view.at(*trees)
-    key = to_key(path)
-    was = dict(then.walk(path))
-    own = then.live_data(key)
-    if own is not None:
-        was[key] = own
+    was = dict(_at(draft.view.at(*trees), path))
     if not was:
         raise NotFoundError(f"{path} was not there")
     is_now = set(draft.inside(path))
     if draft.live(path) is not None:
-        is_now.add(key)
+        is_now.add(to_key(path))
     plan = [(key, was.get(key)) for key in sorted(is_now | was.keys())]
     return _carry_out(repository, draft, plan, parent(path))
 

@@ -5,29 +5,26 @@ the same everywhere, since a deleted snapshot is deleted on all nodes. While the
 cannot be read, no snapshot is deleted.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Annotated, Final
 
 import msgspec
 
-from aeorsync.core.hlc import EARLIEST_MS
-from aeorsync.core.paths import SYSTEM, join, to_key
-from aeorsync.core.schedule import months_before
-from aeorsync.core.versions import Content, Kind
+from aeorsync.core.merge import Visible
+from aeorsync.core.paths import SYSTEM, join
+from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, AeorError, DeniedError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
+from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
-from aeorsync.storage.tree.views import View
 
 RECORD: Final = join(SYSTEM, "lifecycle.json")
 MAX_MONTHS: Final = 1200
 _MAX_SIZE: Final = 4096
 
 Months = Annotated[int, msgspec.Meta(ge=0, le=MAX_MONTHS)]
-ReadContent = Callable[[Content], Iterator[bytes | memoryview]]
 
 
 class Retention(msgspec.Struct, frozen=True):
@@ -60,32 +57,39 @@ class Lifecycle(msgspec.Struct, frozen=True):
 DEFAULT: Final = Lifecycle()
 
 
-def read_lifecycle(view: View, read: ReadContent) -> Lifecycle:
-    """Return the rules in a view; `DEFAULT` when they are missing or cannot be read."""
-    sight = view.sight(RECORD)
+def _read(repository: Repository, sight: Visible | None) -> Lifecycle:
+    """Return the rules in what is at `RECORD`; `DEFAULT` if they are missing or unreadable."""
     if sight is None or sight.winner.kind != Kind.FILE or sight.winner.content.size > _MAX_SIZE:
         return DEFAULT
     try:
-        return msgspec.json.decode(b"".join(read(sight.winner.content)), type=Lifecycle)
+        return msgspec.json.decode(b"".join(repository.read(sight.winner.content)), type=Lifecycle)
     except (AeorError, *UNREADABLE):
         return DEFAULT
 
 
-def write_lifecycle(repository: Repository, rules: Lifecycle, by: Intent = OURS) -> None:
-    """Set the rules for all nodes; durable on return. Blocking."""
-    content = repository.store_small(msgspec.json.encode(rules))
+def lifecycle(repository: Repository) -> Lifecycle:
+    """Return the rules as of the last commit. Blocking."""
+    with repository.view() as view:
+        return _read(repository, view.sight(RECORD))
 
-    def operation(draft: Draft) -> None:
+
+def write_lifecycle(
+    repository: Repository, change: Callable[[Lifecycle], Lifecycle], by: Intent
+) -> "Future[Lifecycle]":
+    """Replace the rules for all nodes by what ``change`` makes of the current ones."""
+
+    def operation(draft: Draft) -> Lifecycle:
+        rules = change(_read(repository, draft.live(RECORD)))
+        content = repository.store_small(msgspec.json.encode(rules))
         put_file(draft, RECORD, FileState(content, "application/json"))
+        return rules
 
-    repository.commit(operation, by).result()
+    return repository.commit(operation, by)
 
 
 def has_writes(repository: Repository, draft: Draft) -> bool:
     """Whether snapshots may be made."""
-    if draft.view.live_data(to_key(RECORD)) is None:
-        return True
-    return read_lifecycle(draft.view, repository.read).snapshot_writes_enabled
+    return _read(repository, draft.view.sight(RECORD)).snapshot_writes_enabled
 
 
 def check_writes(repository: Repository, draft: Draft) -> None:
@@ -95,16 +99,3 @@ def check_writes(repository: Repository, draft: Draft) -> None:
             "snapshots are switched off, so nothing was changed;"
             " PUT /system/lifecycle switches them on"
         )
-
-
-def outlived(repository: Repository, now_ms: int) -> list[Snapshot]:
-    """Return the snapshots that are older than the rules keep. Blocking."""
-    with repository.view() as view:
-        retention = read_lifecycle(view, repository.read).snapshot_retention
-        months = {"auto": retention.auto_months, "manual": retention.manual_months}
-        return [
-            snapshot
-            for snapshot in read_snapshots(view, repository.read)
-            if (kept := months.get(snapshot.kind, 0))
-            and max(snapshot.created_at, EARLIEST_MS) < months_before(now_ms, kept)
-        ]

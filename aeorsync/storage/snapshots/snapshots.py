@@ -14,7 +14,9 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.schedule import months_before
 from aeorsync.core.tree.merkle import Edited
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import Content, Version, decode_entry
@@ -27,7 +29,7 @@ from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import Promoted, new_fork_id
-from aeorsync.storage.snapshots.retention import check_writes, outlived, read_lifecycle
+from aeorsync.storage.snapshots.retention import check_writes, lifecycle
 from aeorsync.storage.tree.snapshot_records import (
     FORKS,
     SNAPSHOTS,
@@ -371,21 +373,27 @@ def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
 
 def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
     """Whether the rules ask for a snapshot before a deletion made now. Blocking."""
-    with repository.view() as view:
-        rules = read_lifecycle(view, repository.read)
-        if not (rules.snapshot_before_delete and rules.snapshot_writes_enabled):
-            return False
-        return not any(
-            known.reason == "delete"
-            and known.node == view.head.node
-            and abs(now_ms - known.created_at) < DELETE_MS
-            for known in read_snapshots(view, repository.read)
-        )
+    rules = lifecycle(repository)
+    if not (rules.snapshot_before_delete and rules.snapshot_writes_enabled):
+        return False
+    return not any(
+        known.reason == "delete"
+        and known.node == repository.head.node
+        and abs(now_ms - known.created_at) < DELETE_MS
+        for known in snapshots(repository)
+    )
 
 
 def prune_snapshots(repository: Repository, now_ms: int) -> int:
     """Delete the snapshots that are older than the rules keep; return their number. Blocking."""
-    found = outlived(repository, now_ms)
+    retention = lifecycle(repository).snapshot_retention
+    months = {"auto": retention.auto_months, "manual": retention.manual_months}
+    found = [
+        snapshot
+        for snapshot in snapshots(repository)
+        if (kept := months.get(snapshot.kind, 0))
+        and max(snapshot.created_at, EARLIEST_MS) < months_before(now_ms, kept)
+    ]
     for snapshot in found:
         with suppress(NotFoundError):  # deleted meanwhile
             commit(repository, partial(delete_snapshot, repository, text=snapshot.id)).result()

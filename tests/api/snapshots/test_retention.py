@@ -1,9 +1,13 @@
 """`/system/lifecycle`, and what it means for snapshots."""
 
+import asyncio
+import threading
+
 import pytest
 
 from tests.api.asking import later, problem, put, snapshot
 from tests.api.conftest import Browser
+from tests.support.loops import until
 
 
 def names(call: Browser) -> list[str]:
@@ -30,6 +34,19 @@ def test_at_first_snapshots_stay_for_ever_and_rules_change_only_as_far_as_said(
     # They are in the tree, so on every node, and no file shows them.
     assert call.repository.head.root != before
     assert call.read("/.aeordb-system/lifecycle.json") is None
+
+
+async def test_rules_that_are_changed_at_once_all_hold(call: Browser) -> None:
+    goes = threading.Event()
+    call.repository.commit(lambda _: goes.wait(20))
+    changes = {"snapshot_before_delete": True, "snapshot_writes_enabled": False}
+    both = asyncio.gather(
+        *(call.client.put("/system/lifecycle", json=dict([one])) for one in changes.items())
+    )
+    await until(lambda: call.repository.waiting == 2)
+    goes.set()
+    await both
+    assert changes.items() <= (await call.client.get("/system/lifecycle")).json().items()
 
 
 def test_rules_that_make_no_sense_are_refused(still: Browser) -> None:

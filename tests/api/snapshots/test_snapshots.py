@@ -9,7 +9,7 @@ from aeorsync.api.request import revision
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.api.asking import link, put, snapshot
+from tests.api.asking import later, link, put, snapshot
 from tests.api.conftest import EACH_STORE, Browser
 from tests.storage.stores import lose
 from tests.support import repositories
@@ -285,6 +285,23 @@ def test_what_was_in_conflict_is_in_conflict_again(call: Browser) -> None:
     assert len(shown["versions"]) == 2
     found = {call("GET", version["href"]).text for version in shown["versions"]}
     assert found == {"mine", "theirs"}
+
+
+@pytest.mark.parametrize(("path", "by"), [("", "name"), ("/a", "snapshot")])
+def test_a_deletion_in_a_conflict_needs_no_bytes_to_come_back(
+    call: Browser, path: str, by: str
+) -> None:
+    put(call, "/a", b"deleted")
+    seen = call("HEAD", "/files/a").headers["etag"]
+    call("DELETE", "/files/a")
+    put(call, "/a", b"edited", base=seen)
+    snapshot(call, "torn")
+    put(call, "/a", b"later")
+    later(call, 2 * 86_400)
+    call.here.node.files.collector.run(deleted=True)
+    call.json("POST", f"/versions/restore{path}", json={by: "torn"})
+    assert call.read("/a") == b"edited"
+    assert call.json("GET", "/sync/conflicts/a")["conflict_type"] == "ModifyDelete"
 
 
 @EACH_STORE
