@@ -18,9 +18,10 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from aeorsync.cli.output.text import listed, say, say_json
+from aeorsync.cli.output.text import count, listed, say, say_json
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
+from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import printable, redact
@@ -76,9 +77,13 @@ def export(
         )
     if as_json:
         say_json({**asdict(done), "file": str(file)})
-    else:
-        size = decimal(done.size)
-        _print(f"{file}: {done.entries} entries, {done.chunks} chunks, {size}")
+        return
+    _print(f"{file}: {done.entries} entries, {done.chunks} chunks, {decimal(done.size)}")
+    if done.forgotten:
+        _print(
+            f"It lacks {count(done.forgotten, 'deletion')} that this node has forgotten; what was"
+            " deleted stays where you import it. Import a whole export into a new folder instead."
+        )
 
 
 def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> None:
@@ -105,6 +110,7 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
 @contextmanager
 def _opened(data: str | None, *, importing: bool = False) -> Iterator[Repository]:
     """Open the repository in a data folder, which an import may create."""
+    log.set_up("pretty")  # else warnings of the store would go to standard output
     settings = load({"data": data})
     folder = DataFolder(settings.data)
     if settings.shared is not None and folder.is_new:

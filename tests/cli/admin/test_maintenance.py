@@ -15,7 +15,7 @@ from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
 from aeorsync.storage.store.lock import FolderLock
 from tests.cli.conftest import Call
 from tests.support.cycles import remove
-from tests.support.repositories import files, open_repository, put, take_snapshot
+from tests.support.repositories import entry_at, files, open_repository, put, take_snapshot
 
 
 def damage(data: Path) -> None:
@@ -99,6 +99,15 @@ def test_export_and_import_carry_everything_over(
     repository = open_repository(target)
     assert files(repository) == {"/a.txt": b"new " * 100, "/b.txt": b"b " * 100}
     repository.close()
+
+
+def test_a_patch_says_that_it_lacks_a_deletion(aeorsync: Call, data: Path) -> None:
+    with closing(open_repository(data)) as repository:
+        take_snapshot(repository, "monday")
+        remove(repository, "/b.txt")
+        repository.forget([(b"b.txt", entry_at(repository, "/b.txt"))]).result(30)
+    done = aeorsync("export", "-D", data, "--from", "monday", data / "patch")
+    assert "lacks 1 deletion that" in done.out
 
 
 def test_a_torn_file_is_named_and_has_an_exit_code_of_its_own(
