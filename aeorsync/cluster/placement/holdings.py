@@ -18,9 +18,8 @@ would have been later still. So they all have it.
 import asyncio
 import threading
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
-from functools import cache
 from itertools import chain
 from typing import Final
 
@@ -32,7 +31,8 @@ from aeorsync.cluster.pull.fetch import batches
 from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.placement import partition_of
-from aeorsync.core.versions import Content, Entry
+from aeorsync.core.tree.merkle import get_all
+from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import STREAM_S
 from aeorsync.runtime import bridge, randomness
@@ -233,10 +233,13 @@ class Holdings:
         held: dict[int, list[str]] = {}
         has_past = PAST_FOR.read(self._repository) == self._placement.digest
         with self._repository.view() as view:
-            past = cache(lambda: [*map(view.at, kept_roots(self._repository))])
+            roots = kept_roots(self._repository) if ours else ()
+            then = get_all(roots, view.cache.read, (wanted[at][0] for at in ours))
             for at in ours:
-                for content in _find(view, past, *wanted[at]):
-                    if not _is_live(view.entry(wanted[at][0]), content):
+                key, whole = wanted[at]
+                entry = view.entry(key)
+                for content in _find(view, key, whole, [entry, *map(decode_entry, then[key])]):
+                    if not _is_live(entry, content):
                         # It may be back where somebody asks, and would go before that is heard.
                         self._repository.touch([content])
                     if content not in proven:
@@ -256,11 +259,8 @@ class Holdings:
             PERMIT.remove(repository)
 
 
-def _find(
-    view: View, past: Callable[[], Sequence[View]], key: bytes, whole: bytes
-) -> set[Content]:
-    """Return the contents with a hash that a path has in any tree, or had."""
-    entries = (one.entry(key) for one in (view, *past()))
+def _find(view: View, key: bytes, whole: bytes, entries: Iterable[Entry | None]) -> set[Content]:
+    """Return the contents with a hash that a path has in any of its entries, or had."""
     versions = (version for entry in entries if entry for version in entry.versions)
     kept = (one.version for one in past_versions(view, from_key(key)))
     return {one.content for one in chain(versions, kept) if one.content.hash == whole}

@@ -17,7 +17,7 @@ This module does no I/O: a `Reader` fetches node bytes by id, and editing return
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -383,6 +383,28 @@ def get(root: bytes, read: Reader, key: bytes) -> bytes | None:
         if node.level == 0:
             return node.values[at] if node.keys[at] == key else None
         node = read(child_id(node.values[at]))
+
+
+def get_all(
+    roots: Iterable[bytes], read: Reader, keys: Iterable[bytes]
+) -> dict[bytes, set[bytes]]:
+    """Return the values that some keys have in any of some trees; shared nodes are read once."""
+    found = {key: set[bytes]() for key in sorted(keys)}
+    waiting, seen = [(root, [*found]) for root in roots], set[bytes]()
+    while waiting:
+        name, wanted = waiting.pop()
+        if name in seen:
+            continue
+        seen.add(name)
+        node, first = read(name), 0
+        for key, value in zip(node.keys, node.values, strict=True):
+            stop = bisect_right(wanted, key, first)
+            if node.level and stop > first:
+                waiting.append((child_id(value), wanted[first:stop]))
+            elif not node.level and key in found:
+                found[key].add(value)
+            first = stop
+    return found
 
 
 def has(root: bytes, read: Reader, start: bytes, stop: bytes | None = None) -> bool:

@@ -2,15 +2,24 @@
 
 from collections.abc import Callable
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.placement.holdings import PROMISE_S, RELEASE_S
+from aeorsync.cluster.placement import holdings
+from aeorsync.cluster.placement.holdings import PROMISE_S, RELEASE_S, Holdings
+from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, references
 from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.tree.views import NodeCache
+from aeorsync.wire.holding import HeldFile
+from tests.cluster.pairs import put_each
 from tests.cluster.placement.conftest import Story
+from tests.support.clock import FakeClock
 from tests.support.repositories import put
 from tests.tools.simulation.placed import FOLDER, PLACED, ZONES, Placed, PlacedNode
 from tests.tools.simulation.running import act
@@ -66,6 +75,24 @@ async def test_a_file_stays_if_the_others_have_its_bytes_only_in_other_chunks(it
     await it.run.quiet()
     assert await it.drops()
     assert all(node.holds(it.content) for node in it.keepers)
+
+
+async def test_what_snapshots_share_is_read_once_to_confirm_the_files_in_them(
+    ours: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = {f"/d/{number}": b"%d" % number for number in range(300)}
+    put_each(ours, old)
+    for name in map(str, range(40)):
+        make = partial(snapshots.make_snapshot, ours, name=name, metadata={})
+        snapshots.commit(ours, make).result(30)
+        put(ours, f"/d/{name}", b"new")
+    old["/d/0"] = b"never there"
+    files = [HeldFile(path, content_hash(body).hex()) for path, body in old.items()]
+    monkeypatch.setattr(holdings, "past_versions", lambda *_: ())  # thinned out by now
+    with patch.object(NodeCache, "read", autospec=True, side_effect=NodeCache.read) as read:
+        reply = await Holdings(ours, ours.placement, dict, FakeClock()).confirm(files)
+    assert reply.held == list(range(1, 300))
+    assert read.call_count < 10 * len(files)
 
 
 async def test_nobody_confirms_what_belongs_on_others(it: Story) -> None:
