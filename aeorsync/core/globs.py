@@ -20,6 +20,7 @@ each byte grows with what may follow a star, so globs that anybody may state hav
 A link replicates the paths that match a glob of its first list and none of its second.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -46,6 +47,10 @@ _LOOSE = 64
 _SLASH, _STAR, _STARS = b"/", b"*", b"**"
 _ONE_BYTE = b"[^/]"
 _SEGMENT_RUN, _ANYTHING, _SEGMENTS = b"[^/]*", b".*", b"(?:.*/)?"
+
+_FIXED = re.compile(r"(?:/(?:[^*?\[{\\/]|\\[^/])*+(?=/|\Z))+")
+"""Whole names without a wildcard, from the root on."""
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 
 _OPTIONS = re2.Options()
 _OPTIONS.encoding = re2.Options.Encoding.LATIN1
@@ -104,6 +109,12 @@ class Glob:
     def outlines(self) -> list[bytes]:
         """Return what its expression matches, with a NUL for each part that is not fixed."""
         return [_outline(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
+
+
+def fixed_part(text: str) -> str:
+    """Return the path that every match of a glob equals or lies below; empty for the root."""
+    found = _FIXED.match(text)
+    return _ESCAPE.sub(r"\1", found[0]) if found else ""
 
 
 def parse_stated(text: str) -> Glob:
@@ -279,7 +290,7 @@ def _translate(symbols: _Symbols) -> bytes:
     parts = []
     at = 0
     while at < len(symbols):
-        symbol, before, after = symbols[at], symbols[:at][-1:], symbols[at + 1 : at + 2]
+        symbol, before, after = symbols[at], symbols[at - 1 : at], symbols[at + 1 : at + 2]
         at += 1
         if symbol == _STARS and not after:
             parts.append(_ANYTHING)
@@ -333,7 +344,6 @@ def _compile(expression: bytes) -> _Pattern:
     return pattern
 
 
-_WILD = frozenset("*?[{\\!")
 _MAX_SHOWN = 100
 
 
@@ -400,6 +410,6 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
         except BadRequestError as error:
             raise BadRequestError(f"{text[:_MAX_SHOWN]!r}: {error.message}") from error
         found.append(text)
-        if _WILD.isdisjoint(text):
+        if _FIXED.fullmatch(text):
             found.append(f"{text.rstrip('/')}/**")
     return tuple(dict.fromkeys(found))

@@ -185,6 +185,12 @@ def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
     assert Filter.parse(read_globs(["/"])).passes("/a/b")
 
 
+@pytest.mark.parametrize(("stated", "folder"), [("/Mine!", "/Mine!"), (r"/a \[1\]", "/a [1]")])
+def test_so_does_one_with_signs_that_are_no_wildcards_there(stated: str, folder: str) -> None:
+    assert not Filter.parse(None, read_globs([stated])).passes(f"{folder}/diary")
+    assert read_globs([f"!{stated}"]) == (f"!{stated}",)
+
+
 def test_what_matches_nothing_is_named() -> None:
     with pytest.raises(BadRequestError, match=r"'docs/\*\*': it matches nothing"):
         read_globs(["/a", "docs/**"])

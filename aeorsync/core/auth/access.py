@@ -24,13 +24,12 @@ from enum import Enum
 
 from blake3 import blake3
 
-from aeorsync.core.globs import Glob
+from aeorsync.core.globs import Glob, fixed_part
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.errors import BadRequestError, NotFoundError
 
 LETTERS = "crudlify"
 MAX_RULES = 100
-_WILD = frozenset("*?[{\\")
 _SLOW = 256
 """Weight of rules from which on a path takes several times as long to judge as to list."""
 _MATCH = 16
@@ -64,7 +63,7 @@ class _Rule:
 
     @classmethod
     def parse(cls, glob: str, permitted: str) -> "_Rule":
-        return cls(Glob.parse(glob), parse_flags(permitted), _target(glob), _ending(glob))
+        return cls(Glob.parse(glob), parse_flags(permitted), fixed_part(glob), _ending(glob))
 
     def matches(self, path: str) -> bool:
         """Whether the rule decides about ``path``."""
@@ -278,16 +277,6 @@ def rules_inside(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
 def _plain(name: str) -> str:
     """Return a glob that matches only this name."""
     return "".join(f"\\{letter}" if letter in _SPECIAL else letter for letter in name)
-
-
-def _target(glob: str) -> str:
-    """Return the path that every match of the glob equals or lies below; empty for the root."""
-    names: list[str] = []
-    for name in glob.split("/")[1:] if glob.startswith("/") else []:
-        if _WILD.intersection(name):
-            return "".join(f"/{name}" for name in names)
-        names.append(name)
-    return "".join(f"/{name}" for name in names)
 
 
 def _ending(glob: str) -> str:

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
+from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op, rules_inside
 from aeorsync.core.globs import Glob
 from aeorsync.errors import BadRequestError
 
@@ -38,6 +38,12 @@ def test_an_empty_list_does_not_bind_and_nobody_may_do_nothing() -> None:
 )
 def test_the_way_to_what_is_allowed_can_be_listed(path: str, *, open_: bool) -> None:
     assert access(*ASSETS).may_enter(path) is open_
+
+
+def test_the_way_is_open_through_folders_whose_names_had_to_be_escaped() -> None:
+    mine = access(*rules_inside(["Photos [2020]", "June!", "best"], "-r--l---"))
+    ways = ("/Photos [2020]", "/Photos [2020]/June!", "/Photos [2020]/July", "/Photos 2")
+    assert list(map(mine.may_enter, ways)) == [True, True, False, False]
 
 
 def test_a_rule_that_denies_a_folder_first_hides_the_way_through_it() -> None:
