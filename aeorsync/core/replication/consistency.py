@@ -13,6 +13,7 @@ The *voters* are all members of the cluster that should hold the path, those tha
 included. So two majorities always have a node in common.
 """
 
+import re
 from collections.abc import Set as AbstractSet
 from typing import Final, Literal
 
@@ -21,6 +22,7 @@ from aeorsync.errors import BadRequestError
 Level = Literal["eventual", "quorum", "strong"] | int
 """How many nodes must hold a write before its client gets the answer."""
 MAX_NODES: Final = 1000
+_NUMBER: Final = re.compile("[0-9]{1,9}")
 
 
 def parse_level(text: str) -> Level:
@@ -32,7 +34,7 @@ def parse_level(text: str) -> Level:
             return "quorum"
         case "strong":
             return "strong"
-        case word if word.isascii() and word.isdigit() and int(word[:5]) <= MAX_NODES:
+        case word if _NUMBER.fullmatch(word) and int(word) <= MAX_NODES:
             return int(word)
     raise BadRequestError(
         f"consistency is eventual, quorum, strong, or a number of other nodes up to {MAX_NODES},"

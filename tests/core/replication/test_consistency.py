@@ -23,7 +23,7 @@ def test_two_majorities_have_a_node_in_common(voters: set[int]) -> None:
     assert all(one & other & voters for one, other in product(majorities, repeat=2))
 
 
-@pytest.mark.parametrize("text", ["most", "-1", "1001", "1.5", "٣", "9" * 5000])
+@pytest.mark.parametrize("text", ["most", "-1", "1001", "1.5", "٣", "0" * 5 + "9" * 5000])
 def test_anything_else_is_refused_and_the_levels_are_named(text: str) -> None:
     with pytest.raises(BadRequestError, match="eventual, quorum, strong"):
         parse_level(text)
