@@ -410,6 +410,7 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
         except BadRequestError as error:
             raise BadRequestError(f"{text[:_MAX_SHOWN]!r}: {error.message}") from error
         found.append(text)
-        if _FIXED.fullmatch(text):
+        # Only programs escape a hyphen (`paths.literal`), and they ask for what is inside apart.
+        if _FIXED.fullmatch(text) and "\\-" not in text:
             found.append(f"{text.rstrip('/')}/**")
     return tuple(dict.fromkeys(found))

@@ -181,7 +181,7 @@ def test_what_is_no_list_of_globs_is_refused(lists: tuple[list[str], list[str]])
 
 
 def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
-    assert read_globs(["/docs", "/a/*"]) == ("/docs", "/docs/**", "/a/*")
+    assert read_globs(["/docs", "/a/*", r"/a\-b"]) == ("/docs", "/docs/**", "/a/*", r"/a\-b")
     assert Filter.parse(read_globs(["/"])).passes("/a/b")
 
 
