@@ -18,7 +18,7 @@ gone:
     file       symlink          -          file gone                    file gone, symlink gone
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial
 from typing import Final
 
@@ -30,14 +30,7 @@ from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, Phase
-from aeorsync.core.versions import (
-    Content,
-    Entry,
-    Kind,
-    Version,
-    decode_entry,
-    encode_entry,
-)
+from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import StaleError
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.chunk_access import chunks_of
@@ -60,7 +53,7 @@ PAGE_BYTES: Final = 8 * MIB
 _FRAME_ITEMS: Final = 500
 _FRAME_BYTES: Final = 512 * KIB
 
-_EVERYTHING = Filter()
+NO_FILTER: Final = Filter()
 MAX_SCAN = 20_000
 """Most entries of a listing, or rows of the feed, that are read for one page."""
 
@@ -68,7 +61,7 @@ MAX_SCAN = 20_000
 class ReaderFilter(msgspec.Struct, frozen=True):
     """Decides which changes a reader gets."""
 
-    wanted: Filter = _EVERYTHING  # the filter that the reader asks for
+    wanted: Filter = NO_FILTER  # the filter that the reader asks for
     # Whether the reader gets the system namespace. No filter hides it then, except for snapshots
     # and forks.
     shows_system: bool = False
@@ -210,9 +203,8 @@ def walk(
     # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
     cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)
     if cursor.phase == Phase.FEED:
-        yield from _follow(repository, view, cursor, reader_filter)
-    else:
-        yield from _list(view, cursor, reader_filter)
+        return _follow(repository, view, cursor, reader_filter)
+    return _list(view, cursor, reader_filter)
 
 
 def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
@@ -334,23 +326,24 @@ def read_page(
             if step.key is not None and step.data is not None:
                 items.append((step.key, step.data))
                 size += len(step.key) + len(step.data)
-                fresh += _written_here(step) if len(fresh) < MOST_INLINE else ()
+                if step.span is not None and not step.span.via and len(fresh) < MOST_INLINE:
+                    fresh += _contents(step)
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
                 break
     return Page(items, cursor, not is_done(cursor, head), head, fresh, kept_back)
 
 
-def entry_frames(items: Sequence[Item]) -> list[bytes]:
+def entry_frames(items: list[Item]) -> list[bytes]:
     """Return the ENTRIES frames that carry some items."""
     frames: list[bytes] = []
     first = size = 0
     for at, (key, data) in enumerate(items):
         if at > first and (at - first >= _FRAME_ITEMS or size + len(data) > _FRAME_BYTES):
-            frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:at]))))
+            frames.append(framing.encode(framing.Kind.ENTRIES, pack(items[first:at])))
             first, size = at, 0
         size += len(key) + len(data)
     if items:
-        frames.append(framing.encode(framing.Kind.ENTRIES, pack(list(items[first:]))))
+        frames.append(framing.encode(framing.Kind.ENTRIES, pack(items[first:])))
     return frames
 
 
@@ -364,11 +357,6 @@ def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]
 def contents_of(versions: Iterable[Version]) -> list[Content]:
     """Return the files among some versions; those of deleted versions need not be stored."""
     return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
-
-
-def _written_here(step: Step) -> list[Content]:
-    """Return the files of a step of the feed, if they were written on this node."""
-    return _contents(step) if step.span is not None and not step.span.via else []
 
 
 def _contents(step: Step) -> list[Content]:

@@ -10,11 +10,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.versions import (
-    HASH_SIZE,
-    REF_SIZE,
-    Content,
-)
+from aeorsync.core.versions import HASH_SIZE, Content
 from aeorsync.errors import CorruptError, FullError
 from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository
@@ -103,5 +99,4 @@ def _is_proven(
 
 def is_small(content: Content) -> bool:
     """Return whether a file consists of one small chunk."""
-    is_one = content.depth == 0 and len(content.refs) == REF_SIZE
-    return is_one and content.size <= LARGEST_INLINE
+    return content.only_chunk is not None and content.size <= LARGEST_INLINE

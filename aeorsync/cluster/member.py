@@ -147,12 +147,9 @@ class Member:
         self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
         # Brings chunks that somebody reads and that are not here.
         self.source = Source(repository, self.connections)
-        placement = repository.placement
-        self.holdings = Holdings(repository, placement, links, wall)
-        self.keeper = Keeper(
-            repository, placement, links, self.holdings, self.source, defaults.replace_after_s
-        )
-        self.leaving = Leaving(self._context, placement, self.holdings, self.guarantees, links)
+        self.holdings = Holdings(repository, links, wall)
+        self.keeper = Keeper(self.holdings, self.source, defaults.replace_after_s)
+        self.leaving = Leaving(self._context, self.holdings, self.guarantees)
         whole = Source(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)

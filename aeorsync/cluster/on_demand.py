@@ -107,20 +107,19 @@ def _skipped(link: Link, *, is_push: bool) -> PeerSkipped:
 
 
 async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
+    node_id = link.record.peer_id
     if is_push and link.versionless is not None:
         text = "nothing can be pushed to an AeorDB node: it pulls"
-        return PeerResult(node_id=link.record.peer_id, ok=False, error=text)
+        return PeerResult(node_id=node_id, ok=False, error=text)
     try:
         async with asyncio.timeout(TRIGGER_S):
             report = await (link.pusher.pushed() if is_push else link.pulled())
     except TimeoutError:
-        return PeerResult(
-            node_id=link.record.peer_id, ok=False, error=f"no end after {TRIGGER_S:g} s"
-        )
+        return PeerResult(node_id=node_id, ok=False, error=f"no end after {TRIGGER_S:g} s")
     except AeorError as error:
-        return PeerResult(node_id=link.record.peer_id, ok=False, error=error.message)
+        return PeerResult(node_id=node_id, ok=False, error=error.message)
     return PeerResult(
-        node_id=link.record.peer_id,
+        node_id=link.record.peer_id,  # a link may have learned it meanwhile
         ok=not report.is_partial,
         changes_applied=report.changed > 0,
         operations_applied=report.changed,

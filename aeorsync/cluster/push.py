@@ -19,7 +19,8 @@ older copy, and is offered everything.
 
 from collections import deque
 from collections.abc import AsyncIterator, Collection, Sequence
-from dataclasses import dataclass, field, replace
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -41,7 +42,6 @@ from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
 from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
     IN_FLIGHT,
-    PROVE_BYTES,
     SpaceCheck,
     Spoiled,
     find_missing_that_fit,
@@ -49,18 +49,7 @@ from aeorsync.cluster.pull.fetch import (
     prove,
     receive,
 )
-from aeorsync.cluster.pull.plan import (
-    RECORD,
-    Complete,
-    Plan,
-    Problem,
-    held_of,
-    make_plan,
-    needed_of,
-    ours_of,
-    serious,
-    without_spoiled,
-)
+from aeorsync.cluster.pull.plan import RECORD, Complete, Plan, Problem, make_plan, without_spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
@@ -90,7 +79,7 @@ from aeorsync.wire.framing import (
     parse_chunk,
     parse_missing,
 )
-from aeorsync.wire.limits import GIB, MAX_LACKING, MIB
+from aeorsync.wire.limits import GIB, MIB
 from aeorsync.wire.peers import Taken
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, OfferReply
 
@@ -101,7 +90,7 @@ _READ_IDS: Final = 16
 _MAX_RESTARTS: Final = 2
 _MAX_RECEIPT: Final = 16_384
 
-TAKE_BYTES: Final = 2 * limits.MIB
+TAKE_BYTES: Final = 2 * MIB
 """Least bytes of chunks that are handed to the store at a time, except for the last ones."""
 _TOLD_PROBLEMS: Final = 20
 _MAX_PATH: Final = 1000
@@ -142,13 +131,13 @@ async def run_push(
         if has_more and not page.items:
             push.cursor = page.cursor
             continue
-        reply, sent = await push.offer(page, known)
+        reply = await push.offer(page, known)
         if push.is_vain(reply):
             break
         if push.must_restart(reply):
             has_more = True
         else:
-            await push.note(page, reply, sent)
+            await push.note(page, reply)
     # The last page is offered even if it is empty, to learn whether the peer pulls by itself.
     if reply is None:
         return push.report
@@ -183,10 +172,10 @@ class _Push:
         self._taken = None if mark is None else mark.taken
         self._records = ahead is None
         self._restarts = 0
-        self._bytes = 0
+        self._chunks = self._bytes = 0  # sent for the page that is being offered
 
-    async def offer(self, page: Page, known: Knowledge) -> tuple[OfferReply, int]:
-        """Offer a page and send its chunks; return the last answer and the number of chunks."""
+    async def offer(self, page: Page, known: Knowledge) -> OfferReply:
+        """Offer a page and send its chunks; return the last answer."""
         context = self._context
         remote, link = context.remote, context.link
         header = OfferHeader(
@@ -209,7 +198,8 @@ class _Push:
             context.check_peer(reply.node_id, reply.database)
             wanted = _names(reply.lacking)
             if not wanted or self.is_vain(reply):
-                return reply, len(sent)
+                self._chunks = len(sent)
+                return reply
             if not sent:
                 context.progress.plan(await bridge.run(_files, page))
             if not (sent | missing).isdisjoint(wanted):
@@ -261,13 +251,22 @@ class _Push:
         self.report = Pushed()
         return True
 
-    async def note(self, page: Page, reply: OfferReply, sent: int) -> None:
+    async def note(self, page: Page, reply: OfferReply) -> None:
         """Add an acknowledged page to the report, and record how far the peer is."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
             raise BadRequestError(f"{self._context.link.address} gave no receipt")
-        report = _plus(self.report, reply, len(page.items), sent)
+        report, told = self.report, len(page.items)
+        problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
         self.report = msgspec.structs.replace(
             report,
+            told=report.told + told,
+            skipped=report.skipped + max(0, told - reply.applied - len(reply.problems)),
+            files=report.files + (reply.applied if reply.files is None else reply.files),
+            changed=report.changed + reply.applied,
+            conflicts=report.conflicts + reply.conflicts,
+            problems=(*report.problems, *problems)[:MAX_PROBLEMS],
+            problem_count=report.problem_count + max(reply.problem_count, len(reply.problems)),
+            chunks=report.chunks + self._chunks,
             bytes=report.bytes + self._bytes,
             reached=print_cursor(page.cursor),
             root=page.head.root.hex(),
@@ -302,36 +301,31 @@ class _Push:
         return lost
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Batch:
     """Chunks to send together."""
 
     frames: list[Buffer]  # in parts, to be joined once
     missing: list[bytes]
-    read: int  # how many of the requested ids were dealt with
+    read: int = 0  # how many of the requested ids were dealt with
     bytes: int = 0  # as they are sent
     size: int = 0  # plain
 
 
 def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
     """Read chunks, `SEND_BYTES` or a little more. Blocking."""
-    batch = _Batch([], [], 0)
-    read = size = plain = 0
-    while read < len(names) and size < SEND_BYTES:
-        part = names[read : read + _READ_IDS]
+    batch = _Batch([], [])
+    while batch.read < len(names) and batch.bytes < SEND_BYTES:
+        part = names[batch.read : batch.read + _READ_IDS]
         found = {chunk.id: chunk for chunk in repository.stored_chunks(part)}
-        for name in part:
-            if name not in found:
-                batch.missing.append(name)
-                continue
-            chunk = found[name]
-            stored = len(chunk.data)
-            head = encode_chunk_head(name, Codec(chunk.codec), chunk.size, stored)
-            batch.frames.extend((head, chunk.data))
-            size += stored
-            plain += chunk.size
-        read += len(part)
-    return replace(batch, read=read, bytes=size, size=plain)
+        batch.missing += (name for name in part if name not in found)
+        for chunk in (found[name] for name in part if name in found):
+            head = encode_chunk_head(chunk.id, Codec(chunk.codec), chunk.size, len(chunk.data))
+            batch.frames += (head, chunk.data)
+            batch.bytes += len(chunk.data)
+            batch.size += chunk.size
+        batch.read += len(part)
+    return batch
 
 
 def _files(page: Page) -> dict[Content, bytes]:
@@ -344,37 +338,20 @@ def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
     """Return the chunks that a peer refused; they are read here to find those that are damaged."""
     names = _names(reply.refused)
     for name in names:
-        try:
+        with suppress(CorruptError):
             repository.plain_chunk(name)
-        except CorruptError:
-            continue
     return names
 
 
 def _names(texts: Sequence[str]) -> list[bytes]:
     """Parse the chunk ids that a peer sent."""
-    if len(texts) > MAX_LACKING:
-        raise BadRequestError(f"a peer asks for more than {MAX_LACKING} chunks at a time")
+    if len(texts) > limits.MAX_LACKING:
+        raise BadRequestError(f"a peer asks for more than {limits.MAX_LACKING} chunks at a time")
     return list(dict.fromkeys(map(parse_hash, texts)))
 
 
 def _taken(reply: OfferReply) -> Filters:
     return reply.sync_paths, reply.excludes
-
-
-def _plus(report: Pushed, reply: OfferReply, told: int, sent: int) -> Pushed:
-    problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
-    return msgspec.structs.replace(
-        report,
-        told=report.told + told,
-        skipped=report.skipped + max(0, told - reply.applied - len(reply.problems)),
-        files=report.files + (reply.applied if reply.files is None else reply.files),
-        changed=report.changed + reply.applied,
-        conflicts=report.conflicts + reply.conflicts,
-        chunks=report.chunks + sent,
-        problems=(*report.problems, *problems)[:MAX_PROBLEMS],
-        problem_count=report.problem_count + max(reply.problem_count, len(reply.problems)),
-    )
 
 
 def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
@@ -435,7 +412,8 @@ class PushReceiver:
         )
         if not (reply.takes and reply.known):
             return reply
-        plan = await bridge.run(_plan, repository, offer.parts, policy)
+        filters = policy.sync_paths, policy.excludes
+        plan = await bridge.run(lambda: make_plan(repository, offer.parts, Filter.parse(*filters)))
         complete, lacking = await _complete(repository, plan, offer.missing)
         if lacking:
             self._expect(sender, lacking)
@@ -444,7 +422,7 @@ class PushReceiver:
         applied = await bridge.await_result(repository.apply(items, sender))
         self._expected.pop(sender, None)
         knowledge = offer.header.knowledge
-        takes_everything = not (policy.sync_paths or policy.excludes or complete.problems)
+        takes_everything = not (any(filters) or complete.problems)
         if knowledge is not None and takes_everything and is_vector(knowledge):
             await bridge.run(repository.learn, dict(knowledge))
         return msgspec.structs.replace(
@@ -563,10 +541,6 @@ class _Intake:
         self.stored += len(ready) - len(received.bad)
 
 
-def _plan(repository: Repository, parts: Sequence[bytes], policy: PushPolicy) -> Plan:
-    return make_plan(repository, parts, Filter.parse(policy.sync_paths, policy.excludes))
-
-
 async def _complete(
     repository: Repository, plan: Plan, missing: Collection[bytes]
 ) -> tuple[Complete, list[bytes]]:
@@ -574,15 +548,13 @@ async def _complete(
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     spoiled: Spoiled = {}
     whole: list[Content] = []
-    space = SpaceCheck(repository, ours_of(plan))
-    for group in groups(needed_of(plan)):
+    space = SpaceCheck(repository, plan.records)
+    for group in groups(plan.needed):
         found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return Complete([], []), list(islice(found.wanted, limits.MAX_LACKING))
         spoiled.update(found.spoiled)
         whole += found.kept
-    held = held_of(plan)
-    unproven = [content for content in whole if content not in held]
-    for group in groups(unproven, PROVE_BYTES):
-        spoiled.update(await bridge.run(prove, repository, group))
-    return without_spoiled(plan, await bridge.run(serious, repository, plan, spoiled)), []
+    held = plan.held
+    spoiled |= await prove(repository, [content for content in whole if content not in held])
+    return await bridge.run(without_spoiled, repository, plan, spoiled), []

@@ -21,6 +21,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -43,7 +44,7 @@ from aeorsync.remote.peer import NodesAnswer
 from aeorsync.runtime import bridge
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
-from aeorsync.wire.sync import Item
+from aeorsync.wire.sync import Item, pack
 
 BATCH: Final = 128
 """Tree nodes per request."""
@@ -53,7 +54,10 @@ _PAGE: Final = 4_000
 _MAX_LOST: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
 _BREATH_S: Final = 0.05
-_encode = msgspec.msgpack.Encoder().encode
+_NOT_HELD: Final = (
+    "it does not hold the tree that it names: it writes faster than can be read here, or "
+    "its tree is damaged; what was found is repaired, and the rest is tried again"
+)
 Roots = tuple[bytes, bytes]
 """Hashes of a tree of live entries and of its tree of tombstones."""
 
@@ -135,20 +139,13 @@ class _Repair:
             if is_whole or self._is_too_much():
                 return self.report
             if passes == PASSES:
-                return self._cut_short()
+                pulled = self.report.pulled.refusing(Problem("/", _NOT_HELD))
+                return replace(self.report, pulled=pulled)
             await asyncio.sleep(_BREATH_S * passes)
-
-    def _cut_short(self) -> RepairReport:
-        text = (
-            "it does not hold the tree that it names: it writes faster than can be read here, or "
-            "its tree is damaged; what was found is repaired, and the rest is tried again"
-        )
-        return replace(self.report, pulled=self.report.pulled.refusing(Problem("/", text)))
 
     async def _pass(self) -> bool:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
-        answer = await self._ask([])
-        header = answer.header
+        header = (await self._ask([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
         self.lives, self.graves = Descent(theirs[0]), Descent(theirs[1])
         self.report = replace(self.report, is_ahead=False)
@@ -181,10 +178,8 @@ class _Repair:
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
     async def _ask(self, names: list[bytes]) -> NodesAnswer:
-        context = self.context
-        answer = await context.remote.nodes(names)
-        header = answer.header
-        context.check_peer(header.node_id, header.database)
+        answer = await self.context.remote.nodes(names)
+        self.context.check_peer(answer.header.node_id, answer.header.database)
         self.report = replace(
             self.report,
             round_trips=self.report.round_trips + 1,
@@ -195,18 +190,22 @@ class _Repair:
 
     # Comparing, in a thread
 
+    def _pairs(self, view: View) -> Iterator[tuple[Descent, Ours]]:
+        """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
+        ours = self.context.repository.trees.ours(view.head)
+        for descent, tree in zip((self.lives, self.graves), ours, strict=True):
+            yield descent, Ours(tree.root, partial(_read_named, tree.read))
+
     def _begin(self) -> None:
         with self.context.repository.view() as view:
-            ours = _ours(self.context.repository, view)
-            for descent, tree in zip((self.lives, self.graves), ours, strict=True):
+            for descent, tree in self._pairs(view):
                 self._sift(descent.begin(tree))
 
     def _compare(self, answer: NodesAnswer) -> list[Item]:
         """Take the tree nodes of an answer; return the peer's entries that differ from ours."""
         found: list[Item] = []
         with self.context.repository.view() as view:
-            ours = _ours(self.context.repository, view)
-            for descent, tree in zip((self.lives, self.graves), ours, strict=True):
+            for descent, tree in self._pairs(view):
                 for name in filter(descent.wants, answer.missing):
                     descent.forget(name)
                 for name, body in answer.bodies.items():
@@ -239,7 +238,7 @@ class _Repair:
 
     async def _heal(self, items: list[Item]) -> None:
         repository = self.context.repository
-        plan = await bridge.run(make_plan, repository, [_encode(items)], self.context.link.filter)
+        plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)
         applied = await apply(self.context, complete.news)
         pulled = self.report.pulled.plus(complete, applied, plan.told)
@@ -256,20 +255,11 @@ class _Repair:
         self.report = replace(self.report, regained=self.report.regained + 1)
 
 
-def _ours(repository: Repository, view: View) -> tuple[Ours, Ours]:
-    """Return this node's trees; a missing tree node raises `_LostNodeError` with its id."""
-    lives, graves = repository.trees.ours(view.head)
-    return Ours(lives.root, _named(lives.read)), Ours(graves.root, _named(graves.read))
-
-
-def _named(read: Reader) -> Reader:
-    def read_named(name: bytes) -> Node:
-        try:
-            return read(name)
-        except CorruptError as error:
-            raise _LostNodeError(name, error) from error
-
-    return read_named
+def _read_named(read: Reader, name: bytes) -> Node:
+    try:
+        return read(name)
+    except CorruptError as error:
+        raise _LostNodeError(name, error) from error
 
 
 async def run_first_cycle(context: PeerContext) -> Report:

@@ -77,9 +77,8 @@ class SnapshotTrees:
 
         UnavailableError if no reachable peer has all of them.
         """
-        if not (await bridge.run(self._repository.touch, contents))[0]:
-            return
-        await self._fetch_files(list(contents))
+        if (await bridge.run(self._repository.touch, contents))[0]:
+            await self._fetch_files(list(contents))
 
     async def complete(self) -> bool:
         """Complete every tree as far as the peers allow; return whether all are complete."""
@@ -92,17 +91,17 @@ class SnapshotTrees:
         if self._is_blind:
             self._is_blind = False
             await bridge.await_result(self._repository.recheck_trees())
-        left = set(wanted)
+        is_whole = True
         self._is_alone = not self._source.peers()
         for root, name in wanted.items():
             try:
                 await self._complete(root)
             except AeorError as error:
                 _log.info("tree not complete yet", tree=name, reason=error.message)
+                is_whole = False
             else:
                 _log.info("tree is complete", tree=name, root=root.hex())
-                left.discard(root)
-        return not left
+        return is_whole
 
     def _unknown(self) -> dict[bytes, str]:
         """Return the roots of trees that may be incomplete, with their names.
@@ -119,7 +118,6 @@ class SnapshotTrees:
         return {root: name for root, name in roots.items() if root.hex() not in whole}
 
     async def _complete(self, root: bytes) -> None:
-        """Complete one tree."""
         descent = Descent(root)
         while names := descent.wanted(BATCH):
             began = asyncio.get_running_loop().time()
@@ -140,8 +138,6 @@ class SnapshotTrees:
         missing = set((await bridge.run(self._repository.trees.bodies, names, _MAX_BYTES)).missing)
         for remote in self._source.peers():
             missing = await self._fetch_from(remote, descent, missing)
-            if not missing:
-                return
         if missing:
             raise UnavailableError(f"{len(missing)} tree nodes are with nobody who can be asked")
 

@@ -19,6 +19,7 @@ send deltas, and its link counts them.
 
 import asyncio
 from collections.abc import (
+    Awaitable,
     Callable,
     Collection,
     Coroutine,
@@ -58,6 +59,8 @@ _TOGETHER: Final = 64
 """Chunks that a reader waits for at a time, once they are on their way."""
 _ROOM: Final = 32 * MIB
 """Room for borrowed chunks, below which none are borrowed before they are needed."""
+_Waiting = dict[bytes, asyncio.Future[bool]]
+"""Chunks that are on their way; each future tells whether its chunk came."""
 _log = get_logger(__name__)
 
 
@@ -68,7 +71,7 @@ class Source:
         """``peers`` returns the links' connections to those that may be asked, nearest first."""
         self.peers = peers
         self._repository = repository
-        self._coming: dict[bytes, asyncio.Future[bool]] = {}
+        self._coming: _Waiting = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._last: Remote | None = None
 
@@ -93,16 +96,12 @@ class Source:
         await bridge.run(self._repository.store.retry, lost)
         left = await bridge.run(self._repository.missing, lost)
 
-        async def take(chunks: list[Chunk | Delta]) -> None:
-            whole = [StoredChunk(*chunk) for chunk in chunks if isinstance(chunk, Chunk)]
-            left.difference_update(await bridge.run(self._store, whole))
+        async def take(chunks: list[StoredChunk]) -> None:
+            left.difference_update(await bridge.run(self._store, chunks))
 
         for remote in self.peers():
-            try:
-                if left:
-                    await remote.chunks([*left], take, manner="held")
-            except AeorError as error:
-                _log.info("no chunks from a peer", peer=remote.address, reason=error.message)
+            if left:
+                await _request(remote, [*left], take, "held")
         return left
 
     async def close(self) -> None:
@@ -203,9 +202,7 @@ class Source:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _bring(
-        self, waiting: "dict[bytes, asyncio.Future[bool]]", kept: Collection[bytes]
-    ) -> None:
+    async def _bring(self, waiting: _Waiting, kept: Collection[bytes]) -> None:
         """Ask one node after the other for chunks, and a further one beside a silent one.
 
         Chunks that are here leave ``waiting``; those in ``kept`` are stored.
@@ -234,20 +231,13 @@ class Source:
         finally:
             for task in asked:
                 task.cancel()
-            for name, future in waiting.items():
-                del self._coming[name]
-                if not future.done():
-                    future.set_result(False)
-            waiting.clear()  # they may be asked for again
+            self._arrived([*waiting], waiting, came=False)  # they may be asked for again
 
-    async def _ask(
-        self, remote: Remote, waiting: "dict[bytes, asyncio.Future[bool]]", kept: Collection[bytes]
-    ) -> None:
+    async def _ask(self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]) -> None:
         """Ask one node for all chunks that are still waited for."""
         borrowed = self._repository.borrowed
 
-        async def take(chunks: list[Chunk | Delta]) -> None:
-            whole = [StoredChunk(*chunk) for chunk in chunks if isinstance(chunk, Chunk)]
+        async def take(whole: list[StoredChunk]) -> None:
             # Whoever reads them checks them, and sends them on from the cache of his processor.
             lent = [chunk for chunk in whole if chunk.id not in kept]
             borrowed.borrow(lent)
@@ -260,11 +250,7 @@ class Source:
 
         # The node has to check what is stored here, and what came damaged before.
         is_checked = not waiting.keys().isdisjoint(kept) or borrowed.were_damaged(waiting)
-        manner: Literal["held", "own"] = "held" if is_checked else "own"
-        try:
-            await remote.chunks([*waiting], take, manner=manner)
-        except AeorError as error:
-            _log.info("no chunks from a peer", peer=remote.address, reason=error.message)
+        await _request(remote, [*waiting], take, "held" if is_checked else "own")
 
     def _store(self, chunks: Sequence[StoredChunk]) -> list[bytes]:
         """Store chunks, and return the ids of the sound ones. Blocking."""
@@ -275,15 +261,30 @@ class Source:
                 sound.append(chunk.id)
         return sound
 
-    def _arrived(
-        self, names: Iterable[bytes], waiting: "dict[bytes, asyncio.Future[bool]]"
-    ) -> None:
+    def _arrived(self, names: Iterable[bytes], waiting: _Waiting, *, came: bool = True) -> None:
         for name in names:
             future = waiting.pop(name, None)
             if future is not None:
                 self._coming.pop(name, None)
                 if not future.done():
-                    future.set_result(True)
+                    future.set_result(came)
+
+
+async def _request(
+    remote: Remote,
+    names: list[bytes],
+    take: Callable[[list[StoredChunk]], Awaitable[None]],
+    manner: Literal["held", "own"],
+) -> None:
+    """Ask a node for whole chunks; if that fails, ``take`` gets fewer."""
+
+    async def take_whole(chunks: list[Chunk | Delta]) -> None:
+        await take([StoredChunk(*chunk) for chunk in chunks if isinstance(chunk, Chunk)])
+
+    try:
+        await remote.chunks(names, take_whole, manner=manner)
+    except AeorError as error:
+        _log.info("no chunks from a peer", peer=remote.address, reason=error.message)
 
 
 async def _until_stuck(

@@ -40,9 +40,8 @@ async def ask_about(
 
 async def _ask(remote: Remote, path: str) -> Answer | None:
     try:
-        # On an error the peer has no answer, is too old to know this request, or is unreachable.
-        with suppress(AeorError):
-            return await _read_answer(remote, Request("GET", path))
+        return await _read_answer(remote, Request("GET", path))
+    except AeorError:  # it has no answer, is too old to know this request, or is unreachable
         return None
     finally:
         await remote.close()

@@ -71,6 +71,11 @@ class Content(msgspec.Struct, frozen=True, array_like=True, gc=False):
     # (u64 big-endian), in file order.
     refs: bytes = b""
 
+    @property
+    def only_chunk(self) -> bytes | None:
+        """The id of its chunk, if it consists of a single one."""
+        return self.refs[:HASH_SIZE] if len(self.refs) == REF_SIZE and not self.depth else None
+
 
 class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One state of one path. A deletion keeps the content it deleted, for undelete."""

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.acknowledgements.voters import OwnVote, Positions, Voters, voters_of
+from aeorsync.cluster.acknowledgements.voters import OwnVote, Positions, Voters, filtered_nodes
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, Writers
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
@@ -173,20 +173,17 @@ class Guarantees:
             await bridge.run(self._roles.all)
         others = {node for node, member in known.items() if member.is_removed}
         others |= {node for node, role in self._roles.all().items() if role.replica_only}
-        members = {own, *known, *self.positions.told_members()} - others
+        members = frozenset({own, *known, *self.positions.told_members()} - others)
         records = [link.record for link in self._links().values()]
-        found = voters_of(
+        placement = self._repository.placement
+        return Voters(
             own,
-            frozenset(members),
-            records,
-            self.positions.told_filters(),
+            members,
+            filtered_nodes(members, records, self.positions.told_filters()),
             is_joining=not await self.vote.is_given(),
             writable=PeerScope(*self._rights.of(own)),
+            placement=placement if placement.is_limited else None,
         )
-        placement = self._repository.placement
-        if placement.is_limited:
-            return msgspec.structs.replace(found, placement=placement)
-        return found
 
     async def acknowledged(self, node_id: int, taken: Taken, run: int = 0) -> None:
         """Take in how far a peer has taken this node's changes, as it says itself.

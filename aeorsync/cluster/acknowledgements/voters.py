@@ -131,19 +131,10 @@ class Voters(msgspec.Struct, frozen=True):
         return Gaps(absent - folders, frozenset(folders))
 
 
-def voters_of(
-    own: int,
-    members: Nodes,
-    links: Iterable[LinkRecord],
-    told: Mapping[int, Filters],
-    *,
-    is_joining: bool,
-    writable: PeerScope = ALL,
-) -> Voters:
-    """Return the voters.
-
-    ``told`` has the filters that peers have named with their acknowledgements.
-    """
+def filtered_nodes(
+    members: Nodes, links: Iterable[LinkRecord], told: Mapping[int, Filters]
+) -> dict[int, tuple[PeerScope, ...]]:
+    """Return `Voters.filtered`; peers have ``told`` their filters with their acknowledgements."""
     scopes: dict[int, tuple[PeerScope, ...]] = {}
     for link in links:
         if link.node_id is not None:
@@ -156,8 +147,7 @@ def voters_of(
         for node, both in scopes.items()
         if node in members
     }
-    narrow = {node: both for node, both in filtered.items() if both}
-    return Voters(own, members, narrow, is_joining, writable)
+    return {node: both for node, both in filtered.items() if both}
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -220,7 +210,7 @@ class Positions:
         """
         before = self._known.get(node_id)
         filters = taken.sync_paths, taken.excludes
-        seq, age = self._seq(taken.cursor, mark), 0 if before is None else before.age
+        seq, age = self._seq(taken.cursor, mark) or 0, 0 if before is None else before.age
         if before is not None and (before.filters, before.mark) != (filters, mark):
             age = self.age = self.age + 1
         elif before is not None and before.run == run:
@@ -237,23 +227,16 @@ class Positions:
             hears=frozenset(taken.hears),
         )
 
-    def _seq(self, text: str | None, mark: str) -> int:
-        """Return the change that a cursor of this node names; 0 if it proves nothing."""
+    def _seq(self, text: str | None, mark: str) -> int | None:
+        """Return the change that a cursor names, 0 for none; None if this node has lost it."""
         cursor = None if text is None else parse_cursor(text, mark)
         if cursor is None or cursor.phase is not Phase.FEED:
             return 0
-        is_ours = self._repository.has_given_out(cursor.epoch, cursor.seq)
-        return cursor.seq if is_ours else 0
+        return cursor.seq if self._repository.has_given_out(cursor.epoch, cursor.seq) else None
 
     def is_ahead(self, taken: Taken, mark: str) -> bool:
-        """Return whether a peer has taken changes from this node that it does not have any more.
-
-        Then this node was put back to an older copy of itself.
-        """
-        cursor = None if taken.cursor is None else parse_cursor(taken.cursor, mark)
-        if cursor is None or cursor.phase is not Phase.FEED:
-            return False
-        return not self._repository.has_given_out(cursor.epoch, cursor.seq)
+        """Whether a peer has more of this node than there is: it was put back to an older copy."""
+        return self._seq(taken.cursor, mark) is None
 
     def at(self, node_id: int) -> Position | None:
         """Return the position of a peer; None if it has not said any."""

@@ -43,7 +43,6 @@ from aeorsync.storage.commit.tree_retention import COMPLETE
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.maintenance.released import MAX_RELEASED, NOTHING, Released
-from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import PERMIT
@@ -70,15 +69,11 @@ class Holdings:
     """What this node keeps for others, and they for it. Belongs to one event loop."""
 
     def __init__(
-        self,
-        repository: Repository,
-        placement: Placement,
-        links: Callable[[], Mapping[int, Link]],
-        wall: WallClock,
+        self, repository: Repository, links: Callable[[], Mapping[int, Link]], wall: WallClock
     ) -> None:
-        self._repository = repository
-        self._placement = placement
-        self._links = links
+        self.repository = repository
+        self.links = links
+        self._placement = repository.placement
         self._wall = wall
         self._lock = threading.Lock()
         self._released = NOTHING
@@ -120,7 +115,7 @@ class Holdings:
 
     def _spare(self) -> list[Spare]:
         spare: list[Spare] = []
-        with closing(survey(self._repository)) as steps:
+        with closing(survey(self.repository)) as steps:
             for found in steps:
                 spare += found.spare
                 if len(spare) >= MAX_RELEASED:
@@ -135,7 +130,7 @@ class Holdings:
             self._promised = {part: at for part, at in self._promised.items() if at > since}
             marks = (one.mark for one, part in parts.items() if part not in self._promised)
             permit = randomness.token_bytes(16)
-            PERMIT.write(self._repository, permit)  # which ends any other release
+            PERMIT.write(self.repository, permit)  # which ends any other release
             self._released = Released(marks, digest, self._freshness(), permit)
             return self._released
 
@@ -195,9 +190,13 @@ class Holdings:
             self.lost.update(one for one in past if one not in kept)
         return kept
 
+    def link_to(self, node_id: int) -> Link | None:
+        """Return the link that leads to a node, active or not."""
+        return next((one for one in self.links().values() if one.record.node_id == node_id), None)
+
     async def ask(self, node_id: int, request: HoldingRequest) -> HoldingReply | None:
         """Ask a node what it keeps; return None if it does not answer."""
-        link = next((x for x in self._links().values() if x.record.node_id == node_id), None)
+        link = self.link_to(node_id)
         if link is None or link.remote is None or not link.is_active:
             return None
         try:
@@ -213,9 +212,9 @@ class Holdings:
 
     def whole(self, trees: Sequence[str]) -> list[int]:
         """Return the positions of the hex roots whose trees are here, with all they need here."""
-        known = set(COMPLETE.all(self._repository))
+        known = set(COMPLETE.all(self.repository))
         if not self._placement.owes:
-            known.add(self._repository.head.root.hex())
+            known.add(self.repository.head.root.hex())
         return [at for at, root in enumerate(trees) if root in known]
 
     async def confirm(self, files: Sequence[HeldFile]) -> HoldingReply:
@@ -229,11 +228,11 @@ class Holdings:
             now = self._wall.monotonic()
             self._promised.update((partition_of(from_key(wanted[at][0])), now) for at in ours)
             self._end_release([wanted[at] for at in ours])
-        reader, proven = FileReader(self._repository.store), dict[Content, bool]()
+        reader, proven = FileReader(self.repository.store), dict[Content, bool]()
         held: dict[int, list[str]] = {}
-        has_past = PAST_FOR.read(self._repository) == self._placement.digest
-        with self._repository.view() as view:
-            roots = kept_roots(self._repository) if ours else ()
+        has_past = PAST_FOR.read(self.repository) == self._placement.digest
+        with self.repository.view() as view:
+            roots = kept_roots(self.repository) if ours else ()
             then = get_all(roots, view.cache.read, (wanted[at][0] for at in ours))
             for at in ours:
                 key, whole = wanted[at]
@@ -241,18 +240,18 @@ class Holdings:
                 for content in _find(view, key, whole, [entry, *map(decode_entry, then[key])]):
                     if not _is_live(entry, content):
                         # It may be back where somebody asks, and would go before that is heard.
-                        self._repository.touch([content])
+                        self.repository.touch([content])
                     if content not in proven:
                         proven[content] = _is_sound(reader, content)
                     if proven[content]:
                         held.setdefault(at, []).append(_cut(content))
-        self._repository.flush()
+        self.repository.flush()
         lost = [at for at in ours if has_past and at not in held]
         return HoldingReply([*held], lost=lost, cuts=[*held.values()])
 
     def _end_release(self, files: Sequence[tuple[bytes, bytes]]) -> None:
         """Let nothing more be dropped, unless that is certain not to hit any of these files."""
-        repository, released = self._repository, self._released
+        repository, released = self.repository, self._released
         valid = PERMIT.read(repository)
         is_others = valid != released.permit  # another process of this node began it
         if valid is not None and (is_others or any(released.has(*one) for one in files)):

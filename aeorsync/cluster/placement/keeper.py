@@ -10,14 +10,13 @@ within their speed limits.
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from contextlib import closing
 from itertools import islice
 from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.placement.holdings import PAST_FOR, Holdings
 from aeorsync.cluster.placement.survey import Found, is_here, lacking_past, survey
 from aeorsync.cluster.pull.fetch import groups
@@ -27,7 +26,6 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.versions import Content
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.limits import MIB
@@ -93,23 +91,14 @@ NO_MOVES: Final = Moves()
 class Keeper:
     """Brings content to this node. Belongs to one event loop."""
 
-    def __init__(
-        self,
-        repository: Repository,
-        placement: Placement,
-        links: Callable[[], Mapping[int, Link]],
-        holdings: Holdings,
-        source: Source,
-        replace_after_s: float,
-    ) -> None:
+    def __init__(self, holdings: Holdings, source: Source, replace_after_s: float) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
-        self._repository = repository
-        self._placement = placement
-        self._links = links
+        self._repository, self._placement = holdings.repository, holdings.repository.placement
+        self._links = holdings.links
         self._holdings = holdings
         self._source = source
         self._replace_after_s = replace_after_s
-        self._past = PastKeeper(repository, placement, source)
+        self._past = PastKeeper(holdings.repository, source)
         self._told: str | None = None
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
@@ -182,12 +171,13 @@ class Keeper:
         self._last = seq, list(islice(found.lacking, _PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_spare |= bool(found.spare)
+        keys = (key for key in found.lacking.values() if not is_system_key(key))
         self.moves = msgspec.structs.replace(
             self.moves,
             is_complete=not found.lacking,
             lacking=len(found.lacking),
             lacking_bytes=size,
-            paths=_paths(found.lacking.values()),
+            paths=[*map(from_key, islice(keys, _PATHS))],
             spare=len(found.spare),
             spare_bytes=sum(one.content.size for one in found.spare),
             problem=None,
@@ -243,11 +233,6 @@ class Keeper:
         return not left
 
 
-def _paths(keys: Iterable[bytes]) -> list[str]:
-    shown = (from_key(key) for key in keys if not is_system_key(key))
-    return list(islice(shown, _PATHS))
-
-
 class PastKeeper:
     """Brings old versions and deleted files to this node. Belongs to one event loop.
 
@@ -258,9 +243,8 @@ class PastKeeper:
     What this node let go to make room does not come back (`storage.maintenance.thinning`).
     """
 
-    def __init__(self, repository: Repository, placement: Placement, source: Source) -> None:
-        self._repository = repository
-        self._placement = placement
+    def __init__(self, repository: Repository, source: Source) -> None:
+        self._repository, self._placement = repository, repository.placement
         self._source = source
         self._digest = self._tried = ""
         self._graves: bytes | None = None

@@ -13,7 +13,7 @@ out again, and staying after all takes nothing but a change of the record.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from itertools import islice
 from math import inf
@@ -24,7 +24,7 @@ import msgspec
 from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import LinkContext
-from aeorsync.cluster.links.link import Link, active_nodes
+from aeorsync.cluster.links.link import active_nodes
 from aeorsync.cluster.placement.holdings import MAX_ASKED, Holdings
 from aeorsync.cluster.placement.survey import Spare, all_files, survey
 from aeorsync.core.paths import from_key
@@ -35,7 +35,6 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.tree_retention import COMPLETE
-from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.wire.holding import HoldingRequest
@@ -90,23 +89,14 @@ STAYS: Final = LeavingState()
 class Leaving:
     """Whether this node is leaving, and how far it is. Belongs to one event loop."""
 
-    def __init__(
-        self,
-        context: LinkContext,
-        placement: Placement,
-        holdings: Holdings,
-        guarantees: Guarantees,
-        links: Callable[[], Mapping[int, Link]],
-    ) -> None:
-        self._repository, self._node_id = context.repository, context.node_id
-        self._rights, self._dial = context.rights, context.dial
-        self._placement = placement
+    def __init__(self, context: LinkContext, holdings: Holdings, guarantees: Guarantees) -> None:
+        self._repository, self._placement = context.repository, context.repository.placement
+        self._node_id, self._rights, self._dial = context.node_id, context.rights, context.dial
         self._holdings = holdings
         self._guarantees = guarantees
-        self._links = links
-        self._files = Handover(context.repository, placement, holdings, links)
+        self._files = Handover(context.repository, holdings)
         self._proof = Proof(context.repository, holdings)
-        self._now = LeavingState(leaving=placement.roles.own.leaving)
+        self._now = LeavingState(leaving=self._placement.roles.own.leaving)
         self._moved = asyncio.Event()
         self._moved.set()
 
@@ -149,9 +139,9 @@ class Leaving:
 
         ConflictError if this node may not be switched off yet.
         """
-        keeper = next(iter(await self._keepers() if self._now.done else ()), None)
-        link = next((x for x in self._links().values() if x.record.node_id == keeper), None)
-        if keeper is None or link is None:
+        keepers = await self._keepers() if self._now.done else []
+        link = self._holdings.link_to(keepers[0]) if keepers else None
+        if link is None:
             raise ConflictError(
                 "a node cannot remove itself: ask another one, or let this one leave first"
                 " (aeorsync cluster leave)"
@@ -246,7 +236,7 @@ class Leaving:
         """Return the other nodes that take everything, stay, and can be reached now."""
         voters = await self._guarantees.voters()
         leaving = {node for node, role in self._placement.roles.all().items() if role.leaving}
-        links = active_nodes(self._links().values())
+        links = active_nodes(self._holdings.links().values())
         reached = frozenset(link.record.node_id for link in links if link.record.node_id)
         return reached & voters.members - {self._node_id} - voters.filtered.keys() - leaving
 
@@ -302,17 +292,9 @@ class Handover:
     to fetch it from here. So everything is compared again until nobody has to be waited for.
     """
 
-    def __init__(
-        self,
-        repository: Repository,
-        placement: Placement,
-        holdings: Holdings,
-        links: Callable[[], Mapping[int, Link]],
-    ) -> None:
-        self._repository = repository
-        self._placement = placement
+    def __init__(self, repository: Repository, holdings: Holdings) -> None:
+        self._repository, self._placement = repository, repository.placement
         self._holdings = holdings
-        self._links = links
         self._sure: set[bytes] = set()
         self._digest = ""
         self._left: dict[Spare, None] = {}
@@ -403,7 +385,7 @@ class Handover:
         holders = self._placement.holders(path) or ()
         if share is not None and len(holders) < (share.copies or 1):
             return f"too few nodes are left that could keep {path}"
-        reached = {link.record.node_id for link in self._links().values() if link.is_active}
+        reached = {one.record.node_id for one in self._holdings.links().values() if one.is_active}
         away = next((node for node in holders if node not in reached), None)
         return None if away is None else f"node {away} has to take {path}, and cannot be reached"
 

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
-from aeorsync.core.versions import Content, Kind, decode_entry, references
+from aeorsync.core.versions import Content, Kind, Version, decode_entry, references
 from aeorsync.errors import CorruptError
 from aeorsync.storage.maintenance.released import mark_of
 from aeorsync.storage.maintenance.thinning import kept_since
@@ -50,13 +50,10 @@ def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Fou
     What cannot be read is left out: the nodes repair their trees with each other. What is lacking
     is found only with ``looks_here``.
     """
-    seen = {EMPTY}
     with repository.view() as view:
-        waiting = [view.head.root, view.head.graves, *kept_roots(repository)]
-        entries = _entries(repository, waiting, seen)
-        while leaves := list(islice(entries, LEAVES)):
-            found = (entry for leaf in leaves for entry in leaf)
-            yield _look(repository, found, looks_here=looks_here)
+        roots = [view.head.root, view.head.graves, *kept_roots(repository)]
+        for entries in _steps(repository, roots):
+            yield _look(repository, entries, looks_here=looks_here)
 
 
 def all_files(
@@ -68,15 +65,13 @@ def all_files(
     """
     placement = repository.placement
     with repository.view() as view:
-        entries = _entries(repository, [*roots, view.head.root], {EMPTY})
-        while leaves := list(islice(entries, LEAVES)):
+        for entries in _steps(repository, [*roots, view.head.root]):
             files = [
                 Spare(key, version.content)
-                for leaf in leaves
-                for key, data in leaf
+                for key, data in entries
                 if not (is_system_key(key) or placement.is_limited_at(key))
-                for version in decode_entry(data).versions
-                if version.kind == Kind.FILE and version.content.size and not version.deleted
+                for version in _files(data)
+                if not version.deleted
             ]
             held = _held(repository, [one.content for one in files])
             yield [one for one in dict.fromkeys(files) if _is_begun(repository, one.content, held)]
@@ -90,15 +85,13 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
     """
     placement, since = repository.placement, kept_since(repository)
     with repository.view() as view:
-        entries = _entries(repository, [view.head.graves], {EMPTY})
-        while leaves := list(islice(entries, LEAVES)):
+        for entries in _steps(repository, [view.head.graves]):
             wanted = {
                 version.content: key
-                for leaf in leaves
-                for key, data in leaf
+                for key, data in entries
                 if placement.is_limited_at(key) and placement.keeps(key)
-                for version in decode_entry(data).versions
-                if version.kind == Kind.FILE and version.content.size and version.deleted
+                for version in _files(data)
+                if version.deleted
                 if version.updated
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
             }
@@ -111,10 +104,9 @@ def is_here(repository: Repository, content: Content) -> bool:
     return _is_whole(repository, content, _held(repository, [content]))
 
 
-def _entries(
-    repository: Repository, waiting: list[bytes], seen: set[bytes]
-) -> Iterator[Iterable[tuple[bytes, bytes]]]:
-    """Yield the entries of each tree node that has any."""
+def _steps(repository: Repository, waiting: list[bytes]) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Yield the entries of the trees with some roots, those of `LEAVES` tree nodes at a time."""
+    seen, leaves, entries = {EMPTY}, 0, list[tuple[bytes, bytes]]()
     while waiting:
         name = waiting.pop()
         if name in seen:
@@ -126,8 +118,19 @@ def _entries(
             continue
         if node.level:
             waiting += map(child_id, node.values)
-        else:
-            yield zip(node.keys, node.values, strict=True)
+            continue
+        entries += zip(node.keys, node.values, strict=True)
+        leaves += 1
+        if leaves % LEAVES == 0:
+            yield entries
+            entries = []
+    if entries:
+        yield entries
+
+
+def _files(data: bytes) -> list[Version]:
+    """Return the versions of an entry that have chunks, deleted ones included."""
+    return [v for v in decode_entry(data).versions if v.kind == Kind.FILE and v.content.size]
 
 
 def _look(
@@ -140,9 +143,7 @@ def _look(
         belongs = placement.keeps(key)
         if belongs and not looks_here:
             continue
-        for version in decode_entry(data).versions:
-            if version.kind != Kind.FILE or not version.content.size:
-                continue
+        for version in _files(data):
             if not belongs:
                 theirs[Spare(key_of_path(key), version.content, version.deleted)] = None
             elif not version.deleted:

@@ -23,19 +23,7 @@ from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, LinkBook, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
-from aeorsync.cluster.pull.plan import (
-    Complete,
-    News,
-    Plan,
-    Problem,
-    held_of,
-    make_plan,
-    manifests_of,
-    needed_of,
-    ours_of,
-    serious,
-    without_spoiled,
-)
+from aeorsync.cluster.pull.plan import Complete, News, Plan, Problem, make_plan, without_spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -171,11 +159,10 @@ async def run_cycle(
     cursor = ahead
     if cursor is None and not lists_all:
         cursor = await recorded_cursor(context)
-    wanted = context.link.filter
     report = before
     # While one page is applied, the files of the next are fetched, and the peer reads a third.
     pages = prepared(_pages(context, cursor))
-    async with aclosing(prepared(_completed(context, wanted, pages))) as taken:
+    async with aclosing(prepared(_completed(context, pages))) as taken:
         async for page, plan, complete in taken:
             applied = await apply(context, complete.news)
             report = report.plus(complete, applied, plan.told)
@@ -203,13 +190,14 @@ async def _pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[Dif
 
 
 async def _completed(
-    context: PeerContext, wanted: Filter, pages: AsyncGenerator[DiffPage, None]
+    context: PeerContext, pages: AsyncGenerator[DiffPage, None]
 ) -> AsyncGenerator[tuple[DiffPage, Plan, Complete], None]:
     """Yield each page once its files are here, with its plan and the entries that can be applied.
 
     The page before may not be applied yet when a page is planned. Then more may be fetched and
     merged than necessary, but never less.
     """
+    wanted = context.link.filter
     async with aclosing(pages):
         async for page in pages:
             plan, inline = await bridge.run(_plan_page, context.repository, page, wanted)
@@ -253,34 +241,26 @@ async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
 def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[Plan, InlineFiles]:
     """Plan a page, and store the files that were sent inline with it. Blocking."""
     plan = make_plan(repository, page.parts, wanted)
-    return plan, store_inline(repository, needed_of(plan), page.chunks, held_of(plan))
+    return plan, store_inline(repository, plan.needed, page.chunks, plan.held)
 
 
 async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> Complete:
     """Fetch the files that a plan needs; entries whose files cannot be had become problems."""
-    contents = needed_of(plan)
-    if manifests := manifests_of(plan):
-        await fetch_manifests(context.repository, context.remote, manifests)
-    if contents:
-        context.progress.plan(contents)
+    repository, remote, progress = context.repository, context.remote, context.progress
+    if manifests := {one for item in plan.news for one in item.elsewhere if one.depth}:
+        await fetch_manifests(repository, remote, manifests)
+    if contents := plan.needed:
+        progress.plan(contents)
     if not contents or inline.is_all:
-        context.progress.left = 0
+        progress.left = 0
         return Complete(plan.news, plan.problems, inline.chunks, inline.bytes)
     pasts = {content: item.past for item in plan.news for content in item.contents if item.past}
-    repository, remote = context.repository, context.remote
     fetched = await fetch_contents(
-        repository,
-        remote,
-        contents,
-        pasts,
-        held_of(plan),
-        ours_of(plan),
-        progress=context.progress,
+        repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
-    spoiled = await bridge.run(serious, repository, plan, fetched.spoiled)
-    complete = without_spoiled(plan, spoiled, chunks, size)
-    return msgspec.structs.replace(complete, awaited=fetched.awaited)
+    complete = await bridge.run(without_spoiled, repository, plan, fetched.spoiled)
+    return Complete(complete.news, complete.problems, chunks, size, fetched.awaited)
 
 
 async def apply(context: PeerContext, news: list[News]) -> Applied:

@@ -28,8 +28,7 @@ from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.file_hashes import FileHashes, is_long
 from aeorsync.core.chunks.delta_bases import Reference, find_replaced
 from aeorsync.core.chunks.manifest import check_references
-from aeorsync.core.merge import visible_versions
-from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Content, Entry, Kind
+from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, FullError
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge
@@ -101,18 +100,8 @@ async def fetch_contents(  # what is fetched, and what is known of it
     for group in groups(contents):
         after -= sum(content.size for content in group)
         proven = {content for content in group if content in held}
-        haul = _Haul(
-            repository,
-            remote,
-            group,
-            pasts,
-            space,
-            progress,
-            after,
-            proven=proven,
-            is_own=is_own,
-        )
-        spoiled.update(await haul.bring())
+        haul = _Haul(repository, remote, group, space, proven, pasts, progress, after)
+        spoiled.update(await haul.bring(is_own=is_own))
         chunks += haul.chunks
         size += haul.size
     return Fetched(chunks, size, spoiled, space.awaited)
@@ -125,11 +114,10 @@ async def fetch_manifests(
 
     Those that the peer does not have are fetched when somebody reads the file.
     """
-    space, progress = SpaceCheck(repository, contents), Progress()
+    space = SpaceCheck(repository, contents)
     for group in groups(contents):
-        haul = _Haul(repository, remote, group, {}, space, progress, 0, needs_data=False)
-        haul.proven.update(group)
-        await haul.bring()
+        haul = _Haul(repository, remote, group, space, set(group), {}, Progress())
+        await haul.bring(needs_data=False)
 
 
 class SpaceCheck:
@@ -198,30 +186,28 @@ class _Haul:
     repository: Repository
     remote: Remote
     contents: list[Content]  # those that are not spoiled so far
-    pasts: Mapping[Content, Content]
     space: SpaceCheck
+    proven: set[Content]
+    pasts: Mapping[Content, Content]
     progress: Progress
-    after: int  # bytes of the files that come after these
+    after: int = 0  # bytes of the files that come after these
     lost: dict[bytes, str] = field(default_factory=dict)  # chunks that cannot be had, and why
-    proven: set[Content] = field(default_factory=set)
     chunks: int = 0
     size: int = 0  # as they were sent
-    needs_data: bool = True  # whether more than the manifests is wanted
-    is_own: bool = False
 
-    async def bring(self) -> Spoiled:
-        """Fetch and prove all files; return those that could not be completed."""
+    async def bring(self, *, needs_data: bool = True, is_own: bool = False) -> Spoiled:
+        """Fetch and prove all files, or only their manifests; return the spoiled ones."""
         spoiled: Spoiled = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
-            found, bases, proofs = await bridge.run(self._look)
+            found, bases, proofs = await bridge.run(partial(self._look, needs_data=needs_data))
             spoiled.update(found.spoiled)
             self.contents = found.kept
             if not found.wanted:
                 break
             before = self.chunks
             try:
-                await self._fetch(found.wanted, bases, proofs)
+                await self._fetch(found.wanted, bases, proofs, is_own=is_own)
             except FullError:
                 # Other writes filled the disk meanwhile.
                 if not await bridge.run(self.space.give_up, self.contents, found.wanted):
@@ -232,14 +218,12 @@ class _Haul:
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
                 break  # all chunks arrived and are stored: another survey would find nothing
         unproven = [content for content in self.contents if content not in self.proven]
-        for group in groups(unproven, PROVE_BYTES):
-            spoiled.update(await bridge.run(prove, self.repository, group))
-        return spoiled
+        return spoiled | await prove(self.repository, unproven)
 
-    def _look(self) -> "tuple[MissingChunks, Bases, FileHashes | None]":
+    def _look(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
-        if not (found.wanted and (self.needs_data or found.are_pieces)):
+        if not (found.wanted and (needs_data or found.are_pieces)):
             return msgspec.structs.replace(found, wanted={}), {}, None
         bases = find_bases(self.repository, found.kept, self.pasts, found.wanted)
         proofs = None
@@ -248,9 +232,11 @@ class _Haul:
         return found, bases, proofs
 
     async def _fetch(
-        self, wanted: Mapping[bytes, int], bases: Bases, proofs: FileHashes | None
+        self, wanted: Mapping[bytes, int], bases: Bases, proofs: FileHashes | None, *, is_own: bool
     ) -> None:
-        singles = _singles(self.contents)
+        singles: dict[bytes | None, list[Content]] = {}
+        for content in self.contents:
+            singles.setdefault(content.only_chunk, []).append(content)
         if coming := sum(wanted.values()):  # that of manifest pieces is not known
             self.progress.left = self.after + coming
         # Sizes are cut to the limit, so that a false one does not make a batch of its own.
@@ -262,13 +248,8 @@ class _Haul:
         bad: dict[bytes, str] = {}
 
         async def take(chunks: list[Chunk | Delta]) -> None:
-            received = await bridge.run(
-                partial(receive, are_plain=are_plain, is_ours=self.space.are_ours),
-                self.repository,
-                chunks,
-                singles,
-                proofs,
-            )
+            store = partial(receive, are_plain=are_plain, is_ours=self.space.are_ours)
+            received = await bridge.run(store, self.repository, chunks, singles, proofs)
             self.proven.update(received.proven)
             bad.update(received.bad)
             good = [chunk for chunk in chunks if chunk.id not in received.bad]
@@ -279,10 +260,7 @@ class _Haul:
 
         async def work() -> None:
             for batch in waiting:
-                missing = await self.remote.chunks(
-                    batch, take, "own" if self.is_own else None, bases
-                )
-                self.lost.update((name, missing_text(name)) for name in missing)
+                self._lose(await self.remote.chunks(batch, take, "own" if is_own else None, bases))
 
         await task_group(*(work() for _ in range(min(IN_FLIGHT, len(ready)))))
         if bad:
@@ -290,10 +268,12 @@ class _Haul:
             # and repairs them before it sends them again. Or a delta base is damaged here: this
             # time whole chunks are sent.
             again, bad = sorted(bad), {}
-            missing = await self.remote.chunks(again[:BATCH_IDS], take, manner="checked")
-            self.lost.update((name, missing_text(name)) for name in missing)
+            self._lose(await self.remote.chunks(again[:BATCH_IDS], take, manner="checked"))
             self.lost.update(bad)
-            self.lost.update((name, missing_text(name)) for name in again[BATCH_IDS:])
+            self._lose(again[BATCH_IDS:])
+
+    def _lose(self, names: Iterable[bytes]) -> None:
+        self.lost.update((name, f"{_MISSING} {name.hex()}") for name in names)
 
 
 class MissingChunks(msgspec.Struct, frozen=True):
@@ -354,11 +334,6 @@ def _most(*, are_pieces: bool) -> int:
     return _MAX_PIECES if are_pieces else MAX_FILE_CHUNKS
 
 
-def missing_text(name: bytes) -> str:
-    """Return why a file is spoiled of which the peer has not all chunks."""
-    return f"{_MISSING} {name.hex()}"
-
-
 def is_missing(reason: str) -> bool:
     """Return whether a file is spoiled only because the peer has not all of it."""
     return reason.startswith(_MISSING)
@@ -375,7 +350,7 @@ class Received(msgspec.Struct, frozen=True):
 def receive(
     repository: Repository,
     chunks: Sequence[Chunk | Delta],
-    singles: dict[bytes, list[Content]],
+    singles: Mapping[bytes | None, list[Content]],
     proofs: FileHashes | None = None,
     *,
     are_plain: bool,
@@ -414,33 +389,20 @@ def receive(
     return Received(proven, bad)
 
 
-def prove(repository: Repository, contents: list[Content]) -> Spoiled:
-    """Read files back and compare them with their content hashes. Blocking."""
-    spoiled = {}
-    for content in contents:
-        try:
-            repository.check_content(content)
-        except CorruptError as error:
-            spoiled[content] = error.message
+async def prove(repository: Repository, contents: list[Content]) -> Spoiled:
+    """Read files back and compare them with their content hashes."""
+    spoiled: Spoiled = {}
+
+    def check(group: list[Content]) -> None:
+        for content in group:
+            try:
+                repository.check_content(content)
+            except CorruptError as error:
+                spoiled[content] = error.message
+
+    for group in groups(contents, PROVE_BYTES):
+        await bridge.run(check, group)
     return spoiled
-
-
-def _singles(contents: Iterable[Content]) -> dict[bytes, list[Content]]:
-    """Return the files of a single chunk, by its id: they are proven when the chunk arrives."""
-    found: dict[bytes, list[Content]] = {}
-    for content in contents:
-        if content.depth == 0 and len(content.refs) == REF_SIZE:
-            found.setdefault(content.refs[:HASH_SIZE], []).append(content)
-    return found
-
-
-def past_of(entry: Entry | None) -> Content | None:
-    """Return the file that readers see at an entry; None if there is none or it is too small."""
-    if entry is None:
-        return None
-    shown = visible_versions(entry).winner
-    is_file = shown.kind == Kind.FILE and not shown.deleted
-    return shown.content if is_file and shown.content.size >= MIN_SIZE else None
 
 
 def find_bases(

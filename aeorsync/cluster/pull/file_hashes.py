@@ -54,10 +54,8 @@ class FileHashes:
         self._held = 0
         self._tracks: list[_Track] = []
         self._by_chunk: dict[bytes, list[_Track]] = {}
-        for content in contents:
-            if len(self._tracks) >= _MOST_FILES:
-                break
-            if is_long(content):
+        for content in filter(is_long, contents):
+            if len(self._tracks) < _MOST_FILES:
                 self._add(content, wanted)
 
     def _add(self, content: Content, wanted: dict[bytes, int]) -> None:
@@ -92,7 +90,9 @@ class FileHashes:
                     self._follow(track)
                 except CorruptError:
                     track.at = -1  # damaged since; reading the whole file finds out where
-                    self._forget(track)
+                    with self._lock:
+                        self._held -= sum(map(len, track.waiting.values()))
+                        track.waiting.clear()
                 finally:
                     track.lock.release()
 
@@ -131,8 +131,3 @@ class FileHashes:
                     self._held -= len(plain)
                     # If the file contains the chunk again, it is read back from the store.
                     track.left_out.add(name)
-
-    def _forget(self, track: _Track) -> None:
-        with self._lock:
-            self._held -= sum(map(len, track.waiting.values()))
-            track.waiting.clear()

@@ -9,11 +9,11 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.feed import contents_of, is_wanted
-from aeorsync.cluster.pull.fetch import Spoiled, past_of
+from aeorsync.cluster.feed import NO_FILTER, contents_of, is_wanted
+from aeorsync.cluster.pull.fetch import MIN_SIZE, Spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import fresh_versions
+from aeorsync.core.merge import fresh_versions, visible_versions
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows
 from aeorsync.core.start_times import is_older
@@ -27,7 +27,6 @@ from aeorsync.wire.sync import Item
 
 RECORD: Final = 64 * KIB
 """Most bytes of a record in the system namespace; anything larger there is a file of a fork."""
-_EVERYTHING: Final = Filter()
 _decode_items = msgspec.msgpack.Decoder(list[Item]).decode
 
 
@@ -58,6 +57,22 @@ class Plan(msgspec.Struct, frozen=True):
     news: list[News]
     problems: list[Problem]
 
+    @property
+    def held(self) -> set[Content]:
+        """The files that this node has at these paths; they were proven when they were stored."""
+        return {content for item in self.news for content in item.held}
+
+    @property
+    def needed(self) -> dict[Content, bytes]:
+        """The files that the news need, each once, with a key at which it lies."""
+        return {content: item.key for item in self.news for content in item.contents}
+
+    @property
+    def records(self) -> set[Content]:
+        """The needed files that are records of the cluster: small, and needed by every node."""
+        ours = (item.contents for item in self.news if is_system_key(item.key))
+        return {content for contents in ours for content in contents if content.size <= RECORD}
+
 
 class Complete(msgspec.Struct, frozen=True):
     """The part of a plan that can be applied."""
@@ -71,9 +86,7 @@ class Complete(msgspec.Struct, frozen=True):
     awaited: int = 0
 
 
-def make_plan(
-    repository: Repository, parts: Sequence[bytes], wanted: Filter = _EVERYTHING
-) -> Plan:
+def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER) -> Plan:
     """Sort a page into news, problems and entries that this node has already. Blocking.
 
     Entries that ``wanted`` excludes are skipped, even if the peer sent them all the same.
@@ -100,32 +113,22 @@ def make_plan(
     return Plan(told, news, problems)
 
 
-def held_of(plan: Plan) -> set[Content]:
-    """Return the files that this node's tree holds at the paths of a plan.
-
-    They were checked against their content hashes when they were stored.
-    """
-    return {content for item in plan.news for content in item.held}
-
-
-def needed_of(plan: Plan) -> dict[Content, bytes]:
-    """Return the files that the news of a plan need, each once, with a key at which it lies."""
-    return {content: item.key for item in plan.news for content in item.contents}
-
-
-def ours_of(plan: Plan) -> set[Content]:
-    """Return the needed files that are records of the cluster: small, and needed by every node."""
-    ours = (item.contents for item in plan.news if is_system_key(item.key))
-    return {content for contents in ours for content in contents if content.size <= RECORD}
+def without_spoiled(repository: Repository, plan: Plan, spoiled: Spoiled) -> Complete:
+    """Return the part of a plan that can be applied without the spoiled files. Blocking."""
+    spoiled = _serious(repository, plan, spoiled)
+    news: list[News] = []
+    problems = list(plan.problems)
+    for item in plan.news:
+        reason = next((spoiled[c] for c in item.contents if c in spoiled), None)
+        if reason is None:
+            news.append(item)
+        else:
+            problems.append(Problem(shown_key(item.key), reason))
+    return Complete(news, problems)
 
 
-def manifests_of(plan: Plan) -> set[Content]:
-    """Return the files of which only the manifests are needed, and that have one."""
-    return {content for item in plan.news for content in item.elsewhere if content.depth}
-
-
-def serious(repository: Repository, plan: Plan, spoiled: Spoiled) -> Spoiled:
-    """Return the spoiled files without those that are merely absent for now. Blocking.
+def _serious(repository: Repository, plan: Plan, spoiled: Spoiled) -> Spoiled:
+    """Return the spoiled files without those that are merely absent for now.
 
     Where a folder limits its copies, the sender of an entry need not have the file. Then the entry
     is taken all the same, and the file is fetched from its holders later
@@ -150,21 +153,6 @@ def _is_absent(repository: Repository, content: Content) -> bool:
         return bool(repository.lacking([content])[0])
     except CorruptError:
         return False
-
-
-def without_spoiled(plan: Plan, spoiled: Spoiled, chunks: int = 0, size: int = 0) -> Complete:
-    """Return the part of a plan that can be applied without the files that are spoiled."""
-    if not spoiled:
-        return Complete(plan.news, plan.problems, chunks, size)
-    news: list[News] = []
-    problems = list(plan.problems)
-    for item in plan.news:
-        reason = next((spoiled[c] for c in item.contents if c in spoiled), None)
-        if reason is None:
-            news.append(item)
-        else:
-            problems.append(Problem(shown_key(item.key), reason))
-    return Complete(news, problems, chunks, size)
 
 
 def _parse_items(part: bytes) -> list[Item]:
@@ -210,16 +198,16 @@ def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Versi
     if ours is not None:
         held = tuple(set(contents_of(ours.versions)))
         lacking = [content for content in lacking if content not in held]
-    for version in fresh:
-        _check_link_target(version)
-    for content in lacking:
-        if content.size > MAX_FILE:
-            raise BadRequestError(f"the file is larger than {MAX_FILE} bytes")
-    return News(key, entry, tuple(lacking), past_of(ours) if lacking else None, held)
-
-
-def _check_link_target(version: Version) -> None:
-    if version.kind == Kind.SYMLINK:
-        target = version.target.encode()
-        if (content_hash(target), len(target)) != (version.content.hash, version.content.size):
+    for link in (version for version in fresh if version.kind == Kind.SYMLINK):
+        target = link.target.encode()
+        if (content_hash(target), len(target)) != (link.content.hash, link.content.size):
             raise BadRequestError("the target of the link does not match its hash")
+    if any(content.size > MAX_FILE for content in lacking):
+        raise BadRequestError(f"the file is larger than {MAX_FILE} bytes")
+    return News(key, entry, tuple(lacking), _base(ours) if ours and lacking else None, held)
+
+
+def _base(entry: Entry) -> Content | None:
+    """Return the file that readers see at an entry, if it is large enough for deltas."""
+    shown = contents_of([visible_versions(entry).winner])
+    return next((content for content in shown if content.size >= MIN_SIZE), None)

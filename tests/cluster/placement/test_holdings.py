@@ -90,7 +90,7 @@ async def test_what_snapshots_share_is_read_once_to_confirm_the_files_in_them(
     files = [HeldFile(path, content_hash(body).hex()) for path, body in old.items()]
     monkeypatch.setattr(holdings, "past_versions", lambda *_: ())  # thinned out by now
     with patch.object(NodeCache, "read", autospec=True, side_effect=NodeCache.read) as read:
-        reply = await Holdings(ours, ours.placement, dict, FakeClock()).confirm(files)
+        reply = await Holdings(ours, dict, FakeClock()).confirm(files)
     assert reply.held == list(range(1, 300))
     assert read.call_count < 10 * len(files)
 

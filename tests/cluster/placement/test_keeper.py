@@ -117,8 +117,7 @@ async def test_a_file_that_comes_without_its_bytes_while_a_node_looks_stays_owed
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_note, ours._writer
     ours.policies.change(FOLDER, {"copies": 1}).result(30)
-    holdings = Holdings(ours, placement, dict, FakeClock())
-    keeper = Keeper(ours, placement, dict, holdings, Source(ours, list), 600)
+    keeper = Keeper(Holdings(ours, dict, FakeClock()), Source(ours, list), 600)
     file = FileState(memory_repository().store_small(b"a film"), "")
     is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
 

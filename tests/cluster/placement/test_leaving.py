@@ -24,6 +24,8 @@ from tests.support.repositories import put
 class Holders:
     """The other nodes: they fetch one more file each time they are asked."""
 
+    links = dict
+
     def __init__(self, *, most: int = 1000, then: Callable[[], object] = lambda: None) -> None:
         self.asked: list[str] = []
         self.has: set[str] = set()
@@ -51,7 +53,7 @@ def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def handed_over(ours: Repository, holders: Holders) -> tuple[Handover, int]:
     """The end of a handover, and how many looks it took."""
-    handover, looks = Handover(ours, ours.placement, holders, dict), 1
+    handover, looks = Handover(ours, holders), 1
     while not await handover.complete("one"):
         looks += 1
     return handover, looks
@@ -97,8 +99,8 @@ async def test_a_node_that_leaves_meanwhile_is_not_relied_on(
     ours: Repository, staying: list[int]
 ) -> None:
     site = SimpleNamespace(repository=ours, node_id=1, rights=WRITES_ALL, dial=lambda _: None)
-    parts = SimpleNamespace(roles=Roles(ours))
-    node = Leaving(site, parts, parts, parts, dict)
+    ours.placement.roles = Roles(ours)
+    node = Leaving(site, None, None)
     node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
     node._taken, node._has = AsyncMock(return_value=frozenset([2])), AsyncMock(return_value=True)
     assert await node._keepers() == staying

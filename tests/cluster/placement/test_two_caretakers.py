@@ -61,7 +61,7 @@ class Process:
             )
             for node in placement.nodes
         }
-        self.holdings = Holdings(repository, placement, lambda: links, SystemClock())
+        self.holdings = Holdings(repository, lambda: links, SystemClock())
 
     def release(self) -> Released:
         """Ask other nodes for what may go from here."""

@@ -86,7 +86,7 @@ def _forgets_early(self: tombstones.Tombstones) -> object:
 
 def _end_own_release(self: Holdings, files: Sequence[tuple[bytes, bytes]]) -> None:
     if any(self._released.has(*one) for one in files):
-        PERMIT.remove(self._repository)
+        PERMIT.remove(self.repository)
 
 
 async def _complete_at_once(*_: object) -> bool:

@@ -42,7 +42,7 @@ def make_leaving(node: "PlacedNode") -> Leaving:
         repository=node.repository, node_id=node.id, rights=WRITES_ALL, dial=None
     )
     peers: Any = Unheard(node)
-    return Leaving(site, node.placement, node.holdings, peers, node.links)
+    return Leaving(site, node.holdings, peers)
 
 
 async def depart(run: "Placed", node: "PlacedNode") -> bool:

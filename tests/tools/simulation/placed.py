@@ -87,11 +87,9 @@ class PlacedNode(Node):
         Node.open(self)
         repository = self.repository
         self.placement = repository.placement
-        self.holdings = Holdings(repository, self.placement, self.links, self.clock)
+        self.holdings = Holdings(repository, self.links, self.clock)
         self.source = Source(repository, self.ways)
-        self.keeper = Keeper(
-            repository, self.placement, self.links, self.holdings, self.source, REPLACE_S
-        )
+        self.keeper = Keeper(self.holdings, self.source, REPLACE_S)
         self.leaving = make_leaving(self)
         self.collector = Collector(repository, self.clock)
 
