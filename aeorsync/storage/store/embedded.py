@@ -11,8 +11,8 @@ bytes that nothing refers to.
 
 import sqlite3
 import threading
-from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -60,7 +60,6 @@ from aeorsync.storage.store.tables import (
     insert_nodes,
     mark_conflicts,
     note_places,
-    touch,
     write_answers,
     write_note,
     write_root,
@@ -177,8 +176,8 @@ class EmbeddedStore(Records):
         if any(name in self._pending for name in ids):
             self.flush()
         elif self._touched:
-            with self._database.write_lock, self._database.transaction() as db:
-                self._write_chunk_rows(db, {})
+            with self._indexing({}):
+                pass
         return unknown
 
     def let_go(self, ids: Collection[bytes]) -> None:
@@ -288,9 +287,7 @@ class EmbeddedStore(Records):
         with self._database.transaction() as db:
             if permit and PERMIT.read(self) != permit:
                 return False
-            with self._touched_lock:
-                touched = dict(self._touched)
-            touch(db, touched)
+            self._write_touched(db)
             db.executemany("DELETE FROM nodes WHERE name = ?", ((name,) for name in nodes))
             db.executemany("DELETE FROM chunks WHERE id = ? AND touched < ?", old)
         return True
@@ -359,8 +356,7 @@ class EmbeddedStore(Records):
                 raise StaleError("the head moved since this commit was prepared")
             rows = self._pending.sync()
             removed = self.pins.ripe(commit)
-            with self._database.transaction() as db:
-                self._write_chunk_rows(db, rows)
+            with self._indexing(rows) as db:
                 if removed:  # first, so that the new nodes take their pages
                     db.executemany(
                         "DELETE FROM nodes WHERE name = ? AND born > ?",
@@ -376,7 +372,6 @@ class EmbeddedStore(Records):
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation
             self._head = commit.after
-            self._pending.drop(rows)
             self.pins.record(commit, removed)
             return removed
 
@@ -387,9 +382,8 @@ class EmbeddedStore(Records):
         with self._database.write_lock:
             rows = self._pending.sync()
             if rows or self._touched:
-                with self._database.transaction() as db:
-                    self._write_chunk_rows(db, rows)
-                self._pending.drop(rows)
+                with self._indexing(rows):
+                    pass
 
     def _flush_when_due(self) -> None:
         """Flush when many chunks are pending; one thread does it while the others go on."""
@@ -450,13 +444,29 @@ class EmbeddedStore(Records):
         rows = self._rows("id, pack, at, stored, size, codec", ids, types=_PLACE)
         return {row[0]: Location(*row[1:]) for row in rows}
 
-    def _write_chunk_rows(self, db: sqlite3.Connection, rows: dict[bytes, Location]) -> None:
-        """Add chunks to the index, and write when held ones were touched."""
-        insert_locations(db, rows, self._wall.now_ms())
-        if self._touched:
-            with self._touched_lock:
-                touched, self._touched = self._touched, {}
-            touch(db, touched)
+    @contextmanager
+    def _indexing(self, rows: dict[bytes, Location]) -> Iterator[sqlite3.Connection]:
+        """Write in a transaction that indexes pending chunks, and says when others were touched.
+
+        Both stay in memory until it is durable.
+        """
+        with self._database.write_lock:
+            with self._database.transaction() as db:
+                insert_locations(db, rows, self._wall.now_ms())
+                touched = self._write_touched(db)
+                yield db
+            self._pending.drop(rows)
+            if touched:
+                with self._touched_lock:
+                    self._touched = dict(self._touched.items() - touched.items())
+
+    def _write_touched(self, db: sqlite3.Connection) -> dict[bytes, int]:
+        with self._touched_lock:
+            touched = dict(self._touched)
+        if touched:
+            rows = ((at, name) for name, at in touched.items())
+            db.executemany("UPDATE chunks SET touched = ? WHERE id = ?", rows)
+        return touched
 
     def _check_disk(self) -> None:
         """Refuse to write after a failed fsync, unless `Pending.mend` succeeds now."""

@@ -267,14 +267,6 @@ def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = O
     )
 
 
-def touch(db: sqlite3.Connection, touched: dict[bytes, int]) -> None:
-    """Record when chunks were touched, in milliseconds since the Unix epoch."""
-    db.executemany(
-        "UPDATE chunks SET touched = ? WHERE id = ?",
-        ((at, name) for name, at in touched.items()),
-    )
-
-
 def insert_locations(
     db: sqlite3.Connection, rows: dict[bytes, Location], now_ms: int, *, is_newest: bool = True
 ) -> None:

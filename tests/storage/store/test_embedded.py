@@ -16,7 +16,7 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.store import embedded, packs
-from aeorsync.storage.store.base import LOST, StoredChunk
+from aeorsync.storage.store.base import LOST, TOUCH_MS, StoredChunk
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
@@ -266,6 +266,19 @@ def test_a_copy_made_by_a_collection_does_not_count_when_another_fsync_took_it(
             store.compact(0.1, lambda: True)
         (tmp_path / "packs" / "00000002.pack").unlink()
         assert has_all(store, B)
+
+
+def test_a_chunk_that_was_said_to_be_held_is_spared_though_a_commit_failed_since(
+    tmp_path: Path, clock: FakeClock
+) -> None:
+    with opened(tmp_path, clock) as store:
+        keep(store, A)
+        clock.now += 2 * TOUCH_MS
+        store.touch([A.id])
+        with patch.object(embedded, "write_root", no_space), pytest.raises(OSError):
+            commit_once(store)
+        store.sweep((), [A.id], clock.now - TOUCH_MS)
+        assert has_all(store, A)
 
 
 def test_tries_on_a_full_disk_leave_no_packs_and_no_open_files_and_are_got_over(
