@@ -59,23 +59,18 @@ class MemoryStore:
         self._answers: dict[bytes, bytes] = {}
 
     def head(self) -> Head:
-        """See the contract."""
         return self._head
 
     def begin_run(self) -> None:
-        """See the contract."""
         self.epochs = begin_epoch(self, self._head.seq)
 
     def learn(self) -> bool:
-        """See the contract."""
         return False
 
     def turn(self) -> AbstractContextManager[None]:
-        """See the contract; no other process commits here."""
         return nullcontext()
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
-        """See the contract."""
         del are_missing
         with self._lock:
             for chunk in chunks:
@@ -84,43 +79,34 @@ class MemoryStore:
                 self._touched[chunk.id] = self._wall.now_ms()
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         return {name for name in ids if name not in self._chunks}
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         with self._lock:
             self._touched.update((name, self._wall.now_ms()) for name in ids)
             return self.missing(ids)
 
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         return self.touch(ids)
 
     def let_go(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
         with self._lock:
             self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
-        """See the contract."""
         return {name: self._chunks[name].size for name in ids if name in self._chunks}
 
     def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
-        """See the contract."""
         del ids
         return {}
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
         return [self._chunks[name] for name in ids if name in self._chunks]
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
         return self.chunks(ids)
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
         with self._lock:
             for name in ids:
                 if any(map(is_sound, self.peek([name]))):
@@ -129,7 +115,6 @@ class MemoryStore:
                 self._notes.setdefault(LOST.space, {})[name.hex()] = b""
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
-        """See the contract."""
         del following
         try:
             return self._nodes[name]
@@ -137,24 +122,19 @@ class MemoryStore:
             raise CorruptError(f"tree node {name.hex()} is missing") from None
 
     def put_nodes(self, nodes: dict[bytes, bytes]) -> None:
-        """See the contract."""
         with self._lock:
             self._add_nodes(nodes, OLDEST)
 
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         return {name for name in names if name not in self._nodes}
 
     def keep_until(self, seq: int | None) -> None:
-        """See the contract."""
         self._kept = -1 if seq is None else seq
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:
-        """See the contract."""
         return sorted(name for name in self._nodes if name > after)[:limit]
 
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
-        """See the contract."""
         names = sorted(name for name in self._chunks if name > after)[:limit]
         return [
             ChunkRow(name, len(chunk.data), chunk.size, self._touched[name])
@@ -162,12 +142,11 @@ class MemoryStore:
         ]
 
     def objection(self) -> None:
-        """See the contract; nobody else can use it."""
+        pass
 
     def sweep(
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
-        """See the contract."""
         with self._lock:
             if permit and PERMIT.read(self) != permit:
                 return False
@@ -191,22 +170,18 @@ class MemoryStore:
         return Compacted()
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         del ids
         return set()
 
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         return {name for name in ids if name in self._chunks}
 
     def trim_feed(self, upto: int) -> None:
-        """See the contract."""
         with self._lock:
             self._feed = [change for change in self._feed if change.seq > upto]
             self._roots = {root: seq for root, seq in self._roots.items() if seq >= upto}
 
     def commit(self, commit: Commit) -> Collection[bytes]:
-        """See the contract."""
         with self._lock:
             if commit.before != self._head:
                 raise StaleError("the head moved since this commit was prepared")
@@ -231,38 +206,30 @@ class MemoryStore:
             return removed
 
     def flush(self) -> None:
-        """See the contract."""
+        pass
 
     def changes(self, after: int, limit: int) -> list[Change]:
-        """See the contract."""
         return [change for change in self._feed if change.seq > after][:limit]
 
     def first_seq(self) -> int:
-        """See the contract."""
         return self._feed[0].seq if self._feed else self._head.seq + 1
 
     def seq_of_root(self, root: bytes) -> int | None:
-        """See the contract."""
         return self._roots.get(root)
 
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
-        """See the contract."""
         return sorted(key for key in self._conflicts if key > after)[:limit]
 
     def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
-        """See the contract."""
         return {name: self._answers[name] for name in names if name in self._answers}
 
     def note(self, space: str, name: str) -> bytes | None:
-        """See the contract."""
         return self._notes.get(space, {}).get(name)
 
     def notes(self, space: str) -> dict[str, bytes]:
-        """See the contract."""
         return dict(self._notes.get(space, {}))
 
     def set_note(self, space: str, name: str, value: bytes | None) -> None:
-        """See the contract."""
         with self._lock:
             if value is None:
                 self._notes.get(space, {}).pop(name, None)
@@ -270,19 +237,15 @@ class MemoryStore:
                 self._notes.setdefault(space, {})[name] = value
 
     def others(self) -> list[str]:
-        """See `Movable`."""
         return []
 
     def places(self, after: Place, limit: int) -> list[Place]:
-        """See the contract."""
         return [(0, 0, row.id, row.stored) for row in self.chunk_rows(after[2], limit)]
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
-        """See `Movable`."""
         return {name: self._nodes[name] for name in self.node_names(after, limit)}
 
     def metadata(self) -> Metadata:
-        """See `Movable`."""
         notes = {
             (space, name): one for space in self._notes for name, one in self.notes(space).items()
         }
@@ -291,7 +254,6 @@ class MemoryStore:
         return Metadata(self._head, known_epochs(self), self._kept, conflicts, notes, answers)
 
     def take_over(self, metadata: Metadata) -> None:
-        """See `Movable`."""
         with self._lock:
             self._head, self._kept, self.own_incarnation = metadata.head, metadata.kept, None
             self._feed, self._roots = [], {metadata.head.root: metadata.head.seq}
@@ -302,7 +264,6 @@ class MemoryStore:
         EPOCHS.write(self, metadata.epochs)
 
     def sizes(self) -> StoreSizes:
-        """See the contract."""
         return StoreSizes(
             chunks=len(self._chunks),
             chunk_bytes=sum(len(chunk.data) for chunk in self._chunks.values()),
@@ -311,12 +272,11 @@ class MemoryStore:
         )
 
     def problems(self, *, repair: bool) -> list[tuple[str, str]]:
-        """See the contract."""
         del repair
         return []
 
     def close(self) -> None:
-        """See the contract."""
+        pass
 
     def _add_nodes(self, nodes: dict[bytes, bytes], seq: int) -> None:
         for name, body in nodes.items():

@@ -7,6 +7,7 @@ chunks and checks each against its id. `LostChunks` lists those that failed.
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
+from operator import itemgetter
 from typing import Final, Protocol
 
 from aeorsync.core.chunks.chunking import Chunker
@@ -21,6 +22,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.hash_ahead import HasherAhead
 from aeorsync.storage.store.base import LOST, UNREAD, Store, StoredChunk
+from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import PLAIN, pack, unchecked, unpack
 from aeorsync.storage.store.proven_time import ProvenTime
 
@@ -269,17 +271,8 @@ class FileReader:
     def _batches(
         self, content: Content, start: int, end: int, most: int
     ) -> Iterator[list[tuple[int, bytes, int]]]:
-        """Yield the references to a range of a file, in batches of about ``most`` bytes."""
-        batch: list[tuple[int, bytes, int]] = []
-        size = 0
-        for reference in data_references(content, self.piece, start, end):
-            batch.append(reference)
-            size += reference[2]
-            if size >= most:
-                yield batch
-                batch, size = [], 0
-        if batch:
-            yield batch
+        """Return the references to a range of a file, in batches of about ``most`` bytes."""
+        return by_size(data_references(content, self.piece, start, end), itemgetter(2), most)
 
     def _unpack(self, chunk: StoredChunk) -> bytes | memoryview:
         try:

@@ -8,8 +8,5 @@
     index        where each chunk is in the packs
     local record a small value that is not replicated, such as a cursor or a setting (``note``)
 
-A commit writes chunks first, then the head and its rows of the feed in one transaction. After a
-crash in between, the packs hold chunks that nothing names; garbage collection removes them.
-
 `storage.store.base.Store` is the interface, `embedded` keeps it in packs and SQLite.
 """

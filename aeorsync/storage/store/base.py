@@ -407,7 +407,6 @@ class Pins:
     """
 
     def __init__(self) -> None:
-        """Start without readers."""
         self._lock = threading.Lock()
         self._readers: dict[int, int] = {}  # open views of each head, by its seq
         self._dropped: dict[bytes, int] = {}  # first seq at which each node is not needed
@@ -422,10 +421,8 @@ class Pins:
     def release(self, seq: int) -> None:
         """Undo one `take`."""
         with self._lock:
-            left = self._readers[seq] - 1
-            if left:
-                self._readers[seq] = left
-            else:
+            self._readers[seq] -= 1
+            if not self._readers[seq]:
                 del self._readers[seq]
 
     def oldest(self) -> int | None:

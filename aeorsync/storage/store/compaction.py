@@ -19,6 +19,7 @@ import sqlite3
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -27,16 +28,16 @@ import msgspec
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import UNREAD, Compacted, StoredChunk
-from aeorsync.storage.store.compression import unpack
+from aeorsync.storage.store.batches import by_size
+from aeorsync.storage.store.compression import is_sound, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskRoom, refused
 from aeorsync.storage.store.origin import AWAY, grown
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
-from aeorsync.storage.store.tables import move_locations
+from aeorsync.storage.store.tables import write_end
 
 _PAGE = 1 << 16
 
-Found = list[tuple[bytes, Location]]
 Places = dict[bytes, Location]
 
 
@@ -46,34 +47,21 @@ _UNREAD: Final = "SELECT value FROM notes WHERE space = ?"
 _NOTE: Final = "SELECT value FROM notes WHERE space = ? AND name = ?"
 
 
+@dataclass(frozen=True, slots=True)
 class Compaction:
     """One run over the packs of a store."""
 
-    def __init__(
-        self,
-        database: Database,
-        packs: Packs,
-        sync: Callable[[], None],
-        room: DiskRoom,
-        lose: Callable[[Places], None],
-        spared: Callable[[], set[int]],
-    ) -> None:
-        """Prepare a run.
-
-        ``sync`` makes appended bytes durable; called with the write lock held. ``lose``
-        quarantines chunks that cannot be read, if their disk is still there. ``spared`` returns
-        the packs with chunks that may enter the index again; they are neither cut nor removed.
-        """
-        self._spared = spared
-        self._room = room
-        self._lose = lose
-        self._database = database
-        self._packs = packs
-        self._sync = sync
+    database: Database
+    packs: Packs
+    sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
+    room: DiskRoom
+    lose: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
+    # Returns the packs with chunks that may enter the index again; none is cut or removed.
+    spared: Callable[[], set[int]]
 
     def estimate(self, garbage: float) -> Compacted:
         """Return what a run would do now."""
-        sizes, used = self._packs.sizes(), self._used()
+        sizes, used = self.packs.sizes(), self._used()
         due = [number for number in sizes if _is_due(sizes[number], used.get(number, 0), garbage)]
         return Compacted(
             packs=len(due),
@@ -83,10 +71,10 @@ class Compaction:
 
     def seal(self, garbage: float) -> None:
         """End the newest pack if it has enough garbage to be rewritten itself."""
-        number = self._packs.newest
-        size = self._packs.sizes().get(number)
+        number = self.packs.newest
+        size = self.packs.sizes().get(number)
         if size is not None and _is_due(size, self._used().get(number, 0), garbage):
-            self._packs.seal(number)
+            self.packs.seal(number)
 
     def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> Compacted:
         """Rewrite all packs with enough garbage.
@@ -95,7 +83,7 @@ class Compaction:
         `Store.compact`. If the disk refuses (`UnavailableError`), every chunk is intact at its old
         or new location.
         """
-        sizes, used = self._packs.sizes(), self._used()
+        sizes, used = self.packs.sizes(), self._used()
         packs = moved = freed = 0
         damaged: list[bytes] = []
         for number in sorted(sealed & sizes.keys(), key=lambda one: (used.get(one, 0), one)):
@@ -104,10 +92,10 @@ class Compaction:
                 break
             if not _is_due(sizes[number], live, garbage):
                 continue
-            bad: list[bytes] = []
-            for batch in self._batches(number):
+            bad, step = list[bytes](), self.room.step()
+            for batch in by_size(self._indexed(number), lambda it: it[1].stored, step):
                 bad += self._move(batch)
-                if self._room.is_short and not bad:
+                if self.room.is_short and not bad:
                     self._cut(number)
                 if not goes_on():
                     break
@@ -118,83 +106,80 @@ class Compaction:
 
     def _used(self) -> dict[int, int]:
         """Return the bytes in use in each pack, record headers included."""
-        rows = self._database.rows(
+        rows = self.database.rows(
             "SELECT pack, sum(stored) + count(*) * ? FROM chunks GROUP BY pack", (RECORD_HEAD,)
         )
         return dict(rows)
 
-    def _batches(self, number: int) -> Iterator[Found]:
-        """Yield the indexed chunks of a pack, from its end, a few MiB at a time."""
-        before, batch, size = 1 << 62, Found(), 0
-        most = self._room.step()
-        while rows := self._database.rows(
+    def _indexed(self, number: int) -> Iterator[tuple[bytes, Location]]:
+        """Yield the indexed chunks of a pack, from its end."""
+        before = 1 << 62
+        while rows := self.database.rows(
             "SELECT id, pack, at, stored, size, codec FROM chunks"
             " WHERE pack = ? AND at < ? ORDER BY at DESC LIMIT ?",
             (number, before, _PAGE),
         ):
             before = rows[-1][2]
-            for row in rows:
-                batch.append((row[0], Location(*row[1:])))
-                size += row[3]
-                if size >= most:
-                    yield batch
-                    batch, size = Found(), 0
-        if batch:
-            yield batch
+            yield from ((row[0], Location(*row[1:])) for row in rows)
 
-    def _move(self, batch: Found) -> list[bytes]:
+    def _move(self, batch: list[tuple[bytes, Location]]) -> list[bytes]:
         """Copy chunks to the newest pack; return the ids of damaged ones."""
         good: list[tuple[StoredChunk, Location]] = []
         bad: Places = {}
         for name, location in batch:
             try:
-                chunk = self._packs.read(name, location)
+                chunk = self.packs.read(name, location)
                 unpack(chunk)
                 good.append((chunk, location))
             except CorruptError:
                 bad[name] = location
         if bad:
-            self._lose(bad)
-        failures = self._packs.failures
+            self.lose(bad)
+        failures = self.packs.failures
         chunks = [chunk for chunk, _ in good]
         try:
-            places = self._room.lend(lambda: self._packs.append(chunks)) if good else []
+            places = self.room.lend(lambda: self.packs.append(chunks)) if good else []
         except OSError as error:
             raise refused(error, "nothing was lost") from error
         moves = {chunk.id: (old, new) for (chunk, old), new in zip(good, places, strict=True)}
-        with self._database.write_lock:
-            self._sync()
-            if self._packs.failures != failures:
+        with self.database.write_lock:
+            self.sync()
+            if self.packs.failures != failures:
                 # Another thread's fsync failed in between, so the copies may be lost.
                 raise UnavailableError("the disk failed to keep a copy; nothing was lost")
-            self._room.lend(lambda: self._note(moves))
+            self.room.lend(lambda: self._note(moves))
         return list(bad)
 
     def _note(self, moves: dict[bytes, tuple[Location, Location]]) -> None:
-        with self._database.transaction() as db:
-            move_locations(db, moves)
+        """Index chunks at their second location, unless they have left the first meanwhile."""
+        with self.database.transaction() as db:
+            db.executemany(
+                "UPDATE chunks SET pack = ?, at = ? WHERE id = ? AND pack = ? AND at = ?",
+                ((new.pack, new.at, name, old.pack, old.at) for name, (old, new) in moves.items()),
+            )
+            write_end(db, [new for _, new in moves.values()])
 
     def _cut(self, number: int) -> None:
         """Cut a pack behind its last indexed chunk."""
         end = self._needed_until(number)
         if end is not None:
             with suppress(OSError):
-                self._packs.cut(number, end or len(MAGIC))
+                self.packs.cut(number, end or len(MAGIC))
 
     def _needed_until(self, number: int) -> int | None:
         """Return where the last indexed chunk of a pack ends, or 0; None if it is spared."""
         query = "SELECT coalesce(max(at + stored), 0) FROM chunks WHERE pack = ?"
         # A chunk may leave the index and enter it again, so both are asked between two writes.
-        with self._database.write_lock:
-            if number in self._spared():
+        with self.database.write_lock:
+            if number in self.spared():
                 return None
-            return int(self._database.rows(query, (number,))[0][0])
+            return int(self.database.rows(query, (number,))[0][0])
 
     def _remove_if_empty(self, number: int) -> bool:
         if self._needed_until(number) != 0:
             return False
         try:
-            self._packs.remove(number)
+            self.packs.remove(number)
         except OSError as error:
             text = f"the disk refused to remove a pack: {error.strerror}; nothing was lost"
             raise UnavailableError(text) from error
@@ -216,10 +201,9 @@ def find_records(packs: Packs, wanted: set[bytes]) -> dict[bytes, Location]:
 def is_whole(packs: Packs, name: bytes, location: Location) -> bool:
     """Whether an intact copy of a chunk can be read at a location."""
     try:
-        unpack(packs.read(name, location))
+        return is_sound(packs.read(name, location))
     except (CorruptError, UnavailableError):
         return False
-    return True
 
 
 def _is_due(size: int, used: int, garbage: float) -> bool:
@@ -230,11 +214,8 @@ def _is_due(size: int, used: int, garbage: float) -> bool:
 def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     """Cut each pack behind its last indexed chunk; return the bytes freed.
 
-    Earlier processes may have appended chunks to packs and never committed them. Nothing refers to
-    these, so the ends of the packs are cut off. Then the node has space to start, and to collect
-    the rest of the garbage.
-
-    This process must not have appended to them yet.
+    Nothing refers to what earlier processes appended and never committed. Without it, the node has
+    space to start, and to collect the rest of the garbage. This process must not have appended.
     """
     ends: dict[int, int] = dict(rows(_ENDS))
     for (value,) in rows(_UNREAD, (UNREAD.space,)):

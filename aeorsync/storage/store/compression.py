@@ -18,12 +18,7 @@ def pack(name: bytes, plain: bytes | memoryview) -> StoredChunk:
 
 
 def unpack(chunk: StoredChunk) -> bytes | memoryview:
-    """Return the plain bytes of a chunk, checked against its id.
-
-    It never takes more memory than the largest chunk, whatever the stored bytes claim.
-
-    Raises `CorruptError` if the bytes do not match the id.
-    """
+    """Return what `unchecked` does; raise `CorruptError` if it does not match the chunk's id."""
     plain = unchecked(chunk)
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
         raise CorruptError(f"chunk {chunk.id.hex()} does not match its name")

@@ -173,12 +173,7 @@ class Database:
     def typed(
         self, types: tuple[type, ...], query: str, values: Sequence[object] = ()
     ) -> list[Any]:
-        """Return all rows of a query, and check the type of each column.
-
-        A damaged page may have values of any type.
-
-        Raises what `rows` raises.
-        """
+        """Do what `rows` does, and check the type of each column: a damaged page may have any."""
         found = self.rows(query, values)
         for row in found:
             if tuple(map(type, row)) != types:
@@ -259,23 +254,21 @@ class Database:
         if version == 0:
             self.writer.execute(f"PRAGMA page_size={_PAGE_SIZE}")
             self.writer.execute("PRAGMA journal_mode=WAL")
-            tables = _SCHEMA + _LATER
-            self.writer.executescript(
-                f"BEGIN IMMEDIATE; {tables} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
-            )
+            self._migrate(_SCHEMA + _LATER, SCHEMA_VERSION)
         elif version > SCHEMA_VERSION:
             raise CorruptError(f"{self._path} was written by a newer aeorsync; upgrade this one")
         else:
             for old in range(version, SCHEMA_VERSION):
-                self.writer.executescript(
-                    f"BEGIN IMMEDIATE; {_STEPS[old]} PRAGMA user_version={old + 1}; COMMIT;"
-                )
+                self._migrate(_STEPS[old], old + 1)
         known = "SELECT 1 FROM sqlite_schema WHERE name = 'answers'"
         if self.writer.execute(known).fetchone() is None:
-            self.writer.executescript(f"BEGIN IMMEDIATE; {_LATER} COMMIT;")
+            self._migrate(_LATER, SCHEMA_VERSION)
         self.writer.execute("PRAGMA wal_autocheckpoint=2000")
         # What was removed is overwritten, as Debian's SQLite does anyway: a purge relies on it.
         self.writer.execute("PRAGMA secure_delete=ON")
+
+    def _migrate(self, steps: str, to: int) -> None:
+        self.writer.executescript(f"BEGIN IMMEDIATE; {steps} PRAGMA user_version={to}; COMMIT;")
 
 
 def _identity(path: Path) -> tuple[int, int] | None:

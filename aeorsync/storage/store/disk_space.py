@@ -24,7 +24,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
 T = TypeVar("T")
-
+P = ParamSpec("P")
 
 KEPT: Final = 64 << 20
 """Bytes that files leave free; less on a small disk (`Disk.part`)."""
@@ -36,11 +36,6 @@ _MAX_DOUBT_S: Final = 600.0
 """Seconds for which a suspected quota is believed, at first and at most; see `note_refusal`."""
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _log = get_logger(__name__)
-
-P = ParamSpec("P")
-
-
-NAME: Final = "reserve"
 SIZE: Final = 16 << 20
 SHARE: Final = 32
 """On a small disk, the reserve is the disk's size divided by this."""
@@ -57,7 +52,6 @@ class Room:
     """Unlimited space, for a store in memory; the base class of `DiskRoom`."""
 
     def __init__(self) -> None:
-        """Start without a refusal."""
         # Whether, since the last garbage collection, a write or file was refused for lack of
         # space, or chunks were let go of.
         self.is_pressed = False
@@ -71,16 +65,10 @@ class Room:
         return sys.maxsize
 
     def take(self, size: int) -> None:
-        """Check that there is space for the next ``size`` bytes of files.
-
-        Raises `FullError` if there is not.
-        """
+        """Raise `FullError` unless there is space for the next ``size`` bytes of files."""
 
     def require(self, size: int) -> None:
-        """Check that there is space for a whole file before a client sends it.
-
-        Raises `FullError` if there is not.
-        """
+        """Raise `FullError` unless there is space for a whole file, before a client sends it."""
         self._compare(size, self.spare())
 
     def _compare(self, size: int, spare: int) -> None:
@@ -108,7 +96,6 @@ class DiskRoom(Room):
     """The disk space that one data folder may use."""
 
     def __init__(self, folder: Path, wall: WallClock) -> None:
-        """Start with the disk and the reserve of a data folder."""
         super().__init__()
         # Called after a part of the reserve was given to the database.
         self.relief: Callable[[], object] = lambda: None
@@ -125,11 +112,9 @@ class DiskRoom(Room):
         self._doubt_s = _DOUBT_S
 
     def spare(self) -> int:
-        """See `Room`."""
         return self._spare(self._barred if self._wall.monotonic() < self._barred_until else 0)
 
     def total(self) -> int:
-        """See `Room`."""
         return Disk.of(self._folder).total
 
     def _spare(self, barred: int) -> int:
@@ -138,7 +123,6 @@ class DiskRoom(Room):
         return max(0, disk.free - barred - missing - disk.part(KEPT))
 
     def take(self, size: int) -> None:
-        """See `Room`."""
         if size > self._credit:
             self._credit = 0
             # A suspected quota does not count here: the write shows whether it still holds.
@@ -164,7 +148,6 @@ class DiskRoom(Room):
     # The reserve
 
     def keep(self) -> None:
-        """See `Room`."""
         self._keeps = True
         with self._lock:
             disk, missing = Disk.of(self._folder), self._reserve.missing
@@ -271,9 +254,8 @@ class Reserve:
     """
 
     def __init__(self, folder: Path) -> None:
-        """Start with the file as it is."""
         self._folder = folder
-        self._path = folder / NAME
+        self._path = folder / "reserve"
 
     @property
     def held(self) -> int:
@@ -311,7 +293,7 @@ class Reserve:
             self._resize(held, held + _PROBE)
             self._resize(held + _PROBE, held)
         except OSError as error:
-            return error.errno in FULL
+            return is_full(error)
         finally:
             if not held:
                 with suppress(OSError):

@@ -12,7 +12,7 @@ bytes that nothing refers to.
 import sqlite3
 import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -47,25 +47,23 @@ from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.database import REMEDY, Database
 from aeorsync.storage.store.disk_space import DiskRoom, lent
 from aeorsync.storage.store.lock import FolderLock
-from aeorsync.storage.store.origin import are_back, look_at_packs, note_packs
 from aeorsync.storage.store.packs import Location, Packs, Pending
 from aeorsync.storage.store.tables import (
     END,
     HEAD,
     KEPT,
     Records,
-    forget_locations,
     insert_changes,
     insert_locations,
     insert_nodes,
     mark_conflicts,
-    note_places,
     write_answers,
+    write_head,
     write_note,
-    write_root,
 )
 
 _AWAY = "the packs of the data folder are not where they were: is their disk mounted?"
+_location = msgspec.msgpack.Decoder(Location).decode
 _PLACE = (bytes, int, int, int, int, int)
 _FLUSH_ROWS = 8192
 _FLUSH_BYTES = 64 << 20
@@ -74,7 +72,7 @@ _FAR_BEHIND = 4  # times either limit: then every writer waits for the disk
 
 
 class EmbeddedStore(Records):
-    """See `storage.store.base.Store`."""
+    """`storage.store.base.Store` documents its methods."""
 
     def __init__(self, folder: Path, first_head: Head, wall: WallClock | None = None) -> None:
         """Open the store in ``folder``, which must exist.
@@ -87,29 +85,23 @@ class EmbeddedStore(Records):
         self._file = folder / "meta.sqlite3"
         self.pins = Pins()
         self.own_incarnation: int | None = None
-        self._lock = FolderLock(folder)
-        self.room = DiskRoom(folder, self._wall)
-        try:
+        with ExitStack() as undo:
+            self._lock = FolderLock(folder)
+            undo.callback(self._lock.release)
+            self.room = DiskRoom(folder, self._wall)
             origin.require_own_log(self._file)
             self.room.last = partial(cut_closed, folder)
             self._database = self.room.lend(partial(Database, self._file))
+            undo.callback(self._database.close)
             self.room.relief = self._database.fold
-        except BaseException:
-            self._lock.release()
-            raise
-        try:
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
             self.room.last = partial(cut_tails, self._packs, self._database.rows)
             self._head = self.room.lend(lambda: self._read_head(first_head))
-            now_ms = self._wall.now_ms()
-            self.room.lend(lambda: look_at_packs(self, self._database, self._packs, now_ms))
+            self.room.lend(self._look_at_packs)
             self.room.lend(lambda: origin.begin(self, folder))
             origin.mark_log(self._database, self._file)
-        except BaseException:
-            self._database.close()
-            self._lock.release()
-            raise
-        kept = KEPT.read(self)
+            kept = KEPT.read(self)
+            undo.pop_all()
         self._kept = -1 if kept is None else kept
         self._pending = Pending(self._packs, self._wall, self.room)
         self._touched: dict[bytes, int] = {}
@@ -117,31 +109,23 @@ class EmbeddedStore(Records):
         self._flushing = threading.Lock()
 
     def head(self) -> Head:
-        """See the contract."""
         return self._head
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
-        """See the contract."""
         self._check_disk()
         if not are_missing:
             fresh = self.touch([chunk.id for chunk in chunks])
             # Two threads may append the same chunk; the index keeps one, the other is garbage.
             chunks = list({chunk.id: chunk for chunk in chunks if chunk.id in fresh}.values())
-        if not chunks:
-            return
-        self._pending.put(chunks)
-        self._flush_when_due()
+        if chunks:
+            self._pending.put(chunks)
+            self._flush_when_due()
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         unknown = self._pending.without(ids)
-        if not unknown:
-            return unknown
-        held, _ = self._held(unknown)
-        return unknown.difference(held)
+        return unknown.difference(self._held(unknown)[0]) if unknown else unknown
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         unknown = self._pending.without(ids)
         if not unknown:
             return unknown
@@ -170,10 +154,9 @@ class EmbeddedStore(Records):
 
     @lent
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         self._check_disk()
         unknown = self.touch(ids)
-        if any(name in self._pending for name in ids):
+        if self._pending.among(ids):
             self.flush()
         elif self._touched:
             with self._indexing({}):
@@ -181,23 +164,19 @@ class EmbeddedStore(Records):
         return unknown
 
     def let_go(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
         self.room.is_pressed = True
         with self._touched_lock:
             # Just too old for garbage collection to spare, yet too recent for `touch` to note.
             self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
-        """See the contract."""
         return {name: at.size for name, at in self._locate(ids).items()}
 
     def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
-        """See the contract."""
         return self._packs.ranges(self._locate(ids))
 
     @lent
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
         read, gone = self._read(ids)
         if gone:
             self._lose(gone)
@@ -207,24 +186,26 @@ class EmbeddedStore(Records):
 
     def _take_back(self) -> bool:
         """Index the packs that were missing and are back; return whether there are any."""
-        if not are_back(self, self._packs):
+        if not origin.are_back(self, self._packs):
             return False
-        with self._database.write_lock:
-            look_at_packs(self, self._database, self._packs, self._wall.now_ms())
+        self._look_at_packs()
         return True
+
+    def _look_at_packs(self) -> None:
+        with self._database.write_lock:
+            origin.look_at_packs(self, self._database, self._packs, self._wall.now_ms())
 
     def _spared_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
-        return self._unread_packs() | are_back(self, self._packs)
+        unread = {_location(place).pack for place in UNREAD.all(self).values()}
+        return unread | origin.are_back(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
         read, _ = self._read(ids)
         return [read[name] for name in ids if name in read]
 
     @lent
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
         places = self._locate(ids)
         absent = [name for name in ids if name not in places]
         damaged = {n: at for n, at in places.items() if not any(map(is_sound, self.peek([n])))}
@@ -241,17 +222,20 @@ class EmbeddedStore(Records):
             raise UnavailableError(f"{_AWAY}; nothing was changed")
         self._pending.lose(places)
         with self._database.transaction() as db:
-            forget_locations(db, places)
-            note_places(db, places)
-            for name in absent:
+            # A chunk that is at another location by now stays in the index.
+            db.executemany(
+                "DELETE FROM chunks WHERE id = ? AND pack = ? AND at = ?",
+                ((name, at.pack, at.at) for name, at in places.items()),
+            )
+            for name, at in places.items():
+                write_note(db, UNREAD.space, name.hex(), msgspec.msgpack.encode(at))
+            for name in (*places, *absent):
                 write_note(db, LOST.space, name.hex(), b"")
 
     def objection(self) -> str | None:
-        """See the contract."""
         return None if is_garbage(self._packs.place()) else _AWAY
 
     def node(self, name: bytes, _: Collection[bytes] = ()) -> bytes:
-        """See the contract."""
         rows = self._database.typed((bytes,), "SELECT body FROM nodes WHERE name = ?", (name,))
         if not rows:
             raise CorruptError(f"tree node {name.hex()} is missing")
@@ -260,18 +244,15 @@ class EmbeddedStore(Records):
 
     @lent
     def put_nodes(self, nodes: dict[bytes, bytes]) -> None:
-        """See the contract."""
         self._check_disk()
         with self._database.transaction() as db:
             insert_nodes(db, nodes)
 
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         return set(names) - {row[0] for row in self._rows("name", names, "nodes", types=(bytes,))}
 
     @lent
     def keep_until(self, seq: int | None) -> None:
-        """See the contract."""
         kept = -1 if seq is None else seq
         self._kept = max(self._kept, kept)  # keeps more even if the disk refuses the record
         with self._database.transaction() as db:
@@ -282,7 +263,6 @@ class EmbeddedStore(Records):
     def sweep(
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
-        """See the contract."""
         old = ((name, before) for name in chunks)
         with self._database.transaction() as db:
             if permit and PERMIT.read(self) != permit:
@@ -300,7 +280,6 @@ class EmbeddedStore(Records):
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
     ) -> Compacted:
-        """See the contract."""
         del backup_days
         self._check_disk()
         compaction = Compaction(
@@ -327,29 +306,25 @@ class EmbeddedStore(Records):
 
     @lent
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         notes = UNREAD.all(self)
         places = {
-            name: msgspec.msgpack.decode(notes[name.hex()], type=Location)
+            name: _location(notes[name.hex()])
             for name in self.missing({name for name in ids if name.hex() in notes})
         }
-        sound = {name: at for name, at in places.items() if is_whole(self._packs, name, at)}
-        if sound:
-            with self._database.transaction() as db:
-                insert_locations(db, sound, self._wall.now_ms(), is_newest=False)
-        return set(sound)
+        return self._hold({n: at for n, at in places.items() if is_whole(self._packs, n, at)})
 
     @lent
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
-        found = find_records(self._packs, set(ids))
-        with self._database.transaction() as db:
-            insert_locations(db, found, self._wall.now_ms(), is_newest=False)
+        return self._hold(find_records(self._packs, set(ids)))
+
+    def _hold(self, found: dict[bytes, Location]) -> set[bytes]:
+        if found:
+            with self._database.transaction() as db:
+                insert_locations(db, found, self._wall.now_ms(), is_newest=False)
         return set(found)
 
     @lent
     def commit(self, commit: Commit) -> Collection[bytes]:
-        """See the contract."""
         self._check_disk()
         with self._database.write_lock:
             if commit.before != self._head:
@@ -366,9 +341,7 @@ class EmbeddedStore(Records):
                 insert_changes(db, commit.changes)
                 mark_conflicts(db, commit.conflicts)
                 write_answers(db, commit.answers)
-                after = commit.after
-                write_root(db, after.root, after.seq)
-                write_note(db, *HEAD.row(after))
+                write_head(db, commit.after)
             if commit.after.incarnation != commit.before.incarnation:
                 self.own_incarnation = commit.after.incarnation
             self._head = commit.after
@@ -377,7 +350,6 @@ class EmbeddedStore(Records):
 
     @lent
     def flush(self) -> None:
-        """See the contract."""
         self._check_disk()
         with self._database.write_lock:
             rows = self._pending.sync()
@@ -395,11 +367,10 @@ class EmbeddedStore(Records):
                 self._flushing.release()
 
     def close(self) -> None:
-        """See the contract."""
         try:
             with suppress(UnavailableError, CorruptError):
                 self.commit(Commit(self._head, self._head))
-                note_packs(self, self._packs)
+                origin.note_packs(self, self._packs)
                 origin.end(self, self._folder)
                 origin.unmark_log(self._database, self._file)
         finally:
@@ -414,30 +385,20 @@ class EmbeddedStore(Records):
         """Return the chunks that can be read, and the locations of those that cannot."""
         read: dict[bytes, StoredChunk] = {}
         failed: dict[bytes, Location] = {}
-        wanted = set(ids)
-        while wanted:
-            places = self._locate(wanted)
+        places = self._locate(set(ids))
+        while places:
+            found, bad = self._packs.read_all(places)
+            read |= found
             # Compaction may have moved a chunk since its lookup; then it is read at its new place.
-            fresh = {name: at for name, at in places.items() if at != failed.get(name)}
-            for name in wanted - places.keys():
-                failed.pop(name, None)
-            found, bad = self._packs.read_all(fresh)
-            read.update(found)
-            for name in found:
-                failed.pop(name, None)
-            failed.update((name, fresh[name]) for name in bad)
-            wanted = bad
+            now = self._locate(bad) if bad else {}
+            failed |= {name: at for name, at in now.items() if at == places[name]}
+            places = {name: at for name, at in now.items() if name not in failed}
         return read, failed
 
     def _locate(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks, pending ones included."""
-        found: dict[bytes, Location] = {}
-        for name in ids:
-            location = self._pending.get(name)
-            if location is not None:
-                found[name] = location
-        found.update(self._find({name for name in ids if name not in found}))
-        return found
+        found = self._pending.among(ids)
+        return found | self._find({name for name in ids if name not in found})
 
     def _find(self, ids: Collection[bytes]) -> dict[bytes, Location]:
         """Return the locations of chunks that are in the index."""
@@ -482,6 +443,5 @@ class EmbeddedStore(Records):
             # A store gets its head when it is made: this one is damaged, not new.
             raise CorruptError(f"the database is damaged (its head is gone); {REMEDY}")
         with self._database.transaction() as db:
-            write_note(db, *HEAD.row(first_head))
-            write_root(db, first_head.root, 0)
+            write_head(db, first_head)
         return first_head

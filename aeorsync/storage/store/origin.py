@@ -2,7 +2,7 @@
 
     require_own_log    the write-ahead log may be that of another database
     look_at_packs      the packs may be older than the index, or on a disk that is not mounted
-    find_origin        the database may be an older copy of itself
+    begin              the database may be an older copy of itself
 
 A copy has no trace of what came after it. But whoever puts it back makes new files, or wakes up a
 machine that was switched off. So at each start a small file beside the database is made anew, and
@@ -10,11 +10,11 @@ the database notes which one, and the start of the machine:
 
     the file       the machine             the database    then it is
     --------       -----------             ------------    ----------
-    the same       any                     was closed      as it was left: `SAME`
+    the same       any                     was closed      as it was left
     the same       not started since       was not         the same: only its process died
     the same       started since           was not         `CRASHED`: the machine was switched
                                                            off, or put back to a snapshot of it
-    another one                                            `COPIED`: put back, or moved elsewhere
+    another one                                            a copy: put back, or moved elsewhere
 
 What may be an older copy does not vote, since it may have forgotten what it once confirmed
 (`cluster.acknowledgements.voters`).
@@ -22,7 +22,6 @@ What may be an older copy does not vote, since it may have forgotten what it onc
 
 import sqlite3
 from contextlib import suppress
-from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
@@ -37,32 +36,20 @@ from aeorsync.storage.store.base import MISSING
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.notes import RAW, Note, NoteStore, packed
 from aeorsync.storage.store.packs import Packs
-from aeorsync.storage.store.tables import Records, insert_locations, write_note
+from aeorsync.storage.store.tables import insert_locations, write_note
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 DOUBT: Final = Note("votes", "joining", RAW)
 """The local record of a node that does not vote yet: why, `CRASHED` or anything else."""
 CRASHED: Final = b"crashed"
 _FILE: Final = "opened"
-
-
 _NUMBER: Final = slice(68, 72)
 """Where SQLite keeps ``application_id``."""
-
-
 _SIZES: Final = Note("packs", "sizes", packed(dict[int, int]))
 """Local record: the size of each pack when the store was last opened or closed."""
 AWAY: Final = Note("packs", "away", packed(dict[int, int]))
 """Local record: the packs that were missing or too short, each with its size at the last look."""
 _log = get_logger(__name__)
-
-
-class Origin(IntEnum):
-    """What is known of a database that was just opened; see the module."""
-
-    SAME = 0
-    CRASHED = 1
-    COPIED = 2
 
 
 class Place(msgspec.Struct, frozen=True, array_like=True):
@@ -76,38 +63,32 @@ class Place(msgspec.Struct, frozen=True, array_like=True):
 _PLACE: Final = Note("life", "place", packed(Place))
 
 
-def find_origin(before: Place | None, now: Place) -> Origin:
-    """Return what a database is that is opened in one place, after another one."""
-    if before is None:
-        return Origin.SAME  # an older version had it, or nobody
-    if before.file != now.file:
-        return Origin.COPIED
-    return Origin.SAME if before.is_closed or before.boot == now.boot else Origin.CRASHED
-
-
 def begin(store: NoteStore, folder: Path) -> None:
     """Note that a database is open in a folder, and that it may be an older copy of itself."""
     marker = folder / _FILE
-    origin = find_origin(_PLACE.read(store), Place(_identity(marker), _boot()))
+    now = _place(marker)
+    before = _PLACE.read(store) or now  # an older version had it, or nobody
     with suppress(OSError):
         marker.unlink(missing_ok=True)
         marker.touch(mode=0o600)
-    if origin is Origin.COPIED or (origin is Origin.CRASHED and DOUBT.read(store) is None):
-        DOUBT.write(store, CRASHED if origin is Origin.CRASHED else b"copied")
-    _PLACE.write(store, Place(_identity(marker), _boot()))
+    if before.file != now.file:
+        DOUBT.write(store, b"copied")
+    elif not before.is_closed and before.boot != now.boot and DOUBT.read(store) is None:
+        DOUBT.write(store, CRASHED)
+    _PLACE.write(store, _place(marker))
 
 
 def end(store: NoteStore, folder: Path) -> None:
     """Note that a database is closed in good order."""
-    _PLACE.write(store, Place(_identity(folder / _FILE), _boot(), is_closed=True))
+    _PLACE.write(store, _place(folder / _FILE, is_closed=True))
 
 
-def _identity(marker: Path) -> tuple[int, int]:
+def _place(marker: Path, *, is_closed: bool = False) -> Place:
     try:
         found = marker.stat()
     except OSError:
-        return 0, 0
-    return found.st_ino, found.st_ctime_ns
+        return Place((0, 0), _boot(), is_closed)
+    return Place((found.st_ino, found.st_ctime_ns), _boot(), is_closed)
 
 
 def _boot() -> str:
@@ -181,7 +162,7 @@ def _marker(path: Path, number: int) -> Path:
     return path.with_name(f"{path.name}-run-{number:08x}")
 
 
-def look_at_packs(store: Records, database: Database, packs: Packs, now_ms: int) -> None:
+def look_at_packs(store: NoteStore, database: Database, packs: Packs, now_ms: int) -> None:
     """Compare the packs with the index; what is not here leaves the index, durably.
 
     A data folder may be put together of parts that do not belong together: packs from yesterday
@@ -198,7 +179,7 @@ def look_at_packs(store: Records, database: Database, packs: Packs, now_ms: int)
                                                stays in `AWAY`, and nothing is appended to it
 
     The numbers of missing packs are never given to new ones, so a disk may come back at any time.
-    The caller holds the write lock, if anybody else may write.
+    The caller holds the write lock.
     """
     sizes = packs.sizes()
     known, away = _SIZES.read(store), AWAY.read(store) or {}
@@ -213,8 +194,7 @@ def look_at_packs(store: Records, database: Database, packs: Packs, now_ms: int)
     with database.transaction() as db:
         for number in back:
             packs.reopen(number)
-            found = dict(packs.records(number))
-            insert_locations(db, found, now_ms, is_newest=False)
+            insert_locations(db, dict(packs.records(number)), now_ms, is_newest=False)
         lost = _forget(db, sizes)
         away |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
@@ -225,7 +205,7 @@ def look_at_packs(store: Records, database: Database, packs: Packs, now_ms: int)
         _log.error("packs are missing or too short, and chunks with them", packs=sorted(lost))
 
 
-def are_back(store: Records, packs: Packs) -> set[int]:
+def are_back(store: NoteStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
     away = AWAY.read(store)
     return grown(away, packs.sizes()) if away else set()
@@ -236,7 +216,7 @@ def grown(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
     return {number for number, size in away.items() if sizes.get(number, 0) > size}
 
 
-def note_packs(store: Records, packs: Packs) -> None:
+def note_packs(store: NoteStore, packs: Packs) -> None:
     """Record how long the packs are; durable on return."""
     sizes = packs.sizes()
     if sizes != _SIZES.read(store):

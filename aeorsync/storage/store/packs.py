@@ -32,6 +32,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import start_writing, sync_file, sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
+from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.store.disk_space import DiskRoom, is_full, refused
 
@@ -93,10 +94,10 @@ class Packs:
     """The pack files of one folder. Safe from any thread: appends take a lock, reads need none."""
 
     def __init__(self, folder: Path, newest: int, end: int) -> None:
-        """Open a folder of packs.
+        """Open a folder of packs, or make it.
 
         ``newest`` is the number of the newest pack in the index (0 for none), and ``end`` the
-        offset behind its last indexed record. A missing folder is made.
+        offset behind its last indexed record.
         """
         self._folder = folder
         # Each append asks for one, and making a path takes longer than the write.
@@ -110,23 +111,22 @@ class Packs:
         sync_folder(folder.parent)
         self._place = _identity(folder)
         sizes = self.sizes()
-        # Number of the newest pack in the index when it was opened, and where that ended.
-        self.indexed = newest, end
+        self.indexed = newest, end  # as it was opened
         # A pack that is missing may come back, so no other one gets its number.
-        self._number = max(newest, *sizes, 0)
+        self.newest = max(newest, *sizes, 0)  # 0 without any
         self._end = SEAL_SIZE
         self._begun = 0
         self._has_appended = False
-        if newest and self._number == newest and sizes.get(newest) == end:
+        if newest and self.newest == newest and sizes.get(newest) == end:
             self._end = self._begun = end
 
     def append(self, chunks: Sequence[StoredChunk]) -> list[Location]:
         """Append chunks to the newest pack; readable at once, durable after `sync`."""
         with self._append_lock:
             self._has_appended = True
-            if self._end >= SEAL_SIZE or self.gone([self._number]):
+            if self._end >= SEAL_SIZE or self.gone([self.newest]):
                 self._start_pack()  # what is written into a removed file ends with this process
-            handle, at = self._handle(self._number), self._end
+            handle, at = self._handle(self.newest), self._end
             locations: list[Location] = []
             buffers: list[bytes | memoryview] = []
             for chunk in chunks:
@@ -134,9 +134,9 @@ class Packs:
                 buffers.append(_HEADER.pack(chunk.id, chunk.codec, stored, chunk.size))
                 buffers.append(chunk.data)
                 at += _HEADER.size
-                locations.append(Location(self._number, at, stored, chunk.size, chunk.codec))
+                locations.append(Location(self.newest, at, stored, chunk.size, chunk.codec))
                 at += stored
-            self._unsynced.add(self._number)
+            self._unsynced.add(self.newest)
             try:
                 _write_all(handle.descriptor, buffers, self._end)
             except OSError:
@@ -239,11 +239,6 @@ class Packs:
             return b""  # the caller then reads the chunks one by one, to find the unreadable ones
         return data if len(data) == size else b""
 
-    @property
-    def newest(self) -> int:
-        """Number of the newest pack; 0 without any."""
-        return self._number
-
     def sizes(self) -> dict[int, int]:
         """Return the size in bytes of each pack file, by number."""
         packs = (pack for pack in self._folder.glob("*.pack") if pack.stem.isdecimal())
@@ -263,7 +258,7 @@ class Packs:
     def seal(self, number: int) -> None:
         """Make the next append start a new pack, if this one is the newest."""
         with self._append_lock:
-            if number == self._number:
+            if number == self.newest:
                 self._end = SEAL_SIZE
 
     def reopen(self, number: int) -> None:
@@ -274,7 +269,7 @@ class Packs:
         """Return the numbers of all sealed packs."""
         with self._append_lock:
             is_open = self._end < SEAL_SIZE
-            return {n for n in self.sizes() if n < self._number or not is_open}
+            return {n for n in self.sizes() if n < self.newest or not is_open}
 
     def cut(self, number: int, end: int) -> int:
         """Cut a sealed pack at an offset; return the bytes freed.
@@ -327,7 +322,7 @@ class Packs:
     def _start_pack(self) -> None:
         if self.place() is not Place.OURS:
             raise OSError(errno.ENOENT, "the folder of the packs is not there any more")
-        number = self._number + 1
+        number = self.newest + 1
         handle = _Open(self._path(number), os.O_CREAT | os.O_EXCL)
         try:
             _write_all(handle.descriptor, [MAGIC], 0)
@@ -338,10 +333,10 @@ class Packs:
                 self._path(number).unlink()
             except OSError:
                 # The file may still exist, so the next try takes another number.
-                self._number = number
+                self.newest = number
             raise
         self._handles[number] = handle
-        self._number = number
+        self.newest = number
         self._end = len(MAGIC)
         self._begun = 0
 
@@ -363,7 +358,7 @@ def runs(places: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Locatio
     """Group chunks into runs of neighbours in one pack, to be read in one call each."""
     run: list[tuple[bytes, Location]] = []
     start = end = pack = 0
-    for item in sorted(places.items(), key=_place):
+    for item in sorted(places.items(), key=lambda item: (item[1].pack, item[1].at)):
         at = item[1]
         is_next = at.pack == pack and 0 <= at.at - end <= _MAX_GAP
         if run and not (is_next and at.at + at.stored - start <= _MAX_RUN):
@@ -377,30 +372,10 @@ def runs(places: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Locatio
         yield run
 
 
-def _place(item: tuple[bytes, Location]) -> tuple[int, int]:
-    return item[1].pack, item[1].at
-
-
-def _calls(
-    buffers: Sequence[bytes | memoryview],
-) -> Iterator[tuple[list[bytes | memoryview], int]]:
-    """Group buffers for one writev each; yield them with their size in bytes."""
-    batch: list[bytes | memoryview] = []
-    size = 0
-    for buffer in buffers:
-        batch.append(buffer)
-        size += len(buffer)
-        if size >= _MOST_AT_ONCE or len(batch) == _IOVECS:
-            yield batch, size
-            batch, size = [], 0
-    if batch:
-        yield batch, size
-
-
 def _write_all(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
     """Write all buffers at an offset, in several calls if needed."""
-    for batch, total in _calls(buffers):
-        written = os.pwritev(handle, batch, at)
+    for batch in by_size(buffers, len, _MOST_AT_ONCE, _IOVECS):
+        total, written = sum(map(len, batch)), os.pwritev(handle, batch, at)
         if written != total:
             rest = memoryview(b"".join(batch))[written:]
             while rest:
@@ -445,16 +420,13 @@ class Pending:
     def __len__(self) -> int:
         return len(self._places)
 
-    def __contains__(self, name: bytes) -> bool:
-        return name in self._places
-
     def without(self, names: Collection[bytes]) -> set[bytes]:
         """Return those ids that are not pending."""
         return {name for name in names if name not in self._places}
 
-    def get(self, name: bytes) -> Location | None:
-        """Return the location of a pending chunk, or None."""
-        return self._places.get(name)
+    def among(self, names: Collection[bytes]) -> dict[bytes, Location]:
+        """Return the locations of those chunks that are pending."""
+        return {name: at for name in names if (at := self._places.get(name)) is not None}
 
     @property
     def packs(self) -> set[int]:
@@ -501,10 +473,7 @@ class Pending:
         return self._failure is not None
 
     def sync(self) -> dict[bytes, Location]:
-        """Make all pending chunks durable and return them. The caller holds the write lock.
-
-        Raises `UnavailableError` if the disk failed.
-        """
+        """Make all pending chunks durable and return them; see `sync_packs`."""
         with self._lock:
             places = dict(self._places)
         if places:
@@ -551,7 +520,7 @@ class Pending:
         self._packs.seal(before)
         moved: dict[bytes, Location] = {}
         try:
-            for chunks in self._read_back():
+            for chunks in by_size(self._read_back(), lambda one: len(one.data), _BATCH_BYTES):
                 places = self._packs.append(chunks)
                 moved.update((c.id, at) for c, at in zip(chunks, places, strict=True))
             self._packs.sync()
@@ -574,17 +543,9 @@ class Pending:
             with suppress(OSError):
                 self._packs.remove(number)
 
-    def _read_back(self) -> Iterator[list[StoredChunk]]:
-        """Yield all pending chunks, each checked, a few MiB at a time."""
-        batch: list[StoredChunk] = []
-        size = 0
+    def _read_back(self) -> Iterator[StoredChunk]:
+        """Yield all pending chunks, each checked."""
         for name, place in list(self._places.items()):
             chunk = self._packs.read(name, place)
             unpack(chunk)
-            batch.append(chunk)
-            size += place.stored
-            if size >= _BATCH_BYTES:
-                yield batch
-                batch, size = [], 0
-        if batch:
-            yield batch
+            yield chunk

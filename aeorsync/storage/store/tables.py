@@ -34,7 +34,6 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import (
     ANSWER_COST,
     EPOCHS,
-    LOST,
     MAX_ANSWERS,
     OLDEST,
     UNREAD,
@@ -67,7 +66,10 @@ _MAX_PROBLEMS: Final = 100
 
 
 class Records:
-    """Base class of `storage.store.embedded.EmbeddedStore`; `Store` documents its methods."""
+    """Base class of `storage.store.embedded.EmbeddedStore`; `Movable` documents its methods.
+
+    The lock of the folder keeps other processes away.
+    """
 
     is_shared = False
     held_back = None
@@ -79,59 +81,42 @@ class Records:
     own_incarnation: int | None
 
     def turn(self) -> AbstractContextManager[None]:
-        """See the contract; no other process commits here."""
         return nullcontext()
 
     def begin_run(self) -> None:
-        """See the contract."""
         self.epochs = begin_epoch(self, self._head.seq)
 
     def learn(self) -> bool:
-        """See the contract; no other process commits here."""
         return False
 
     def changes(self, after: int, limit: int) -> list[Change]:
-        """See the contract."""
-        rows = self._database.typed(
-            (int, bytes, int, int, int),
-            "SELECT seq, key, was, now, via FROM feed WHERE seq > ? ORDER BY seq LIMIT ?",
-            (after, limit),
-        )
+        query = "SELECT seq, key, was, now, via FROM feed WHERE seq > ? ORDER BY seq LIMIT ?"
+        rows = self._database.typed((int, bytes, int, int, int), query, (after, limit))
         return [Change(*row) for row in rows]
 
     def first_seq(self) -> int:
-        """See the contract."""
         (row,) = self._database.rows("SELECT min(seq) FROM feed")
         return self._head.seq + 1 if row[0] is None else int(row[0])
 
     def seq_of_root(self, root: bytes) -> int | None:
-        """See the contract."""
         rows = self._database.typed((int,), "SELECT seq FROM roots WHERE root = ?", (root,))
         return int(rows[0][0]) if rows else None
 
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
-        """See the contract."""
-        rows = self._database.typed(
-            (bytes,),
-            "SELECT key FROM conflicts WHERE key > ? ORDER BY key LIMIT ?",
-            (after, limit),
-        )
-        return [row[0] for row in rows]
+        query = "SELECT key FROM conflicts WHERE key > ? ORDER BY key LIMIT ?"
+        return [key for (key,) in self._database.typed((bytes,), query, (after, limit))]
 
     def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
-        """See the contract."""
         query = "SELECT name, value FROM answers WHERE name = ?"
         return dict(row for name in names for row in self._database.rows(query, (name,)))
 
     def note(self, space: str, name: str) -> bytes | None:
-        """See the contract."""
         rows = self._database.rows(
             "SELECT value, sum FROM notes WHERE space = ? AND name = ?", (space, name)
         )
         return check_note(space, name, *rows[0]) if rows else None
 
     def notes(self, space: str) -> dict[str, bytes]:
-        """See the contract."""
         rows = self._database.rows(
             "SELECT name, value, sum FROM notes WHERE space = ? ORDER BY name", (space,)
         )
@@ -139,7 +124,6 @@ class Records:
 
     @lent
     def set_note(self, space: str, name: str, value: bytes | None) -> None:
-        """See the contract."""
         with self._database.transaction() as db:
             if value is None:
                 db.execute("DELETE FROM notes WHERE space = ? AND name = ?", (space, name))
@@ -148,36 +132,22 @@ class Records:
 
     @lent
     def trim_feed(self, upto: int) -> None:
-        """See the contract."""
         with self._database.transaction() as db:
-            db.execute("DELETE FROM feed WHERE seq <= ?", (upto,))
-            # The root at ``upto`` stays: a reader that has it can go on with the remaining rows.
-            db.execute("DELETE FROM roots WHERE seq < ?", (upto,))
+            _trim_feed(db, upto)
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:
-        """See the contract."""
-        rows = self._database.typed(
-            (bytes,),
-            "SELECT name FROM nodes WHERE name > ? ORDER BY name LIMIT ?",
-            (after, limit),
-        )
-        return [row[0] for row in rows]
+        query = "SELECT name FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
+        return [name for (name,) in self._database.typed((bytes,), query, (after, limit))]
 
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
-        """See the contract."""
-        rows = self._database.typed(
-            (bytes, int, int, int),
-            "SELECT id, stored, size, touched FROM chunks WHERE id > ? ORDER BY id LIMIT ?",
-            (after, limit),
-        )
+        query = "SELECT id, stored, size, touched FROM chunks WHERE id > ? ORDER BY id LIMIT ?"
+        rows = self._database.typed((bytes, int, int, int), query, (after, limit))
         return [ChunkRow(*row) for row in rows]
 
     def others(self) -> list[str]:
-        """See `Movable`; the lock of the folder keeps other processes away."""
         return []
 
     def places(self, after: Place, limit: int) -> list[Place]:
-        """See the contract."""
         return self._database.typed(
             (int, int, bytes, int),
             "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (?, ?, ?)"
@@ -186,12 +156,10 @@ class Records:
         )
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
-        """See `Movable`."""
         query = "SELECT name, body FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
         return dict(self._database.typed((bytes, bytes), query, (after, limit)))
 
     def metadata(self) -> Metadata:
-        """See `Movable`."""
         rows = self._database.rows
         return Metadata(
             self._head,
@@ -208,23 +176,21 @@ class Records:
 
     @lent
     def take_over(self, metadata: Metadata) -> None:
-        """See `Movable`."""
         head = metadata.head
         notes = [(*key, value) for key, value in metadata.notes.items()]
-        notes += EPOCHS.row(metadata.epochs), HEAD.row(head), KEPT.row(metadata.kept)
+        notes += EPOCHS.row(metadata.epochs), KEPT.row(metadata.kept)
         with self._database.transaction() as db:
             for table in ("feed", "roots", "conflicts", "answers"):
                 db.execute(f"DELETE FROM {table}")  # noqa: S608 - our own words
             db.execute("DELETE FROM notes WHERE space <> 'packs'")
             for note in notes:
                 write_note(db, *note)
-            write_root(db, head.root, head.seq)
+            write_head(db, head)
             mark_conflicts(db, dict.fromkeys(metadata.conflicts, True))
             write_answers(db, metadata.answers)
         self._head, self._kept, self.own_incarnation = head, metadata.kept, None
 
     def sizes(self) -> StoreSizes:
-        """See the contract."""
         rows = self._database.rows
         ((chunks, stored),) = rows("SELECT count(*), coalesce(sum(stored), 0) FROM chunks")
         pages, page_size = (rows(f"PRAGMA {name}")[0][0] for name in ("page_count", "page_size"))
@@ -232,13 +198,37 @@ class Records:
         return StoreSizes(chunks, stored, pages * page_size, conflicts)
 
     def problems(self, *, repair: bool) -> list[tuple[str, str]]:
-        """See the contract."""
-        return problems(self._database, repair=repair)
+        """Check everything except the index of chunks and the bytes of tree nodes.
 
-    def _unread_packs(self) -> set[int]:
-        """Return the packs with unreadable chunks, which `retry` may be able to read later."""
-        places = self.notes(UNREAD.space).values()
-        return {msgspec.msgpack.decode(place, type=Location).pack for place in places}
+        Nothing else may use the database. For the kinds see `storage.maintenance.verify.Finding`.
+        """
+        database = self._database
+        structure = database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})")
+        found = [("database", str(text)) for (text,) in structure if text != "ok"]
+        for space, name, value, kept in database.rows("SELECT space, name, value, sum FROM notes"):
+            try:
+                check_note(space, name, value, kept)
+            except CorruptError:
+                found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
+        changes = list(_damaged_changes(database))
+        roots = list(_damaged_numbers(database, "SELECT root, seq, sum FROM roots"))
+        births = list(_damaged_numbers(database, "SELECT name, born, sum FROM nodes"))
+        if not repair:
+            return [
+                *found,
+                *(("feed", f"row {seq} is damaged") for seq in changes),
+                *(("feed", f"the place of root {_shown(one)} in it is damaged") for one in roots),
+                *(("database", f"when tree node {_shown(n)} was made is damaged") for n in births),
+            ]
+        with database.transaction() as db:
+            if changes:
+                _trim_feed(db, max(changes))
+            db.executemany("DELETE FROM roots WHERE root = ?", ((root,) for root in roots))
+            db.executemany(
+                "UPDATE nodes SET born = ?, sum = ? WHERE name = ?",
+                ((OLDEST, number_sum(name, OLDEST), name) for name in births),
+            )
+        return found
 
     def _rows(
         self,
@@ -251,12 +241,8 @@ class Records:
         """Yield some columns of the rows with these ids."""
         key = "id" if table == "chunks" else "name"
         for marks, batch in batches(names):
-            # The query is made only of our own names and question marks.
-            yield from self._database.typed(
-                types,
-                f"SELECT {columns} FROM {table} WHERE {key} IN ({marks})",  # noqa: S608
-                batch,
-            )
+            query = f"SELECT {columns} FROM {table} WHERE {key} IN ({marks})"  # noqa: S608
+            yield from self._database.typed(types, query, batch)
 
 
 def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = OLDEST) -> None:
@@ -270,49 +256,22 @@ def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = O
 def insert_locations(
     db: sqlite3.Connection, rows: dict[bytes, Location], now_ms: int, *, is_newest: bool = True
 ) -> None:
-    """Add chunks to the index, touched now, and record where the newest pack ends.
-
-    The end is recorded only if these are the latest appended chunks (``is_newest``).
-    """
+    """Add chunks to the index, touched now; ``is_newest`` if they were appended last."""
     db.executemany(
         "INSERT OR IGNORE INTO chunks (id, pack, at, stored, size, codec, touched)"
         " VALUES (?, ?, ?, ?, ?, ?, ?)",
         # In order, so that each page of a large index is read once.
         [(name, *msgspec.structs.astuple(at), now_ms) for name, at in sorted(rows.items())],
     )
-    if rows and is_newest:
-        last = max(rows.values(), key=attrgetter("pack", "at"))
-        end = last.pack, last.at + last.stored
-        write_note(db, *END.row(end))
+    if is_newest:
+        write_end(db, rows.values())
 
 
-def move_locations(db: sqlite3.Connection, moves: dict[bytes, tuple[Location, Location]]) -> None:
-    """Change the locations of chunks, from the first of each pair to the second.
-
-    A chunk that is not at the first location any more is left as it is.
-    """
-    db.executemany(
-        "UPDATE chunks SET pack = ?, at = ? WHERE id = ? AND pack = ? AND at = ?",
-        ((new.pack, new.at, name, old.pack, old.at) for name, (old, new) in moves.items()),
-    )
-    if moves:
-        end = max((new.pack, new.at + new.stored) for _, new in moves.values())
-        write_note(db, *END.row(end))
-
-
-def forget_locations(db: sqlite3.Connection, rows: dict[bytes, Location]) -> None:
-    """Remove chunks from the index, except those that are at another location by now."""
-    db.executemany(
-        "DELETE FROM chunks WHERE id = ? AND pack = ? AND at = ?",
-        ((name, location.pack, location.at) for name, location in rows.items()),
-    )
-
-
-def note_places(db: sqlite3.Connection, places: dict[bytes, Location]) -> None:
-    """Record the locations of chunks that could not be read; see `storage.store.base.UNREAD`."""
-    for name, place in places.items():
-        write_note(db, UNREAD.space, name.hex(), msgspec.msgpack.encode(place))
-        write_note(db, LOST.space, name.hex(), b"")
+def write_end(db: sqlite3.Connection, appended: Collection[Location]) -> None:
+    """Record where the last of the chunks that were just appended ends."""
+    if appended:
+        last = max(appended, key=attrgetter("pack", "at"))
+        write_note(db, *END.row((last.pack, last.at + last.stored)))
 
 
 def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None:
@@ -327,7 +286,6 @@ def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None
 
 
 def write_note(db: sqlite3.Connection, space: str, name: str, value: bytes) -> None:
-    """Write one local record."""
     db.execute(
         "REPLACE INTO notes (space, name, value, sum) VALUES (?, ?, ?, ?)",
         (space, name, value, note_sum(space, name, value)),
@@ -335,18 +293,17 @@ def write_note(db: sqlite3.Connection, space: str, name: str, value: bytes) -> N
 
 
 def insert_changes(db: sqlite3.Connection, changes: Sequence[Change]) -> None:
-    """Add rows to the feed."""
     db.executemany(
         "INSERT INTO feed (seq, key, was, now, via, sum) VALUES (?, ?, ?, ?, ?, ?)",
         [(c.seq, c.key, c.was, c.now, c.via, change_sum(c)) for c in changes],
     )
 
 
-def write_root(db: sqlite3.Connection, root: bytes, seq: int) -> None:
-    """Record the ``seq`` at which a live root is current."""
-    db.execute(
-        "REPLACE INTO roots (root, seq, sum) VALUES (?, ?, ?)", (root, seq, number_sum(root, seq))
-    )
+def write_head(db: sqlite3.Connection, head: Head) -> None:
+    """Write the head, and the ``seq`` at which its live root is current."""
+    row = head.root, head.seq, number_sum(head.root, head.seq)
+    db.execute("REPLACE INTO roots (root, seq, sum) VALUES (?, ?, ?)", row)
+    write_note(db, *HEAD.row(head))
 
 
 def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
@@ -366,13 +323,17 @@ def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
     db.execute("DELETE FROM answers WHERE number <= ?", (end - MAX_ANSWERS,))
 
 
+def _trim_feed(db: sqlite3.Connection, upto: int) -> None:
+    db.execute("DELETE FROM feed WHERE seq <= ?", (upto,))
+    # The root at ``upto`` stays: a reader that has it can go on with the remaining rows.
+    db.execute("DELETE FROM roots WHERE seq < ?", (upto,))
+
+
 def note_sum(space: str, name: str, value: bytes) -> int:
-    """Return the checksum of a local record."""
     return zlib.crc32(value, zlib.crc32(f"{space}\0{name}\0".encode()))
 
 
 def change_sum(change: Change) -> int:
-    """Return the checksum of a row of the feed."""
     return zlib.crc32(_encode(change))
 
 
@@ -382,48 +343,10 @@ def number_sum(name: bytes, number: int) -> int:
 
 
 def check_note(space: str, name: str, value: object, kept: object) -> bytes:
-    """Return the value of a local record after checking it.
-
-    Raises `CorruptError` if the record is damaged.
-    """
+    """Return the value of a local record; raise `CorruptError` if it is damaged."""
     if isinstance(value, bytes) and (kept is None or kept == note_sum(space, name, value)):
         return value
     raise CorruptError(f"a record of the database ({space}) is damaged; {REMEDY}")
-
-
-def problems(database: Database, *, repair: bool) -> list[tuple[str, str]]:
-    """Check everything in the database except the index of chunks and the bytes of tree nodes.
-
-    Nothing else may use the database. See `Store.problems`, and
-    `storage.maintenance.verify.Finding` for the kinds.
-    """
-    structure = database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})")
-    found = [("database", str(text)) for (text,) in structure if text != "ok"]
-    for space, name, value, kept in database.rows("SELECT space, name, value, sum FROM notes"):
-        try:
-            check_note(space, name, value, kept)
-        except CorruptError:
-            found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
-    changes = list(_damaged_changes(database))
-    roots = list(_damaged_numbers(database, "SELECT root, seq, sum FROM roots"))
-    births = list(_damaged_numbers(database, "SELECT name, born, sum FROM nodes"))
-    if not repair:
-        return [
-            *found,
-            *(("feed", f"row {seq} is damaged") for seq in changes),
-            *(("feed", f"the place of root {_shown(one)} in it is damaged") for one in roots),
-            *(("database", f"when tree node {_shown(one)} was made is damaged") for one in births),
-        ]
-    with database.transaction() as db:
-        if changes:
-            db.execute("DELETE FROM feed WHERE seq <= ?", (max(changes),))
-            db.execute("DELETE FROM roots WHERE seq < ?", (max(changes),))
-        db.executemany("DELETE FROM roots WHERE root = ?", ((root,) for root in roots))
-        db.executemany(
-            "UPDATE nodes SET born = ?, sum = ? WHERE name = ?",
-            ((OLDEST, number_sum(name, OLDEST), name) for name in births),
-        )
-    return found
 
 
 def _damaged_changes(database: Database) -> Iterator[int]:

@@ -275,7 +275,7 @@ def test_a_chunk_that_was_said_to_be_held_is_spared_though_a_commit_failed_since
         keep(store, A)
         clock.now += 2 * TOUCH_MS
         store.touch([A.id])
-        with patch.object(embedded, "write_root", no_space), pytest.raises(OSError):
+        with patch.object(embedded, "write_head", no_space), pytest.raises(OSError):
             commit_once(store)
         store.sweep((), [A.id], clock.now - TOUCH_MS)
         assert has_all(store, A)
