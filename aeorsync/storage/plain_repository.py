@@ -1,29 +1,22 @@
 """Opens views, stores bytes and commits operations; `Repository` adds policies and replication.
 
 What people say of folders, and what nodes say of themselves, stands in records in the tree. To
-read these, open a `view`; to write them, pass an operation to `commit`. The writer thread runs all
-waiting operations on one draft and commits them together; an operation's future resolves once it
-is durable. All methods block and are safe from any thread.
+read these, open a `view`; to write them, pass an operation to `commit`, which is `Writer.submit`.
+All methods block and are safe from any thread.
 """
 
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
-from typing import TypeVar
 
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.writer import Committed, Follower, KnowledgeBook, Writer
+from aeorsync.storage.commit.writer import Writer
 from aeorsync.storage.content.borrowed import BorrowedChunks, Keeping
 from aeorsync.storage.content.files import FileReader, Upload
-from aeorsync.storage.identities import database_id, new_incarnation
+from aeorsync.storage.identities import database_id
 from aeorsync.storage.store.base import Change, Head, Store
 from aeorsync.storage.store.movable import refuse_moved
 from aeorsync.storage.tree.views import NodeCache, View
-
-T = TypeVar("T")
 
 
 class PlainRepository:
@@ -52,16 +45,13 @@ class PlainRepository:
         # The chunks of the store, and those of other nodes that somebody reads.
         self.borrowed = BorrowedChunks(store)
         self._reader = FileReader(self.borrowed, lambda: placement().is_limited)
-        self._knowledge = KnowledgeBook(store)
-        self._writer = Writer(
-            store,
-            self._cache,
-            wall,
-            new_incarnation,
-            self._knowledge,
-            placement,
-            keeps_versions_s,
-        )
+        self._writer = Writer(store, self._cache, wall, placement, keeps_versions_s)
+        # What the parts do for the other packages; each is documented there.
+        self.commit = self._writer.submit
+        self.dry_run = self._writer.dry_run
+        self.run_apart = self._writer.run_apart
+        self.listen = self._writer.listen
+        self.follow = self._writer.follow
 
     @property
     def store(self) -> Store:
@@ -75,8 +65,7 @@ class PlainRepository:
 
     def view(self) -> View:
         """Open a consistent view of the current trees; use it in a ``with`` block."""
-        pins = self._store.pins
-        return View(pins.take(self._store.head), self._cache, pins.release)
+        return self._cache.view()
 
     def read(
         self, content: Content, start: int = 0, stop: int | None = None
@@ -85,32 +74,6 @@ class PlainRepository:
         return self._reader.read(content, start, stop)
 
     # Writing
-
-    def commit(
-        self, operation: Callable[[Draft], T], by: Intent = OURS, *, alone: bool = False
-    ) -> "Future[T]":
-        """Run an operation on the draft of the next commit.
-
-        The future carries what the operation returned, once that is durable, or what it raised.
-
-        The operation may store chunks, and must otherwise change only the draft, since the writer
-        runs it again if the head has moved. With ``alone`` it gets a commit of its own, so that
-        ``draft.view`` is the state it changes.
-        """
-        return self._writer.submit(operation, by, alone=alone)
-
-    def dry_run(self, operation: Callable[[Draft], object], by: Intent = OURS) -> None:
-        """Raise what `commit` would raise for an operation, and change nothing."""
-        self._writer.dry_run(operation, by)
-
-    def run_apart(
-        self, operation: Callable[[Draft], T], by: Intent = OURS
-    ) -> Callable[[Draft], T]:
-        """Run a long operation while others go on, and return what is left to commit.
-
-        See `Writer.run_apart`.
-        """
-        return self._writer.run_apart(operation, by)
 
     def upload(self, *, is_ours: bool = False) -> Upload:
         """Start storing a file; the caller commits the content that ``finish`` returns."""
@@ -126,15 +89,7 @@ class PlainRepository:
         """Return the function that checks for free disk space; our own records need no check."""
         return (lambda _: None) if is_ours else self._store.room.take
 
-    # News
-
-    def listen(self, listener: Callable[[Committed], None]) -> None:
-        """Call ``listener`` after each commit; see `Writer.listen`."""
-        self._writer.listen(listener)
-
-    def follow(self, follower: Follower, *folders: TreePath) -> None:
-        """Call ``follower`` with changes of the system's records; see `Writer.follow`."""
-        self._writer.follow(follower, *folders)
+    # The feed
 
     def changes(self, after: int, limit: int) -> list[Change]:
         """Return feed rows with a ``seq`` greater than ``after``, ascending."""

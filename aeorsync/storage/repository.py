@@ -3,16 +3,15 @@
 To read, open a `view`; to write, pass an operation to `commit`: see `storage.plain_repository`.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import Future
-from typing import TypeAlias, TypeVar
+from typing import TypeVar
 
 import msgspec
 
 from aeorsync.core import hlc
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import TreePath, from_key
-from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.versions import Content, Entry, Kind
@@ -35,7 +34,12 @@ from aeorsync.storage.tree.views import is_system_key
 T = TypeVar("T")
 
 
-Shown: TypeAlias = Callable[[TreePath, Visible], Visible]
+class Applied(msgspec.Struct, frozen=True):
+    """Counts what joining a peer's entries changed."""
+
+    changed: int
+    conflicts: int  # changed entries that are in conflict now
+    files: int = 0  # changed entries whose winner is a file, deleted ones included
 
 
 class Conflict(msgspec.Struct, frozen=True):
@@ -75,6 +79,17 @@ class Repository(PlainRepository):
         except BaseException:
             self._writer.close()
             raise
+        # What the parts do for the other packages; each is documented there.
+        self.keep_everything = self._retention.keep_everything
+        self.doubt_tree = self._retention.doubt
+        self.has_trees = self._retention.is_whole
+        self.catch_up = self._writer.catch_up
+        self.known = self._writer.knowledge.known
+        self.learn = self._writer.knowledge.learn
+        self.references = self._reader.references
+        self.plain_chunk = self._reader.chunk
+        self.check_content = self._reader.check_content
+        self.stored_chunks = self.borrowed.chunks
 
     def keeps_versions_s(self, path: TreePath) -> int:
         """Return for how many seconds replaced versions of a path are kept; 0 for none.
@@ -99,25 +114,13 @@ class Repository(PlainRepository):
         From then on, each commit checks that the chunks of its new files are still held; see
         `storage.commit.sweep_guard`.
         """
-
-        def operation(_: Draft) -> T:
-            self._writer.sweep_guard.begin_sweep()
-            try:
-                return work()
-            finally:
-                self._writer.sweep_guard.end_sweep()
-
-        return self._writer.submit(operation, alone=True)
+        return self._writer.submit(lambda _: self._writer.sweep_guard.sweep(work), alone=True)
 
     # Reading
 
     def rest(self) -> None:
         """Drop cached tree nodes not read since the last call; to be called every few minutes."""
         self._cache.rest()
-
-    def references(self, content: Content) -> Iterator[tuple[int, bytes, int]]:
-        """Yield (offset, chunk id, size) of a file's data chunks, in order."""
-        return self._reader.references(content)
 
     def conflicts(self, after: bytes = b"") -> Iterator[Conflict]:
         """Yield all conflicts at keys greater than ``after``, in tree order."""
@@ -141,10 +144,6 @@ class Repository(PlainRepository):
 
     # Writing
 
-    def catch_up(self) -> None:
-        """Learn what other processes committed to the same store; see `Writer.catch_up`."""
-        self._writer.catch_up()
-
     @property
     def waiting(self) -> int:
         """Approximate number of operations that wait for the next commit."""
@@ -152,22 +151,9 @@ class Repository(PlainRepository):
 
     # Trees of snapshots and forks
 
-    def keep_everything(self) -> None:
-        """Keep all tree nodes until `recheck_trees` is done."""
-        self._retention.keep_everything()
-
     def recheck_trees(self) -> "Future[None]":
         """Find out again which tree nodes snapshots and forks need; see `TreeRetention`."""
         return self._writer.submit(lambda draft: self._retention.update(draft.view), alone=True)
-
-    def doubt_tree(self, root: bytes) -> None:
-        """Report that the tree of a snapshot or fork is damaged here, so that it is fetched."""
-        self._retention.doubt(root)
-
-    def has_trees(self, trees: tuple[bytes, bytes]) -> bool:
-        """Whether every node of a live tree and of its tombstones is here."""
-        with self.view() as view:
-            return self._retention.is_whole(trees, view.head)
 
     def differences(
         self, old: bytes, new: bytes, after: bytes = b""
@@ -192,14 +178,6 @@ class Repository(PlainRepository):
     def flush(self) -> None:
         """Make every chunk durable that was stored by now."""
         self._store.flush()
-
-    def stored_chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """Return chunks as stored, in the order asked, unchecked, without the missing ones."""
-        return self.borrowed.chunks(ids)
-
-    def plain_chunk(self, name: bytes) -> bytes | memoryview:
-        """Return the plain bytes of one chunk, checked."""
-        return self._reader.chunk(name)
 
     def receive(
         self, chunks: Sequence[StoredChunk], *, are_plain: bool = False, is_ours: bool = False
@@ -242,25 +220,26 @@ class Repository(PlainRepository):
         """Do what `lacking` does, and keep for a day what is here: the caller relies on it."""
         return lacking(self._store.touch, self._reader, contents)
 
-    def check_content(self, content: Content) -> None:
-        """Compare a whole stored file with its content hash; see `FileReader.check_content`."""
-        self._reader.check_content(content)
-
     def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[Applied]":
         """Join a peer's entries into ours, in one commit.
 
         The caller has checked the entries and stored their chunks, except where a folder limits
         its copies. The commit makes both durable. ``via`` is the node id of the peer.
         """
-        return self._writer.submit(lambda draft: join_all(draft, items, via, self.shown))
+        return self._writer.submit(lambda draft: self._join(draft, items, via))
 
-    def known(self) -> dict[int, int]:
-        """Return the versions this node knows; a view opened afterwards holds them all."""
-        return self._knowledge.known()
-
-    def learn(self, theirs: Knowledge) -> None:
-        """Add a peer's knowledge, once we have applied all its entries; durable on return."""
-        self._knowledge.learn(theirs)
+    def _join(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> Applied:
+        # Given-up versions come first; otherwise this node would write tombstones for them, too.
+        ordered = sorted(items, key=lambda item: not is_place(item[0]))
+        changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
+        sights = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]
+        conflicts = sum(
+            1 for key, sight in sights if sight.losers and self.shown(from_key(key), sight).losers
+        )
+        files = sum(
+            1 for key, sight in sights if sight.winner.kind == Kind.FILE and not is_system_key(key)
+        )
+        return Applied(len(changed), conflicts, files)
 
     def forget(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
         """Remove tombstones from the trees; `core.replication.knowledge` says when.
@@ -286,32 +265,3 @@ class Repository(PlainRepository):
         """Finish queued writes and close the store."""
         self._writer.close()
         self._store.close()
-
-
-class Applied(msgspec.Struct, frozen=True):
-    """Counts what joining a peer's entries changed."""
-
-    changed: int
-    conflicts: int  # changed entries that are in conflict now
-    files: int = 0  # changed entries whose winner is a file, deleted ones included
-
-
-def join_all(
-    draft: Draft, items: Iterable[tuple[bytes, Entry]], via: int, shown: Shown
-) -> Applied:
-    """Join checked (key, entry) pairs that the peer ``via`` sent.
-
-    ``shown`` leaves out versions about which nobody has to decide.
-    """
-    # Given-up versions come first; otherwise this node would write tombstones for them, too.
-    ordered = sorted(items, key=lambda item: not is_place(item[0]))
-    changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
-    entries = [(key, draft.entry(key)) for key in changed]
-    sights = [(key, visible_versions(entry)) for key, entry in entries if entry is not None]
-    conflicts = sum(
-        1 for key, sight in sights if sight.losers and shown(from_key(key), sight).losers
-    )
-    files = sum(
-        1 for key, sight in sights if sight.winner.kind == Kind.FILE and not is_system_key(key)
-    )
-    return Applied(len(changed), conflicts, files)

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from aeorsync.errors import AeorError, NotFoundError
+from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore as restoring
@@ -159,6 +159,13 @@ def test_a_fork_that_is_gone_cannot_be_written(node: Repository) -> None:
     with pytest.raises(NotFoundError):
         put(fork, "/a", b"1", store=node)
     assert files(node) == {}
+
+
+def test_a_fork_refuses_what_only_the_present_tree_can_do(node: Repository) -> None:
+    fork = ForkRevision(node, alone(node, snapshots.make_fork, "f", ""))
+    put(node, "/a", b"1")
+    with pytest.raises(BadRequestError, match="in a fork"):
+        do(fork, lambda draft: draft.merge(b"a", entry_at(node, "/a"), 8))
 
 
 def test_to_restore_what_is_as_it_was_writes_nothing(node: Repository) -> None:

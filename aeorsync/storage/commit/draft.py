@@ -5,7 +5,7 @@ failed. Each operation sees the edits that earlier ones kept. A draft only reads
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 
 import msgspec
@@ -29,6 +29,7 @@ from aeorsync.core.versions import (
 from aeorsync.errors import BadRequestError, ConflictError
 from aeorsync.storage.commit.given_up import Tombstone, tombstones_of
 from aeorsync.storage.commit.path_state import State, kind_of, sight_of, state_of
+from aeorsync.storage.identities import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within
 
@@ -85,28 +86,18 @@ class EditsApart(msgspec.Struct, frozen=True):
 class Draft:
     """Edits on top of one view. Only the writer thread uses it."""
 
-    def __init__(
-        self,
-        view: View,
-        now_ms: int,
-        new_incarnation: Callable[[], int],
-        own_incarnation: int | None,
-    ) -> None:
-        """Start with no edits.
-
-        ``own_incarnation`` is the one that this process has begun; None if it has begun none.
-        """
-        self._view = view
+    def __init__(self, view: View, now_ms: int, own_incarnation: int | None) -> None:
+        """Start with no edits; ``own_incarnation`` is what this process has begun, if any."""
+        self.view = view  # the head this is built on, without any edits
         self._live = Finder(view.head.root, view.cache.read)
         self._dead = Finder(view.head.graves, view.cache.read)
         self.now_ms = now_ms
-        self._new_incarnation = new_incarnation
         self._incarnation = view.head.incarnation
         # Whether this process began the current incarnation.
         self.owns_incarnation = self._incarnation == own_incarnation
         self._n = view.head.n
         self._stamp = view.head.stamp
-        self._node = view.head.node
+        self.node = view.head.node
         self._kept: dict[bytes, Entry] = {}
         self._kept_via: dict[bytes, int] = {}
         self._open: dict[bytes, Entry] = {}
@@ -115,7 +106,7 @@ class Draft:
         self._walked: set[bytes] = set()  # what is below these keys has mattered, too
         self._read: dict[bytes, Entry | None] = {}
         self._replaced: dict[bytes, Entry | None] = {}  # what the edited keys had before any edit
-        self._mark = (self._node, self._incarnation, self._n, self.owns_incarnation, 0)
+        self._mark = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
         self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
         # Last dots of incarnations in which other long operations may go on after this commit.
         self.free: list[Dot] = []
@@ -131,23 +122,18 @@ class Draft:
         self._unsorted: list[bytes] = []  # further ones, since the last question about their order
         self._merged: set[bytes] = set()
         self.told: set[bytes] = set()  # keys that the current operation merged from a peer
-        self._author, self.operations = dots.NOBODY, 0  # operations that were kept
+        self.author = dots.NOBODY  # who makes the present operation, see `core.dots`
+        self.operations = 0  # how many were kept
         # The commit that `commit` returned; None before that, and when nothing changed.
         self.made: Commit | None = None
 
     def begin(self, author: int = dots.NOBODY) -> None:
         """Start an operation of an author, see `core.dots`."""
         self._open, self._open_via = {}, {}
-        self._author, self._open_forgotten, self._open_free = author, set(), []
+        self.author, self._open_forgotten, self._open_free = author, set(), []
         self._asked, self._walked = set(), set()
         self.told, self._aside, self._taken = set(), [], None
-        self._mark = (
-            self._node,
-            self._incarnation,
-            self._n,
-            self.owns_incarnation,
-            len(self.ended),
-        )
+        self._mark = self.node, self.last_dot, self.owns_incarnation, len(self.ended)
 
     def keep(self) -> None:
         """End an operation and keep its edits."""
@@ -168,18 +154,8 @@ class Draft:
     def undo(self) -> None:
         """End an operation and discard its edits and dots."""
         self._open, self._open_via, self._open_forgotten = {}, {}, set()
-        self._node, self._incarnation, self._n, self.owns_incarnation, ended = self._mark
+        self.node, (self._incarnation, self._n), self.owns_incarnation, ended = self._mark
         del self.ended[ended:]
-
-    @property
-    def view(self) -> View:
-        """The head this is built on, without any edits."""
-        return self._view
-
-    @property
-    def node(self) -> int:
-        """Id of this node."""
-        return self._node
 
     @property
     def last_dot(self) -> Dot:
@@ -188,17 +164,12 @@ class Draft:
 
     def rename_node(self, node_id: int) -> None:
         """Give this node another id."""
-        self._node = node_id
+        self.node = node_id
 
     def begin_ms(self) -> int:
         """Write what follows in a later millisecond than all before; return which one."""
         self._stamp |= hlc.make_stamp(1) - 1
         return hlc.wall_ms(hlc.next_stamp(self._stamp, self.now_ms))
-
-    @property
-    def author(self) -> int:
-        """Who makes the present operation, see `core.dots`."""
-        return self._author
 
     def may_collide(self, path: TreePath) -> None:
         """Make `commit` check whether a path is now both a file and a folder."""
@@ -230,7 +201,7 @@ class Draft:
     def inside(self, path: TreePath) -> list[bytes]:
         """Return the keys of all live entries below a path, in tree order."""
         self._walked.add(to_key(path))
-        keys = {key for key, _ in self._view.walk(path, system=True)}
+        keys = {key for key, _ in self.view.walk(path, system=True)}
         for key, is_live in self._edited_inside(to_key(path)):
             (keys.add if is_live else keys.discard)(key)
         return sorted(keys)
@@ -326,7 +297,7 @@ class Draft:
         """
         key = to_key(path)
         if len(key) >= MAX_PATH:
-            raise BadRequestError(f"{path[:100]}... would be longer than {MAX_PATH} bytes")
+            raise _too_long(key)
         entry = self.entry(key)
         if context is None:
             context = entry.context if entry else ()
@@ -346,8 +317,7 @@ class Draft:
     def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
         """Add the first version of a path for which `is_free` is true; see `write`."""
         if len(key) >= MAX_PATH:
-            text = f"{from_key(key)[:100]}... would be longer than {MAX_PATH} bytes"
-            raise BadRequestError(text)
+            raise _too_long(key)
         if context:
             self._notice_copied_database(context)
         version = self._mint(state, context)
@@ -410,7 +380,7 @@ class Draft:
             # The database may have been restored from a backup, so its next dots may exist.
             self._renew_incarnation()
         self._stamp = hlc.next_stamp(self._stamp, self.now_ms)
-        self._n = dots.following(self._n, self._author if state.author is None else state.author)
+        self._n = dots.following(self._n, self.author if state.author is None else state.author)
         return Version(
             kind=int(state.kind),
             deleted=state.deleted,
@@ -447,8 +417,8 @@ class Draft:
 
     def _renew_incarnation(self) -> None:
         if self._n:
-            self.ended.append((self._incarnation, self._n))
-        self._incarnation, self._n = self._new_incarnation(), 0
+            self.ended.append(self.last_dot)
+        self._incarnation, self._n = new_incarnation(), 0
         self.owns_incarnation = True
 
     def _part_equal_dots(self, ours: Entry, theirs: Entry) -> tuple[Entry, Entry]:
@@ -478,7 +448,7 @@ class Draft:
         ``last`` is the last dot of an incarnation that only this operation goes on with; None to
         begin a new one. Each one more would stay in the vectors of all that it changes.
         """
-        self._incarnation, self._n = last or (self._new_incarnation(), 0)
+        self._incarnation, self._n = last or (new_incarnation(), 0)
         self.owns_incarnation = True
         self.begin(author)
 
@@ -495,7 +465,7 @@ class Draft:
             walked=self._walked,
             merged=self._merged,
             aside=self._aside,
-            node=self._node,
+            node=self.node,
             stamp=self._stamp,
             ended=(*self.ended, self.last_dot),
             edits=edits,
@@ -512,7 +482,7 @@ class Draft:
         ``changed`` are the keys that commits have changed since. Returns False if the operation
         has to run again, since it relied on some of them.
         """
-        if apart.node != self._node or any(map(apart.relied_on, (*changed, *self._kept))):
+        if apart.node != self.node or any(map(apart.relied_on, (*changed, *self._kept))):
             return False
         self._unsorted += apart.entries
         self._replaced |= apart.replaced
@@ -530,7 +500,7 @@ class Draft:
 
     def commit(self, cache: NodeCache) -> Commit | None:
         """Return the commit with the edits of all kept operations; None when nothing changed."""
-        before = self._view.head
+        before = self.view.head
         visible: dict[bytes, bytes | None] = {}
         tombstones: dict[bytes, bytes | None] = {}
         changes: list[Change] = []
@@ -549,7 +519,7 @@ class Draft:
             seq = before.seq + len(changes) + 1
             changes.append(Change(seq, key, edit.was, edit.now, self._kept_via[key]))
         tombstones.update(dict.fromkeys(self._forgotten - self._kept.keys()))
-        if not changes and not tombstones and self._node == before.node:
+        if not changes and not tombstones and self.node == before.node:
             return None
         live = merkle.edit(before.root, cache.read, visible, self._live_leaves)
         dead = merkle.edit(before.graves, cache.read, tombstones, self._dead_leaves)
@@ -563,7 +533,7 @@ class Draft:
             stamp=self._stamp,
             incarnation=self._incarnation,
             n=self._n,
-            node=self._node,
+            node=self.node,
         )
         self.made = Commit(
             before=before,
@@ -586,6 +556,10 @@ class Draft:
             marks.note(key, was, now, is_merged=key in self._merged)
         has_turned = was is not None and was.is_live != is_live
         return Edit(entry, encode_entry(entry), kind_of(was), kind_of(now), is_live, has_turned)
+
+
+def _too_long(key: bytes) -> BadRequestError:
+    return BadRequestError(f"{from_key(key)[:100]}... would be longer than {MAX_PATH} bytes")
 
 
 class ConflictMarks:
@@ -630,9 +604,8 @@ class ConflictMarks:
         above = key.rpartition(b"\0")[0]
         while above and above not in seen:
             seen.add(above)
-            entry = self._draft.entry(above)
-            sight = None if entry is None else visible_versions(entry)
-            if sight is not None and sight.is_live and sight.winner.kind != Kind.DIRECTORY:
+            sight = sight_of(self._draft.entry(above))
+            if sight is not None and sight.winner.kind != Kind.DIRECTORY:
                 self.found[above] = self._is_contested(above, sight)
             above = above.rpartition(b"\0")[0]
 

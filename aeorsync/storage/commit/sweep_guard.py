@@ -12,7 +12,7 @@ Two kinds of files need no check:
   Deleted files do not count: their chunks may be gone, or were never stored here.
 
 Where folders limit their copies, a file can get a new name on a node that does not have its bytes:
-somebody moves or copies it, or a peer tells of it. That is not refused, but `PlacedFiles` keeps
+somebody moves or copies it, or a peer tells of it. That is not refused, but `look_after` keeps
 two things from happening:
 
 - Nobody fetches the bytes although they belong here. So the node notes that it owes them.
@@ -23,6 +23,7 @@ two things from happening:
 
 from collections.abc import Callable, Collection
 from itertools import islice
+from typing import TypeVar
 
 from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.errors import CorruptError, UnavailableError
@@ -32,14 +33,17 @@ from aeorsync.storage.content.borrowed import Keeping
 from aeorsync.storage.content.files import FileReader, Peeking, lacking
 from aeorsync.storage.store.base import Store
 
+T = TypeVar("T")
 _MAX_PROVEN = 4096
 
 
 class SweepGuard:
     """Checks the chunks of new files. Any thread may call `prove`, only the writer the rest."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, placement: Callable[[], Keeping]) -> None:
         self._store = store
+        self._placement = placement
+        self._was_limited = False
         self._reader = FileReader(Peeking(store))
         # Sweeps of other processes are not counted here.
         self._looks_twice = store.is_shared
@@ -56,31 +60,30 @@ class SweepGuard:
 
         return ended
 
-    def begin_sweep(self) -> None:
-        """Check every operation from now on. The writer calls this before a sweep."""
-        self._looks_twice = True
+    def sweep(self, work: Callable[[], T]) -> T:
+        """Run ``work``, which removes chunks; check every operation from now on.
 
-    def end_sweep(self) -> None:
-        """Forget which files are proven. The writer calls this after a sweep, even a failed one.
-
-        Uploads that began during the sweep are not proven either: they may have been told that a
-        chunk is held which the sweep then removed.
+        No file is proven afterwards, even if it failed. Nor is an upload that began meanwhile: it
+        may have been told that a chunk is held which the sweep then removed.
         """
-        self._sweeps += 1
-        self._proven.clear()
+        self._looks_twice = True
+        try:
+            return work()
+        finally:
+            self._sweeps += 1
+            self._proven.clear()
 
-    def check(self, draft: Draft, may_lack: Callable[[bytes], bool]) -> None:
+    def check(self, draft: Draft) -> None:
         """Check that all chunks of the current operation's new files are held.
 
-        ``may_lack`` says whether a peer may tell of a file at a key that is not here. Raises
-        `UnavailableError` if some were swept since they were stored or said to be held.
+        Raises `UnavailableError` if some were swept since they were stored or said to be held.
         """
         if not self._looks_twice:
             return
         brought = {
             version.content
             for key, _, entry in draft.edits()
-            if not (key in draft.told and may_lack(key))
+            if not (key in draft.told and self._placement().is_limited_at(key))
             for version in entry.versions
             if version.kind == Kind.FILE and not version.deleted
         }
@@ -101,24 +104,6 @@ class SweepGuard:
         except CorruptError:
             return False
 
-
-class PlacedFiles:
-    """See the module. Only the writer thread uses it."""
-
-    def __init__(
-        self,
-        touch: Callable[[Collection[Content]], bool],
-        placement: Callable[[], Keeping],
-    ) -> None:
-        """Prepare."""
-        self._touch = touch
-        self._placement = placement
-        self._was_limited = False
-
-    def may_lack(self, key: bytes) -> bool:
-        """Whether a peer may tell of a file at a key that is not here."""
-        return self._placement().is_limited_at(key)
-
     def look_after(self, draft: Draft) -> None:
         """Look after the files that the current operation names or replaces."""
         placement = self._placement()
@@ -137,8 +122,8 @@ class PlacedFiles:
             if placement.keeps(key):
                 named |= {one for one, is_live in new.items() if is_live and one not in old}
         for content in replaced:
-            self._touch([content])
-        if not self._touch(named):
+            self.touch([content])
+        if not self.touch(named):
             placement.owe()
 
 

@@ -15,13 +15,12 @@ So a crash can leave too many nodes, never too few; garbage collection removes t
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 
-from aeorsync.core.hashing import node_id
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
-from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, decode_node
+from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.store.base import Change, Head, Store
+from aeorsync.storage.store.base import Change, Store
 from aeorsync.storage.store.notes import FLAG, Notes
 from aeorsync.storage.tree.snapshot_records import is_record_key, read_every, read_trees
 from aeorsync.storage.tree.views import NodeCache, View
@@ -41,10 +40,7 @@ class TreeRetention:
     def __init__(
         self, store: Store, cache: NodeCache, reader: FileReader, again: Callable[[], object]
     ) -> None:
-        """Start without a limit; the repository calls `update` to set it.
-
-        ``again`` makes the writer thread call `update` soon.
-        """
+        """Start without a limit; ``again`` makes the writer thread call `update` soon."""
         self._store = store
         self._cache = cache
         self._reader = reader
@@ -90,7 +86,7 @@ class TreeRetention:
         self._named = frozenset(root for pair in trees for root in pair)
         for name in noted - {root.hex() for root in self._named}:
             _WHOLE.at(name).remove(self._store)
-        are_whole = [self._check(pair, view.head, noted) for pair in trees]
+        are_whole = [self._check(pair, noted) for pair in trees]
         if not trees:
             self._store.keep_until(None)
         elif all(are_whole):
@@ -106,38 +102,28 @@ class TreeRetention:
             kind.at(root.hex()).remove(self._store)
         self._again()
 
-    def is_whole(self, trees: tuple[bytes, bytes], head: Head) -> bool:
+    def is_whole(self, trees: tuple[bytes, bytes]) -> bool:
         """Whether every node of a live tree and of its tombstones is here."""
-        return all(
-            self._is_noted(root) or self._walk(here, root)
-            for here, root in zip((head.root, head.graves), trees, strict=True)
-        )
+        with self._cache.view() as view:
+            return all(
+                root == EMPTY or _WHOLE.at(root.hex()).read(self._store) or self._walk(here, root)
+                for here, root in zip((view.head.root, view.head.graves), trees, strict=True)
+            )
 
-    def _check(self, trees: tuple[bytes, bytes], head: Head, noted: AbstractSet[str]) -> bool:
+    def _check(self, trees: tuple[bytes, bytes], noted: AbstractSet[str]) -> bool:
         fresh = [root for root in trees if root.hex() not in noted and root != EMPTY]
-        if fresh and not self.is_whole(trees, head):
+        if fresh and not self.is_whole(trees):
             return False
         for root in fresh:
             _WHOLE.at(root.hex()).write(self._store, value=True)
         return True
 
-    def _is_noted(self, root: bytes) -> bool:
-        return root == EMPTY or bool(_WHOLE.at(root.hex()).read(self._store))
-
     def _walk(self, here: bytes, root: bytes) -> bool:
         """Whether all nodes can be read that a tree does not share with the current tree."""
+        stored = NodeCache(self._store, 0)  # the common one may have nodes that the store lost
         try:
-            for _ in diff(here, root, self._cache.read, self._read_stored):
+            for _ in diff(here, root, self._cache.read, stored.read):
                 pass
         except CorruptError:
             return False
         return True
-
-    def _read_stored(self, name: bytes) -> Node:
-        """Read a node from the store, since the cache may have nodes that the store lost."""
-        if name == EMPTY:
-            return EMPTY_NODE
-        body = self._store.node(name)
-        if node_id(body) != name:
-            raise CorruptError(f"tree node {name.hex()} does not match its name")
-        return decode_node(body)

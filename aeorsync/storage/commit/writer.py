@@ -8,8 +8,6 @@
 4. It commits the draft once, calls the listeners, then resolves the futures.
 
 Who only has to know what other processes did does not wait for that (`Writer.catch_up`).
-
-An operation may ask for a commit of its own: then ``draft.view`` is exactly the state it changes.
 """
 
 import queue
@@ -29,13 +27,13 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft, EditsApart
+from aeorsync.storage.commit.given_up import is_place
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import Bases, keep_replaced
-from aeorsync.storage.commit.sweep_guard import PlacedFiles, SweepGuard
+from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.borrowed import Keeping
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
 from aeorsync.storage.store.notes import Note, Notes, packed
-from aeorsync.storage.tree.snapshot_records import OF_PATHS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 
 T = TypeVar("T")
@@ -46,8 +44,6 @@ _GROUP = 512
 _PAGE = 10_000
 """Changes of other processes that listeners are told of at a time."""
 _log = get_logger(__name__)
-
-
 _MINTED: Final = Notes("minted", packed(int))
 _LEARNT: Final = Note("knowledge", "seen", packed(dict[int, int]))
 
@@ -84,7 +80,6 @@ class KnowledgeBook:
     """
 
     def __init__(self, store: Store) -> None:
-        """Begin; the local records are read when they are needed."""
         self._store = store
         self._lock = threading.Lock()
         self._doubts, self._answered = 1, 0
@@ -140,19 +135,15 @@ class Writer:
         store: Store,
         cache: NodeCache,
         wall: WallClock,
-        new_incarnation: Callable[[], int],
-        knowledge: KnowledgeBook,
         placement: Callable[[], Keeping],
         keeps_versions_s: Callable[[TreePath], int],
     ) -> None:
         self._store = store
-        self._knowledge = knowledge
+        self.knowledge = KnowledgeBook(store)
         self._cache = cache
         self._wall = wall
-        self._new_incarnation = new_incarnation
-        self.sweep_guard = SweepGuard(store)
+        self.sweep_guard = SweepGuard(store, placement)
         self._bases = Bases(self.sweep_guard.touch)
-        self._placed = PlacedFiles(self.sweep_guard.touch, placement)
         self._keeps_versions_s = keeps_versions_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
         self._free: list[Dot] = []  # see `Draft.free`
@@ -186,9 +177,13 @@ class Writer:
     def submit(
         self, run: Callable[[Draft], T], by: Intent = OURS, *, alone: bool = False
     ) -> "Future[T]":
-        """Queue an operation. It may run more than once; only its last run is committed.
+        """Run an operation on the draft of the next commit.
 
-        With ``alone``, it gets a commit of its own.
+        The future carries what the operation returned, once that is durable, or what it raised.
+
+        The operation may store chunks, and must otherwise change only the draft, since it runs
+        again if the head has moved. With ``alone`` it gets a commit of its own, so that
+        ``draft.view`` is the state it changes.
         """
         future: Future[T] = self._worker.promise()
         with self._close_lock:
@@ -199,7 +194,7 @@ class Writer:
         self._worker.call()
         return future
 
-    def run_apart(self, run: Callable[[Draft], T], by: Intent) -> Callable[[Draft], T]:
+    def run_apart(self, run: Callable[[Draft], T], by: Intent = OURS) -> Callable[[Draft], T]:
         """Run a long operation while others are committed; return one that only adds its edits.
 
         What others change meanwhile is fine, unless the operation relied on it: then the returned
@@ -210,10 +205,8 @@ class Writer:
         last: Dot | None = None
         with suppress(IndexError):
             last = self._free.pop()  # before the head is taken, which has to have all its dots
-        pins = self._store.pins
-        head = pins.take(self._store.head)
-        with View(head, self._cache, pins.release) as view:
-            draft = Draft(view, self._wall.now_ms(), self._new_incarnation, own_incarnation=None)
+        with self._cache.view() as view:
+            head, draft = view.head, self._draft(view)
             draft.begin_apart(by.author, last)
             try:
                 value = run(draft)
@@ -239,15 +232,12 @@ class Writer:
         """Return the keys that were changed between two heads; None if they are very many."""
         rows = self._store.changes(old.seq, _PAGE)
         is_whole = new.seq == old.seq or (bool(rows) and rows[0].seq == old.seq + 1)
-        if not is_whole or new.seq - old.seq > len(rows):
-            return None
-        return {row.key for row in rows}
+        return {row.key for row in rows} if is_whole and new.seq - old.seq <= len(rows) else None
 
-    def dry_run(self, run: Callable[[Draft], object], by: Intent) -> None:
+    def dry_run(self, run: Callable[[Draft], object], by: Intent = OURS) -> None:
         """Raise what an operation would raise now, and change nothing. Blocking."""
         self.catch_up()
-        pins = self._store.pins
-        with View(pins.take(self._store.head), self._cache, pins.release) as view:
+        with self._cache.view() as view:
             draft = self._draft(view)
             draft.begin(by.author)
             run(draft)
@@ -352,7 +342,7 @@ class Writer:
         # If the store has lost commits, its feed goes on from here.
         self._heard = min(self._heard, head.seq)
         if self._heard < head.seq:
-            self._knowledge.doubt()
+            self.knowledge.doubt()
         while self._heard < head.seq:
             rows = tuple(self._store.changes(self._heard, _PAGE))
             if not rows:
@@ -361,7 +351,8 @@ class Writer:
             self._tell(Committed(msgspec.structs.replace(head, seq=last), rows))
 
     def _tell(self, committed: Committed) -> None:
-        records = [change for change in committed.changes if _is_record(change.key)]
+        system = (change for change in committed.changes if is_system_key(change.key))
+        records = [change for change in system if not is_place(change.key)]
         for inside, follower in self._followers if records else ():
             if some := [change for change in records if change.key.startswith(inside)]:
                 _call(follower, some)
@@ -376,10 +367,8 @@ class Writer:
         nothing was changed.
         """
         began = self._wall.monotonic()
-        pins = self._store.pins
-        head = pins.take(self._store.head)
-        with View(head, self._cache, pins.release) as view:
-            draft = self._draft(view)
+        with self._cache.view() as view:
+            head, draft = view.head, self._draft(view)
             answers, before = dict[bytes, bytes](), self._answers_before(group)
             results = [self._run_one(draft, operation, answers, before) for operation in group]
             commit = draft.commit(self._cache)
@@ -389,7 +378,7 @@ class Writer:
             self._store.flush()
             return results
         if draft.ended:
-            self._knowledge.end(draft.ended)
+            self.knowledge.end(draft.ended)
         if commit.after.stamp < head.stamp:
             # The clock has gone far back: it was far ahead before, or is far behind now.
             AHEAD.write(self._store, value=True)
@@ -401,7 +390,7 @@ class Writer:
         return results
 
     def _draft(self, view: View) -> Draft:
-        return Draft(view, self._wall.now_ms(), self._new_incarnation, self._store.own_incarnation)
+        return Draft(view, self._wall.now_ms(), self._store.own_incarnation)
 
     def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
         """Return the answers that other processes may have given since each was looked for."""
@@ -422,8 +411,8 @@ class Writer:
                 by.answer.refuse_repeat(before)
             value = operation.run(draft)
             by.check(draft)
-            self.sweep_guard.check(draft, self._placed.may_lack)
-            self._placed.look_after(draft)
+            self.sweep_guard.check(draft)
+            self.sweep_guard.look_after(draft)
             self._bases.keep(draft)
             keep_replaced(draft, self._keeps_versions_s)
             if by.answer is not None:
@@ -433,11 +422,6 @@ class Writer:
             return None, error
         draft.keep()
         return value, None
-
-
-def _is_record(key: bytes) -> bool:
-    """Whether a key is in the system namespace, and not what is kept of the past of a path."""
-    return is_system_key(key) and not key.startswith(OF_PATHS)
 
 
 def _call(hear: Callable[[T], None], news: T) -> None:

@@ -67,19 +67,12 @@ class ForkView(View):
         self._folder = to_key(fork.folder)
 
     def live_data(self, key: bytes) -> bytes | None:
-        """See `View`."""
         data = self._changed.live_data(_over(self._folder, key))
-        if data is None:
-            return self._base.live_data(key)
-        entry = _as_seen(decode_entry(data))
-        return (
-            encode_entry(entry) if entry is not None and visible_versions(entry).is_live else None
-        )
+        return self._base.live_data(key) if data is None else _live_as_seen(data)
 
     def live_items(
         self, start: bytes = b"", stop: bytes | None = None
     ) -> Iterator[tuple[bytes, bytes]]:
-        """See `View`."""
         end = self._folder + b"\x01" if stop is None else _over(self._folder, stop)
         first = len(self._folder) + 1
         over = self._changed.live_items(_over(self._folder, start), end)
@@ -89,13 +82,10 @@ class ForkView(View):
             _, is_kept, data = next(rows)
             if is_kept:
                 yield key, data
-                continue
-            entry = _as_seen(decode_entry(data))
-            if entry is not None and visible_versions(entry).is_live:
-                yield key, encode_entry(entry)
+            elif (seen := _live_as_seen(data)) is not None:
+                yield key, seen
 
     def entry(self, key: bytes) -> Entry | None:
-        """See `View`."""
         data = self._changed.live_data(_over(self._folder, key))
         entry = None if data is None else _as_seen(decode_entry(data))
         return self._base.entry(key) if entry is None else entry
@@ -110,16 +100,17 @@ class ForkView(View):
                 yield own, self._base.live_data(own), self.live_data(own)
 
     def mark(self, folder: TreePath) -> bytes:
-        """See `View`."""
         return self._base.mark(folder) + self._changed.mark(_path(self.fork, folder))
 
     def has_inside(self, key: bytes) -> bool:
-        """See `View`."""
         return next(self.live_items(*below(key)), None) is not None
 
 
 class ForkDraft(Draft):
-    """Turns edits of a fork into edits of the present tree, which holds its changes."""
+    """Turns edits of a fork into edits of the present tree, which holds its changes.
+
+    It keeps no edits of its own: what only the present tree can do, such as `merge`, is refused.
+    """
 
     def __init__(self, draft: Draft, fork: Fork) -> None:
         """Start on a draft of the present tree, with the edits it has.
@@ -129,8 +120,8 @@ class ForkDraft(Draft):
         record = draft.live(fork.path)
         if record is None:
             raise NotFoundError(f"there is no fork {fork.name}")
-        self.now_ms, self._author = draft.now_ms, draft.author
-        self._view = ForkView(draft.view, fork)
+        super().__init__(ForkView(draft.view, fork), draft.now_ms, own_incarnation=None)
+        self.node, self.author = draft.node, draft.author
         self._draft = draft
         self._base = draft.view.at(*fork.trees)
         self._fork = fork
@@ -138,30 +129,25 @@ class ForkDraft(Draft):
         self._unwritten: Version | None = record.winner
 
     def entry(self, key: bytes) -> Entry | None:
-        """See `Draft`."""
         over = self._draft.entry(_over(self._folder, key))
         entry = None if over is None else _as_seen(over)
         return self._base.entry(key) if entry is None else entry
 
     def inside(self, path: TreePath) -> list[bytes]:
-        """See `Draft`."""
         keys = {key for key, _ in self._base.walk(path)}
         for key, is_live in self._changed_inside(path):
             (keys.add if is_live else keys.discard)(key)
         return sorted(keys)
 
     def has_inside(self, key: bytes) -> bool:
-        """See `Draft`."""
         path = from_key(key)
         changed = dict(self._changed_inside(path))
         return any(changed.values()) or any(key not in changed for key, _ in self._base.walk(path))
 
     def is_free(self, key: bytes) -> bool:
-        """See `Draft`."""
         return self.entry(key) is None and not self.has_inside(key)
 
     def write_first(self, key: bytes, state: State, context: Vector = ()) -> Version:
-        """See `Draft`."""
         return self.write(from_key(key), state, context)
 
     def write(
@@ -171,7 +157,6 @@ class ForkDraft(Draft):
         context: Vector | None = None,
         again: Version | None = None,
     ) -> Version:
-        """See `Draft`."""
         target = _path(self._fork, path)
         room = MAX_PATH - len(self._folder) - 1
         if len(to_key(path)) >= room:
@@ -192,6 +177,10 @@ class ForkDraft(Draft):
 
     def may_collide(self, path: TreePath) -> None:
         """Do nothing: a fork keeps no conflicts between a file and a folder of one name."""
+
+    def _set(self, key: bytes, entry: Entry, via: int) -> None:
+        del key, entry, via
+        raise BadRequestError("this cannot be done in a fork; nothing was changed")
 
     def _changed_inside(self, path: TreePath) -> Iterator[tuple[bytes, bool]]:
         """Yield the keys below a path that the fork has changed, and whether each is live."""
@@ -293,6 +282,11 @@ def _as_seen(entry: Entry) -> Entry | None:
     if not versions:
         return None
     return Entry(tuple(map(_version_as_seen, versions)))
+
+
+def _live_as_seen(data: bytes) -> bytes | None:
+    entry = _as_seen(decode_entry(data))
+    return encode_entry(entry) if entry is not None and visible_versions(entry).is_live else None
 
 
 def _version_as_seen(version: Version) -> Version:

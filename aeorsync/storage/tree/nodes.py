@@ -3,12 +3,11 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.diff import Ours
 from aeorsync.core.tree.nodes import Node
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.tree.views import NodeCache
+from aeorsync.storage.tree.views import NodeCache, checked
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,18 +37,12 @@ class Trees:
         for at, name in enumerate(names):
             if size >= most:
                 return NodeBodies(found, missing, list(names[at:]))
-            body = self._body(name)
-            if body is None:
+            try:
+                found[name] = checked(name, self._store.node(name))
+                size += len(found[name])
+            except CorruptError:
                 missing.append(name)
-            else:
-                found[name] = body
-                size += len(body)
         return NodeBodies(found, missing, [])
-
-    @property
-    def held(self) -> int:
-        """Approximate bytes of memory that cached nodes take."""
-        return self._cache.held
 
     def read(self, name: bytes) -> Node:
         """Return a decoded tree node. Raises `CorruptError` if it is missing or damaged."""
@@ -72,15 +65,7 @@ class Trees:
 
         Raises `CorruptError` if the bytes do not match the id; nothing was changed.
         """
-        if node_id(body) != name:
-            raise CorruptError(f"tree node {name.hex()} does not match its name")
+        checked(name, body)
         # A store does not replace nodes that it holds, so the damaged one is removed first.
         self._store.sweep([name], [], 0)
         self._store.put_nodes({name: body})
-
-    def _body(self, name: bytes) -> bytes | None:
-        try:
-            body = self._store.node(name)
-        except CorruptError:
-            return None
-        return body if node_id(body) == name else None

@@ -123,9 +123,7 @@ def path_in_fork(key: bytes) -> TreePath | None:
     """
     if not key.startswith(_FORKS):
         return None
-    own = key[len(_FORKS) :].partition(b"\0")[2]
-    if key.startswith(OF_PATHS):
-        own = own.rpartition(b"\0")[0]  # the last name is the version's
+    own = key_of_path(key) if key.startswith(OF_PATHS) else key[len(_FORKS) :].partition(b"\0")[2]
     return from_key(own) if own else None
 
 

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from types import TracebackType
 from typing import Final, Self
 
 import msgspec
@@ -33,16 +32,13 @@ _KEY_BYTES = 90
 SYSTEM_KEY = to_key(SYSTEM)
 _SYSTEM_END = SYSTEM_KEY + b"\x01"
 
-
 PLACES: Final = 4
 HOLD_S: Final = 30.0
 TOLD_PLACES: Final = 4096
 TOLD_HOLD_S: Final = 300.0
 TOLD_BEHIND: Final = 100_000
 """Changes after which such a tree is given up earlier, since it keeps the nodes they replaced."""
-
-
-_MOST: Final = 64
+_MOST_AHEAD: Final = 64
 
 
 class NodeCache:
@@ -73,14 +69,17 @@ class NodeCache:
             return EMPTY_NODE
         known = self._old.nodes.get(name)
         if known is None:
-            body = self._store.node(name, following())
-            if node_id(body) != name:
-                raise CorruptError(f"tree node {name.hex()} does not match its name")
+            body = checked(name, self._store.node(name, following()))
             node = decode_node(body)
             known = node, _size(node, body)
         with self._lock:
             self._hold(name, *known)
         return known[0]
+
+    def view(self) -> "View":
+        """Open a consistent view of the current trees; use it in a ``with`` block."""
+        pins = self._store.pins
+        return View(pins.take(self._store.head), self, pins.release)
 
     def reader(self) -> Reader:
         """Return what reads the nodes of one scan."""
@@ -123,6 +122,13 @@ class NodeCache:
         if name not in self._new.nodes:
             self._new.nodes[name] = node, size
             self._new.size += size
+
+
+def checked(name: bytes, body: bytes) -> bytes:
+    """Return the bytes of a tree node; raise `CorruptError` if they do not match its id."""
+    if node_id(body) != name:
+        raise CorruptError(f"tree node {name.hex()} does not match its name")
+    return body
 
 
 def _size(node: Node, body: bytes) -> int:
@@ -177,12 +183,7 @@ class View:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
@@ -206,11 +207,8 @@ class View:
 
     def mark(self, folder: TreePath) -> bytes:
         """Return a hash that changes whenever anything live in a folder changes."""
-        return self._mark(*below(to_key(folder)))
-
-    def _mark(self, start: bytes, stop: bytes | None) -> bytes:
         whole = blake3()
-        for part in merkle.cover(self.head.root, self._read, start, stop):
+        for part in merkle.cover(self.head.root, self._read, *below(to_key(folder))):
             whole.update(len(part).to_bytes(4) + part)
         return whole.digest()
 
@@ -403,14 +401,12 @@ class PinnedViews:
 
 
 class ReadAhead:
-    """A `Reader` for one scan.
+    """A `Reader` for one scan, which has a slow store send the following nodes along.
 
-    A store that takes long to answer sends them along. Most scans end soon, so it is asked for as
-    many as this one has read before.
+    Most scans end soon, so it asks for as many as this one has read before.
     """
 
     def __init__(self, read: Callable[[bytes, Callable[[], Sequence[bytes]]], Node]) -> None:
-        """Begin; ``read`` returns a node, and may ask which ones follow."""
         self._read = read
         self._done = Counter[int]()
         self._parents: dict[int, Node] = {}  # the last one read above each level
@@ -428,5 +424,5 @@ class ReadAhead:
             names = [*map(child_id, parent.values)]
             if name in names:
                 first = names.index(name) + 1
-                return names[first : first + min(self._done[level], _MOST)]
+                return names[first : first + min(self._done[level], _MOST_AHEAD)]
         return ()

@@ -118,7 +118,7 @@ def test_a_write_reads_back_nothing_and_lets_go_of_the_nodes_that_it_replaced(
         assert len(files(node)) == 100
     live = NodeCache(node.store)
     assert len(list(merkle.scan(node.head.root, live.read))) == 100
-    assert live.held <= node.trees.held < 1.5 * live.held  # those of the last go with the next
+    assert live.held <= node._cache.held < 1.5 * live.held  # those of the last go with the next
 
 
 def test_what_was_forgotten_is_read_again(node: Repository) -> None:
