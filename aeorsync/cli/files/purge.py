@@ -71,7 +71,7 @@ def purge(
         where = None if path is None else place(path, caller)
         reply = ask(caller.node if where is None else where.node, "GET", _PURGES)
         if where is not None:
-            there, _, _ = _located(where)
+            there, _ = _located(where)
             ours = (one for one in reply["items"] if one["path"] == there)
             reply["items"] = [{**one, "path": where.path} for one in ours]
         caller.show(reply, _draw_all)
@@ -79,12 +79,12 @@ def purge(
     if path is None:
         raise CommandError("say what to purge, or --status", Exit.USAGE)
     where = place(path, caller)
-    there, is_root, was_root = _located(where)
+    there, is_root = _located(where)
     request, is_inside = {"path": there}, there != where.path
     found = _look(where, there)
     if not caller.as_json:
         say(*_drawn({**found, "copies": []} if is_root else found), err=True)
-        if is_root or was_root:
+        if is_root or (not is_inside and _was_root(where)):
             say(Text(printable((_SIGN if is_root else _DELETED).format(where.path))), err=True)
         elif is_inside:
             say(Text(_MOVED), err=True)
@@ -107,18 +107,22 @@ def purge(
     show(reply, lambda it: _draw_done(it, is_root=is_root), as_json=caller.as_json)
 
 
-def _located(where: ServerPath) -> tuple[str, bool, bool]:
-    """Return a path as nodes have it, whether a private folder is there, and whether one was."""
+def _located(where: ServerPath) -> tuple[str, bool]:
+    """Return a path as nodes have it, and whether a private folder is there."""
     from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
-    from aeorsync.client.private.roots import Roots  # noqa: PLC0415
 
-    async def locate(client: "AsyncClient") -> tuple[str, bool, bool]:
+    async def locate(client: "AsyncClient") -> tuple[str, bool]:
         if private := as_private(client):
-            return private.store.server.hide(where.path), False, False
-        is_root = await wholes.is_whole(client, where.path)
-        return where.path, is_root, await Roots(client).was_root(where.path)
+            return private.store.server.hide(where.path), False
+        return where.path, await wholes.is_whole(client, where.path)
 
     return on_paths([where], locate, Look.ABOVE)
+
+
+def _was_root(where: ServerPath) -> bool:
+    from aeorsync.client.private.roots import Roots  # noqa: PLC0415  # loads HTTP
+
+    return on(where.node, lambda client: Roots(client).was_root(where.path))
 
 
 def _look(where: ServerPath, there: str) -> Reply:
