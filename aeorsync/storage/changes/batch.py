@@ -14,12 +14,11 @@ a single file changes nothing.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from types import TracebackType
 
 import msgspec
 
 from aeorsync.core.auth.access import Access, Op, missing
-from aeorsync.core.merge import visible_versions
+from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
@@ -36,7 +35,7 @@ from aeorsync.storage.changes.operations import (
     put_link,
 )
 from aeorsync.storage.changes.permissions import has_known, require_new, require_put
-from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import sight_of
 
 
@@ -102,10 +101,7 @@ class Outcome:
 
 
 def run(draft: Draft, batch: Batch) -> Outcome:
-    """Make the changes of a batch.
-
-    Raises `AeorError` if a change cannot be made; ``path`` says which.
-    """
+    """Make the changes of a batch; an error names the ``path`` of the one that failed."""
     return Outcome(
         [_delete(draft, batch, change) for change in batch.deletes],
         [_make_folder(draft, batch, change) for change in batch.folders],
@@ -124,12 +120,7 @@ class error_path:  # noqa: N801 - used like a function, thousands of times a com
     def __enter__(self) -> None:
         pass
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if isinstance(error, AeorError):
             error.details.setdefault("path", self._path)
 
@@ -158,13 +149,12 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
                 return Done(path)
             if has_known(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
-        losers_before = len(sight.losers)
-        _refuse_unseen(batch, entry, base, path)
+        _refuse_unseen(batch, sight, base, path)
         version = delete_one(draft, path, base)
         if version is None:
-            sight = draft.live(path)
-            return Done(path, is_conflict=sight is not None and bool(sight.losers))
-        return _done(draft, batch, path, version, losers_before)
+            left = draft.live(path)
+            return Done(path, is_conflict=left is not None and bool(left.losers))
+        return _done(draft, batch, path, version, len(sight.losers))
 
 
 def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> None:
@@ -216,7 +206,7 @@ def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
             if found is None:
                 yield _put(draft, batch, change, is_again=True)
             else:
-                yield _done(draft, batch, path, found.pop(0), 64)
+                yield _done(draft, batch, path, found.pop(0), MAX_OPEN_VERSIONS)
 
 
 def _all_stated(
@@ -252,7 +242,7 @@ def _put(
     sight = sight_of(entry)
     losers_before = 0 if sight is None else len(sight.losers)
     if batch.refuses and (is_again or stated(entry, sight, base, state.is_stated_by) is None):
-        _refuse_unseen(batch, entry, base, path)
+        _refuse_unseen(batch, sight, base, path)
     conditions = Conditions(base=base, states_again=is_again)
     if isinstance(state, FileState):
         version = put_file(draft, path, state, conditions, has_folder=has_folder)
@@ -264,12 +254,11 @@ def _put(
 # Versions that a base does not cover
 
 
-def _refuse_unseen(batch: Batch, entry: Entry | None, base: Vector | None, path: TreePath) -> None:
+def _refuse_unseen(batch: Batch, old: Visible | None, base: Vector | None, path: TreePath) -> None:
     """With ``refuses``, refuse a base that covers none of the visible versions."""
-    if not batch.refuses or base is None or entry is None:
+    if not batch.refuses or base is None or old is None:
         return
-    sight = visible_versions(entry)
-    if sight.is_live and not any(covers(base, v.dot) for v in (sight.winner, *sight.losers)):
+    if not any(covers(base, version.dot) for version in (old.winner, *old.losers)):
         raise _unseen(path)
 
 

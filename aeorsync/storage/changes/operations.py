@@ -36,7 +36,7 @@ from aeorsync.storage.changes.permissions import (
     within,
 )
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State, sight_of, state_of
+from aeorsync.storage.commit.path_state import State, is_leaf, sight_of, state_of
 from aeorsync.storage.tree.views import View
 
 PAUSE_MS: Final = 60_000
@@ -114,7 +114,7 @@ def put_file(
         content=file.content,
         content_type=modes.close(file.content_type, previous.closed if previous else 0),
         executable=executable if file.executable is None else file.executable,
-        mtime=draft.now_ms * 1_000_000 if file.mtime is None else file.mtime,
+        mtime=_or_now(draft, file.mtime),
         created=previous.created if previous is not None else draft.now_ms,
         base=edited_from(entry, base),
     )
@@ -156,7 +156,7 @@ def put_link(
         kind=Kind.SYMLINK,
         content=link.content,
         target=link.target,
-        mtime=draft.now_ms * 1_000_000 if link.mtime is None else link.mtime,
+        mtime=_or_now(draft, link.mtime),
         created=previous.created if previous is not None else draft.now_ms,
         base=edited_from(entry, base),
     )
@@ -177,11 +177,11 @@ def make_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: 
     if path == ROOT:
         raise BadRequestError("the root is always there")
     old = draft.live(path)
-    if old is not None and old.winner.kind != Kind.DIRECTORY:
+    if is_leaf(old):
         raise ConflictError(f"{path} is a file")
     _make_parents(draft, path)
     if old is None:
-        _write_folder(draft, path, mtime, closed)
+        draft.write(path, new_folder(draft, mtime, closed))
     return old is None
 
 
@@ -202,13 +202,12 @@ def delete(
     """
     check(draft, path, conditions)
     sight = draft.live(path)
-    is_leaf = sight is not None and sight.winner.kind != Kind.DIRECTORY
-    if is_leaf and means_folder and has_known(draft, path, access):
-        sight, is_leaf = None, False
-    if not (is_leaf or recursive) and has_known(draft, path, access):
+    if is_leaf(sight) and means_folder and has_known(draft, path, access):
+        sight = None
+    if not (is_leaf(sight) or recursive) and has_known(draft, path, access):
         text = "is not empty; to delete all that is in it, too: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
-    keys = draft.inside(path) if recursive and not is_leaf else []
+    keys = draft.inside(path) if recursive and not is_leaf(sight) else []
     inside = within(keys, access, Op.DELETE)
     if sight is None and not inside:
         raise missing(path)
@@ -217,7 +216,12 @@ def delete(
         delete_one(draft, one, base)
     if sight is not None:
         delete_one(draft, path, known_by_now(draft, path, conditions.base, deletes=True))
-    return Kind(sight.winner.kind) if sight is not None else Kind.DIRECTORY
+    return _kind(sight)
+
+
+def _kind(sight: Visible | None) -> Kind:
+    """Return what is at a path; without an entry, it is a folder by what is in it."""
+    return Kind.DIRECTORY if sight is None else Kind(sight.winner.kind)
 
 
 def rename(
@@ -246,8 +250,7 @@ def rename(
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
     for source, target in moved.items():
         require_move(draft, source, target, access)
-    kind = Kind(sight.winner.kind) if sight is not None else Kind.DIRECTORY
-    _give_way(draft, to, kind, access, replaces=replaces)
+    _give_way(draft, to, _kind(sight), access, replaces=replaces)
     has_hidden = draft.has_inside(to_key(to))
     for source in inside if has_hidden else ():
         if draft.live(moved[source]) is not None:
@@ -258,7 +261,7 @@ def rename(
         if has_hidden or is_inside(following, source):
             # A path that was both a file and a folder is both at its new place, too.
             draft.may_collide(moved[source])
-    return kind
+    return _kind(sight)
 
 
 def _check_ways(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> None:
@@ -286,9 +289,8 @@ def _give_way(draft: Draft, path: TreePath, kind: Kind, access: Access, *, repla
     if not is_taken(draft, path, access, kind):
         return
     if replaces:
-        there = draft.live(path)
-        is_leaf = there is not None and there.winner.kind != Kind.DIRECTORY
-        if is_leaf and kind != Kind.DIRECTORY and not draft.has_inside(to_key(path)):
+        are_leaves = is_leaf(draft.live(path)) and kind != Kind.DIRECTORY
+        if are_leaves and not draft.has_inside(to_key(path)):
             require_put(draft, path, access)
             return
         if not access.may(path, Op.DELETE):
@@ -325,8 +327,7 @@ def copy_as(
     """Copy a file, symlink or folder to a new path; ``replaces`` and ``seen`` as for `rename`."""
     _check_ways(path, to, "copied", replaces=replaces)
     sight, inside = _source(draft, path, access)
-    kind = Kind(sight.winner.kind) if sight is not None else Kind.DIRECTORY
-    _give_way(draft, to, kind, access, replaces=replaces)
+    _give_way(draft, to, _kind(sight), access, replaces=replaces)
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
 
 
@@ -334,8 +335,7 @@ def _source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | Non
     """Return what is at a path and in it, as far as the client may copy it."""
     sight = draft.live(path)
     inside = within(draft.inside(path), access, Op.READ)
-    is_leaf = sight is not None and sight.winner.kind != Kind.DIRECTORY
-    may = access.may(path, Op.READ) or (not is_leaf and access.may_enter(path))
+    may = access.may(path, Op.READ) or (not is_leaf(sight) and access.may_enter(path))
     if not may or (sight is None and not inside):
         raise missing(path)
     return sight, inside
@@ -398,14 +398,17 @@ def _make_parents(draft: Draft, path: TreePath) -> None:
             break
         lacking.append(folder)
     for folder in reversed(lacking):
-        _write_folder(draft, folder)
+        draft.write(folder, new_folder(draft))
 
 
-def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed: int = 0) -> None:
-    now = draft.now_ms
-    mtime = now * 1_000_000 if mtime is None else mtime
-    kept = modes.close("", closed)
-    draft.write(path, State(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=now))
+def new_folder(draft: Draft, mtime: int | None = None, closed: int = 0) -> State:
+    """Return the state of a folder that is made now."""
+    kept, mtime = modes.close("", closed), _or_now(draft, mtime)
+    return State(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=draft.now_ms)
+
+
+def _or_now(draft: Draft, mtime: int | None) -> int:
+    return draft.now_ms * 1_000_000 if mtime is None else mtime
 
 
 def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
@@ -416,7 +419,7 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     if entry is None or sight is None:
-        raise NotFoundError(f"not found: {path}")
+        raise missing(path)
     if is_gone(draft, path, entry, base) or delete_a_part(draft, path, entry, base):
         return None
     version = edited(entry, base)
@@ -466,25 +469,21 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
 
     Of a folder that is there, it is what was deleted with the one before it.
     """
-    own = next(_own(view, path), None)
+    entry = view.entry(to_key(path))
+    deleted = last_of(entry) if entry is not None and sight_of(entry) is None else None
+    own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
     sight = view.sight(path)
     times = sorted((version.updated for _, version in _inside(view, path)), reverse=True)
     if sight is not None:
         times = [when for when in times if when < sight.winner.created]
-    last = own[1].updated if own is not None else max(times, default=0)
+    last = own[0][1].updated if own else max(times, default=0)
     first = last
     for when in times:
         if first - when > PAUSE_MS:
             break
         first = min(first, when)
     inside = (one for one in _inside(view, path) if first <= one[1].updated <= last)
-    return [*([] if own is None else [own]), *inside]
-
-
-def _own(view: View, path: TreePath) -> Iterator[Deleted]:
-    entry = view.entry(to_key(path))
-    if entry is not None and sight_of(entry) is None and not last_of(entry).is_purge:
-        yield path, last_of(entry)
+    return [*own, *inside]
 
 
 def _inside(view: View, path: TreePath) -> Iterator[Deleted]:

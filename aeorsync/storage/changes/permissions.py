@@ -9,7 +9,8 @@ So nothing changes between the check and the write.
                                  hidden              stays, as if it did not exist
                                  visible but denied  the whole operation is refused
 
-Missing parent folders are made without a check.
+Missing parent folders are made without a check. What is refused raises `NotFoundError`, as does a
+hidden file in place of a parent folder.
 """
 
 from collections.abc import Iterable
@@ -18,25 +19,18 @@ from aeorsync.core.auth.access import Access, Op, missing
 from aeorsync.core.paths import TreePath, ancestors, from_key, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.path_state import is_leaf, kind_of
 
 
 def require_put(draft: Draft, path: TreePath, access: Access) -> None:
-    """Check that the client may write to a path; see the table.
-
-    Raises `NotFoundError` if it may not, or a file that is hidden from it is in place of a parent
-    folder.
-    """
+    """Check that the client may write to a path."""
     if not access.is_everything:
         op = Op.CREATE if draft.live(path) is None else Op.UPDATE
         _require(draft, path, access, op)
 
 
 def require_new(draft: Draft, path: TreePath, access: Access) -> None:
-    """Check that the client may create a path; see the table.
-
-    Raises `NotFoundError` if it may not, or a file that is hidden from it is in place of a parent
-    folder.
-    """
+    """Check that the client may create a path."""
     if not access.is_everything:
         _require(draft, path, access, Op.CREATE)
 
@@ -45,9 +39,7 @@ def _require(draft: Draft, path: TreePath, access: Access, op: Op) -> None:
     if not access.may(path, op):
         raise missing(path)
     for folder in ancestors(path):
-        above = draft.live(folder)
-        is_file = above is not None and above.winner.kind != Kind.DIRECTORY
-        if is_file and not access.may_know(folder):
+        if is_leaf(draft.live(folder)) and not access.may_know(folder):
             raise missing(path)
 
 
@@ -71,10 +63,7 @@ def has_known(draft: Draft, path: TreePath, access: Access) -> bool:
 
 
 def within(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
-    """Return the paths at which the client may do ``op``, without those hidden from it.
-
-    Raises `NotFoundError` if the client may know of a path, but may not do ``op`` there.
-    """
+    """Return the paths at which the client may do ``op``, without those hidden from it."""
     chosen = []
     for path in map(from_key, keys):
         if access.may(path, op):
@@ -85,23 +74,14 @@ def within(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
 
 
 def require_move(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
-    """Check that the client may create the target, and cannot read more after the move.
-
-    Raises `NotFoundError` if it may not, or it could read the target but not the source.
-    """
+    """Check that the client may create the target, and cannot read more after the move."""
     if access.may(target, Op.READ) and not access.may(source, Op.READ):
         raise missing(source)
     require_new(draft, target, access)
 
 
 def require_copy(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
-    """Check that the client may write to the target; an existing folder is only filled.
-
-    Raises `NotFoundError` if it may not.
-    """
-    copied, there = draft.live(source), draft.live(target)
-    if copied is not None and there is not None:
-        kinds = {copied.winner.kind, there.winner.kind}
-        if kinds == {Kind.DIRECTORY} and access.may_enter(target):
-            return
-    require_put(draft, target, access)
+    """Check that the client may write to the target; an existing folder is only filled."""
+    kinds = {kind_of(draft.live(source)), kind_of(draft.live(target))}
+    if kinds != {Kind.DIRECTORY} or not access.may_enter(target):
+        require_put(draft, target, access)

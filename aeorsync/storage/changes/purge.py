@@ -20,18 +20,18 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeAlias
 
+from msgspec.structs import replace
+
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.knowledge import Knowledge, is_within
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Reader
 from aeorsync.core.versions import NO_BYTES, Dot, Entry, Kind, Version, decode_entry
+from aeorsync.storage.changes.operations import new_folder
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State
 from aeorsync.storage.tree.snapshot_records import FORKS, OF_PATHS
 from aeorsync.storage.tree.views import View, below
-
-_NS_PER_MS: Final = 1_000_000
-
 
 Trace: TypeAlias = tuple[bytes, Entry]
 """A key of a tree, and the entry there."""
@@ -74,13 +74,7 @@ def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
 
 
 def _nothing(draft: Draft) -> State:
-    return State(
-        kind=Kind.DIRECTORY,
-        deleted=True,
-        base=NO_BYTES,
-        mtime=draft.now_ms * _NS_PER_MS,
-        created=draft.now_ms,
-    )
+    return replace(new_folder(draft), deleted=True, base=NO_BYTES)
 
 
 def see(seen: dict[int, int], trace: Trace) -> None:

@@ -17,7 +17,7 @@ from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.keep_rest import keep_rest
-from aeorsync.storage.changes.operations import delete_one, make_folder
+from aeorsync.storage.changes.operations import delete_one, make_folder, new_folder
 from aeorsync.storage.changes.permissions import has_known, is_taken, require_move
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
@@ -26,7 +26,7 @@ from aeorsync.storage.commit.given_up import (
     tombstone_of_copy,
     tombstones_of_sides,
 )
-from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.commit.path_state import is_leaf, state_of
 
 
 def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING) -> Version:
@@ -38,8 +38,7 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
     entry = draft.entry(to_key(path))
     sight = draft.live(path)
     if entry is None or sight is None or not sight.losers:
-        is_file = sight is not None and sight.winner.kind != Kind.DIRECTORY
-        if is_file and has_known(draft, path, access):
+        if is_leaf(sight) and has_known(draft, path, access):
             raise ConflictError(f"{path} is a file and a folder; rename or delete one of them")
         raise no_conflict(path)
     chosen = choose(path, entry, pick)
@@ -47,10 +46,7 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
 
 
 def choose(path: TreePath, entry: Entry, pick: str) -> Version:
-    """Return the version of an entry that ``pick`` means; see `resolve`.
-
-    Raises `NotFoundError` if it means none.
-    """
+    """Return the version of an entry that ``pick`` means; see `resolve`."""
     sight = visible_versions(entry)
     words = {"winner": sight.winner, "loser": next(iter(sight.losers), None)}
     chosen = words.get(pick) or entry.version(pick)
@@ -118,8 +114,7 @@ def keep_both(
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     has_content = sight is not None and has_known(draft, path, access)
-    is_both = has_content and sight is not None and sight.winner.kind != Kind.DIRECTORY
-    if entry is None or sight is None or not (sight.losers or is_both):
+    if entry is None or sight is None or not (sight.losers or (has_content and is_leaf(sight))):
         raise no_conflict(path)
     stood = (sight.winner, *sight.losers)
     if has_content and pick is None:
@@ -133,13 +128,8 @@ def keep_both(
     others = [one for one in stood if chosen is None or not is_same_state(one, chosen)]
     saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
     copies = list(_save(draft, path, saved, name, access))
-    if chosen is None:
-        now = draft.now_ms
-        state = State(kind=Kind.DIRECTORY, mtime=now * 1_000_000, created=now)
-    else:
-        state = state_of(chosen, base=chosen.content.hash)
-    version = draft.write(path, state)
-    key = to_key(path)
+    state = new_folder(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
+    key, version = to_key(path), draft.write(path, state)
     if len(stood) == 1:
         # A file and the content of a folder: the draft cannot know that they were in conflict.
         draft.bury(tombstones_of_sides(key, version, stood))
@@ -150,10 +140,9 @@ def keep_both(
 def _save(
     draft: Draft, path: TreePath, versions: Sequence[Version], name: str, access: Access
 ) -> Iterator[Copy]:
-    folder = paths.parent(path)
-    if versions and folder != paths.ROOT and draft.live(folder) is None:
-        make_folder(draft, folder)
-    taken = _Taken(draft, folder, access)
+    if versions:
+        _make_parent(draft, path)
+    taken = _Taken(draft, parent(path), access)
     for number, version in enumerate(versions, 1):
         if not name:
             own = copy_name(paths.name(path), version.id, version.updated, taken)
@@ -170,17 +159,20 @@ def _save(
         yield Copy(target, draft.write(target, state_of(version, base=b"")))
 
 
-class _Taken:
+def _make_parent(draft: Draft, path: TreePath) -> None:
+    if parent(path) != ROOT and draft.live(parent(path)) is None:
+        make_folder(draft, parent(path))
+
+
+class _Taken(msgspec.Struct, frozen=True):
     """The names in a folder that may not be used for a new file."""
 
-    def __init__(self, draft: Draft, folder: TreePath, access: Access) -> None:
-        self._draft = draft
-        self._folder = folder
-        self._access = access
+    draft: Draft
+    folder: TreePath
+    access: Access
 
     def __contains__(self, name: object) -> bool:
-        path = paths.join(self._folder, str(name))
-        return is_taken(self._draft, path, self._access, Kind.FILE)
+        return is_taken(self.draft, paths.join(self.folder, str(name)), self.access, Kind.FILE)
 
 
 def _beside(path: TreePath, name: str) -> TreePath:
@@ -188,7 +180,7 @@ def _beside(path: TreePath, name: str) -> TreePath:
 
     Raises `BadRequestError` if it is no name, or one that some disks take for that of the path.
     """
-    target = paths.parse(paths.join(paths.parent(path), name))
+    target = paths.parse(paths.join(parent(path), name))
     if paths.name(target) != name:
         raise BadRequestError(f"{name!r:.100} is no name of a file beside {path}")
     if paths.fold(name) == paths.fold(paths.name(path)):
@@ -229,8 +221,7 @@ def undo(
         raise ConflictError(f"{path} was changed since then; nothing was changed")
     if not heir.deleted and not any(is_same_state(heir, side) for side in settlement.sides):
         draft.bury([tombstone_of(key, heir)])
-    if parent(path) != ROOT and draft.live(parent(path)) is None:
-        make_folder(draft, parent(path))
+    _make_parent(draft, path)
     context = Entry((heir,)).context
     sides = sorted(settlement.sides, key=lambda side: side.rank)
     back = [draft.write(path, state_of(side), context, side) for side in sides]

@@ -43,7 +43,7 @@ Tombstone: TypeAlias = tuple[bytes | None, State]
 _COPY: Final = "copy."
 _FORMER: Final = ".former"
 _NUMBER: Final = "[1-9a-f][0-9a-f]{0,15}"
-_ID: Final = re.compile(rf"({_NUMBER})-({_NUMBER})\Z")
+_ID: Final = re.compile(rf"{_NUMBER}-{_NUMBER}\Z")
 _SIDE: Final = re.compile(
     rf"(?P<count>{_NUMBER})\.(?P<id>{_NUMBER}-{_NUMBER})"
     rf"\.(?P<stamp>{_NUMBER})\.(?P<node>{_NUMBER})"
@@ -146,8 +146,7 @@ def former_names(
         if entry is None or author not in {None, entry.versions[0].author}:
             return
         name = entry.versions[0].target
-        incarnation, _, n = name.partition("-")
-        yield int(incarnation, 16), int(n, 16)
+        yield _dot(name)
 
 
 def _link_to(target: str) -> State:
@@ -169,11 +168,8 @@ def is_place(key: bytes) -> bool:
 def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the given-up versions of a path that are still kept, in no particular order."""
     for name, tombstone in _kept(view, GIVEN_UP, path):
-        if dot := _ID.match(name):
-            version = msgspec.structs.replace(
-                tombstone, deleted=False, incarnation=int(dot[1], 16), n=int(dot[2], 16)
-            )
-            yield PastVersion(version, tombstone.updated, "given up")
+        if _ID.match(name):
+            yield PastVersion(alive_as(tombstone, name), tombstone.updated, "given up")
 
 
 def sides_inside(view: View, path: TreePath) -> Iterator[tuple[bytes, PastVersion]]:
@@ -189,14 +185,22 @@ def sides_inside(view: View, path: TreePath) -> Iterator[tuple[bytes, PastVersio
             continue
         given_up_as = place_of(key, side["id"])
         is_given_up = given_up_as is not None and view.entry(given_up_as) is not None
-        dot = _ID.match(side["id"] if is_given_up else heir)
-        if dot is None:
-            continue
-        tombstone = visible_versions(decode_entry(data)).winner
-        version = as_named(
-            tombstone, side, deleted=False, incarnation=int(dot[1], 16), n=int(dot[2], 16)
-        )
-        yield key, PastVersion(version, tombstone.updated, "replaced")
+        version_id = side["id"] if is_given_up else heir
+        if _ID.match(version_id):
+            tombstone = visible_versions(decode_entry(data)).winner
+            version = alive_as(as_named(tombstone, side), version_id)
+            yield key, PastVersion(version, tombstone.updated, "replaced")
+
+
+def alive_as(tombstone: Version, version_id: str) -> Version:
+    """Return the version that a tombstone keeps, with the id that it had."""
+    incarnation, n = _dot(version_id)
+    return msgspec.structs.replace(tombstone, deleted=False, incarnation=incarnation, n=n)
+
+
+def _dot(version_id: str) -> Dot:
+    incarnation, _, n = version_id.partition("-")
+    return int(incarnation, 16), int(n, 16)
 
 
 def as_named(tombstone: Version, name: re.Match[str], **changes: object) -> Version:

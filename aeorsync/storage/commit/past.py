@@ -32,7 +32,13 @@ from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import PastVersion, as_named, given_up_at, tombstone_of
+from aeorsync.storage.commit.given_up import (
+    PastVersion,
+    alive_as,
+    as_named,
+    given_up_at,
+    tombstone_of,
+)
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
@@ -45,11 +51,8 @@ _AFTER_STAMPS: Final = b"1"
 """The names of replaced versions come before this until the year 2527."""
 _HEX: Final = "[0-9a-f]{1,16}"
 _NAME: Final = re.compile(
-    rf"(?P<stamp>{_HEX})\.(?P<node>{_HEX})\.(?P<incarnation>{_HEX})-(?P<n>{_HEX})"
-    r"(?P<deleted>\.deleted)?\Z"
+    rf"(?P<stamp>{_HEX})\.(?P<node>{_HEX})\.(?P<id>{_HEX}-{_HEX})(?P<deleted>\.deleted)?\Z"
 )
-
-
 MAX_BASE: Final = 1 << 20
 """Bytes of the largest file that is remembered; people combine only texts."""
 _MOST_BASES: Final = 10_000
@@ -167,13 +170,7 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
     if name is None:
         return None
     tombstone = visible_versions(decode_entry(data)).winner
-    version = as_named(
-        tombstone,
-        name,
-        deleted=False,
-        incarnation=int(name["incarnation"], 16),
-        n=int(name["n"], 16),
-    )
+    version = alive_as(as_named(tombstone, name), name["id"])
     if name["deleted"]:
         return PastVersion(version, version.updated, "deleted", since)
     return PastVersion(version, tombstone.updated, "replaced")
@@ -201,9 +198,10 @@ class Bases:
             if before is None or is_system_key(key):
                 continue
             for version in before.versions:
-                if _may_be_base(version):
+                is_file = version.kind == Kind.FILE and not version.deleted
+                if is_file and 0 < version.content.size <= MAX_BASE:
                     self._remember(key, version)
-            known = common_base(after)
+            known = _common_base(after)
             base = self._replaced.get((key, known)) if known else None
             if base and visible_versions(after).losers and self._touch([base.content]):
                 draft.bury([tombstone_of(key, base)])
@@ -216,7 +214,7 @@ class Bases:
             self._replaced.popitem(last=False)  # a plain dict looks for its first item
 
 
-def common_base(entry: Entry) -> bytes:
+def _common_base(entry: Entry) -> bytes:
     """Return the hash of what all live versions were made from; empty when they have no such.
 
     What was purged is nobody's base any more.
@@ -225,8 +223,3 @@ def common_base(entry: Entry) -> bytes:
         return b""
     bases = {version.base for version in entry.versions if not version.deleted}
     return bases.pop() if len(bases) == 1 else b""
-
-
-def _may_be_base(version: Version) -> bool:
-    is_file = version.kind == Kind.FILE and not version.deleted
-    return is_file and 0 < version.content.size <= MAX_BASE

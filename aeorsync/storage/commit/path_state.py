@@ -51,3 +51,8 @@ def sight_of(entry: Entry | None) -> Visible | None:
 def kind_of(visible: Visible | None) -> int:
     """Return the `Kind` that readers see; 0 for nothing."""
     return visible.winner.kind if visible is not None and visible.is_live else 0
+
+
+def is_leaf(sight: Visible | None) -> bool:
+    """Whether what is live at a path is a file or a symlink."""
+    return sight is not None and sight.winner.kind != Kind.DIRECTORY

@@ -85,7 +85,6 @@ class BorrowedChunks:
     """The chunks of a store, and borrowed ones; a `ChunkSource`. Safe from any thread."""
 
     def __init__(self, store: Store) -> None:
-        """Begin without borrowed chunks."""
         self._store = store
         self._lock = threading.Lock()
         self._unread: dict[bytes, StoredChunk] = {}
@@ -122,20 +121,13 @@ class BorrowedChunks:
         """Return chunks in the order asked, unchecked, without those that are in neither."""
         if not self._size:
             return self._store.chunks(ids)
-        held = self._lend(ids)
+        with self._lock:
+            held = {name: chunk for name in ids if (chunk := self._take(name)) is not None}
+            self._read |= held  # now the last ones to go
         rest = [name for name in ids if name not in held]
         if rest:
             held.update((chunk.id, chunk) for chunk in self._store.chunks(rest))
         return [held[name] for name in ids if name in held]
-
-    def _lend(self, ids: Sequence[bytes]) -> dict[bytes, StoredChunk]:
-        with self._lock:
-            lent = {}
-            for name in ids:
-                chunk = self._take(name)
-                if chunk is not None:
-                    lent[name] = self._read[name] = chunk  # now the last one to go
-            return lent
 
     def _take(self, name: bytes) -> StoredChunk | None:
         """Take a chunk off its shelf. The caller holds the lock."""

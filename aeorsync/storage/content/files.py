@@ -38,8 +38,6 @@ _SHORT = 64 << 10
 """Bytes up to which a shared store is not asked whether it holds a file."""
 _TOGETHER = 64
 """Chunks read at a time by `FileReader.hashes`."""
-
-
 KEEP_MS: Final = 7 * 24 * 3_600_000
 
 
@@ -73,7 +71,7 @@ class Upload:
         self._ended = ended
         self._chunker = Chunker()
         self._whole = hasher()
-        self._references = ReferenceList(self._add_piece)
+        self._references = ReferenceList(self._add)
         self._waiting: list[StoredChunk] = []
         self.size = 0
 
@@ -106,10 +104,10 @@ class Upload:
 
     def _add_chunk(self, chunk: bytes | memoryview) -> None:
         name = chunk_id(chunk)
-        self._waiting.append(StoredChunk(name, PLAIN, len(chunk), chunk))
+        self._add(name, chunk)
         self._references.add(name, len(chunk))
 
-    def _add_piece(self, name: bytes, body: bytes) -> None:
+    def _add(self, name: bytes, body: bytes | memoryview) -> None:
         self._waiting.append(StoredChunk(name, PLAIN, len(body), body))
 
     def _store_waiting(self) -> None:
@@ -182,10 +180,7 @@ class FileReader:
         self._may_lack = may_lack
 
     def chunk(self, name: bytes) -> bytes | memoryview:
-        """Return the plain bytes of one chunk, checked.
-
-        Raises `LostChunkError` if it is missing or damaged.
-        """
+        """Return the plain bytes of one chunk, checked; else raise `LostChunkError`."""
         found = self._store.chunks([name])
         if not found:
             raise _missing([name])
@@ -285,10 +280,9 @@ class FileReader:
     def _read_batch(
         self, batch: list[tuple[int, bytes, int]], start: int, stop: int
     ) -> Iterator[bytes | memoryview]:
-        found: dict[bytes, StoredChunk] = {
-            chunk.id: chunk for chunk in self._store.chunks([name for _, name, _ in batch])
-        }
-        lost = [name for _, name, _ in batch if name not in found]
+        names = [name for _, name, _ in batch]
+        found = {chunk.id: chunk for chunk in self._store.chunks(names)}
+        lost = [name for name in names if name not in found]
         for offset, name, size in batch:
             if name not in found:
                 if not self._may_lack():
