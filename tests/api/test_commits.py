@@ -171,12 +171,12 @@ def test_a_type_is_guessed_where_none_is_stated(call: Browser) -> None:
 # Damage
 def damaged(call: Browser, name: bytes, **changes: object) -> Any:
     """For a ``with`` block, in which the store gives a chunk with other bytes."""
-    store, sound = call.repository.store, call.repository.store.chunks
-    return patch.object(
-        store,
-        "chunks",
-        lambda ids: [replace(c, **changes) if c.id == name else c for c in sound(ids)],
-    )
+    store, sound = call.repository.store, call.repository.store.peek
+
+    def read(ids: list[bytes]) -> list:
+        return [replace(c, **changes) if c.id == name else c for c in sound(ids)]
+
+    return patch.multiple(store, chunks=read, peek=read)
 
 
 def test_a_long_file_is_proven_by_its_own_hash_and_a_wrong_part_is_found(call: Browser) -> None:
