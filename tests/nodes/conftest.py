@@ -12,10 +12,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import pytest
 
 from aeorsync.cli.entry import main
+from aeorsync.core.auth.tokens import ROOT, SYNC, mint
+from aeorsync.storage.data_folder import DataFolder
 from tests.support.hosts_apart import HostsApart
 from tests.support.nodes import NodeFailedError, NodeProcess, Pair, await_links, pair, wait_until
 from tests.support.ports import free_port
@@ -94,6 +97,12 @@ def pull_twice(*nodes: NodeProcess) -> None:
     """Let each pull from all others: what has not come by then is kept back."""
     for node in nodes * 2:
         assert node.post("/sync/trigger")["peers_failed"] == 0
+
+
+def peer_token(node: NodeProcess, user: UUID = ROOT) -> str:
+    """A token such as the nodes of its cluster call each other with."""
+    now = int(time.time())
+    return mint(DataFolder(node.data).kept_key(), user, issued=now, expires=now + 60, scope=SYNC)
 
 
 def seconds_until(condition: Callable[[], object]) -> float:

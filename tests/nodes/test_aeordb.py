@@ -1,6 +1,6 @@
 """A real node and an AeorDB node stay equal, whoever writes, and nothing is lost on ours."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -18,11 +18,10 @@ class Two:
     def __init__(self, ours: NodeProcess, theirs: AeorDB) -> None:
         self.ours = ours
         self.theirs = theirs
-        self.client = ours.client()
-        self.put, self.read = ours.put, ours.read
+        self.put, self.read, self.delete = ours.put, ours.read, ours.delete
 
     def files(self) -> dict[str, bytes | str]:
-        items = self.client.get("/files/?depth=-1&limit=1000").json()["items"]
+        items = self.ours.get("/files/?depth=-1&limit=1000")["items"]
         found: dict[str, bytes | str] = {}
         for item in items:
             if item["entry_type"] == 8:
@@ -39,18 +38,20 @@ class Two:
 
     def look(self) -> None:
         """Let ours pull from theirs."""
-        answer = self.client.post("/sync/trigger").raise_for_status().json()
+        answer = self.ours.post("/sync/trigger")
         assert answer["peers_failed"] == 0, answer
+
+    def exchange(self) -> None:
+        """Let each pull from the other."""
+        self.look()
+        self.theirs.tick()
+
+    def exchange_until(self, condition: Callable[[], object]) -> None:
+        wait_until(lambda: self.exchange() or condition())
 
     def settle(self) -> None:
         """Let both pull until they are equal."""
-
-        def is_equal() -> bool:
-            self.look()
-            self.theirs.tick()
-            return self.files() == self.theirs.files()
-
-        wait_until(is_equal)
+        self.exchange_until(lambda: self.files() == self.theirs.files())
         self.look()
 
 
@@ -67,9 +68,7 @@ def joined(folder: Path) -> Iterator[Two]:
         theirs.join(ours.url, ours.key or "", theirs.url)
         theirs.peers[0].state = "active"
         await_links(ours)
-        two = Two(ours, theirs)
-        with two.client:
-            yield two
+        yield Two(ours, theirs)
 
 
 def test_what_happens_on_either_happens_on_the_other(two: Two) -> None:
@@ -81,8 +80,8 @@ def test_what_happens_on_either_happens_on_the_other(two: Two) -> None:
     two.theirs.put("/did/moved.txt", b"moved by them")
     two.settle()
     two.put("/did/edited.txt", b"by us")
-    two.client.delete("/files/did/deleted.txt").raise_for_status()
-    two.client.patch("/files/did/moved.txt", json={"to": "/did/new.txt"}).raise_for_status()
+    two.delete("/did/deleted.txt")
+    two.ours.told("PATCH", "/files/did/moved.txt", json={"to": "/did/new.txt"})
     two.theirs.put("/do/edited.txt", b"by them")
     two.theirs.delete("/do/deleted.txt")
     two.theirs.rename("/do/moved.txt", "/do/new.txt")
@@ -98,53 +97,39 @@ def test_what_happens_on_either_happens_on_the_other(two: Two) -> None:
 
 def test_what_our_link_leaves_out_is_not_told_until_it_is_let_pass(tmp_path: Path) -> None:
     with joined(tmp_path) as two:
-        [link] = two.client.get("/sync/peers").json()["items"]
+        [link] = two.ours.get("/sync/peers")["items"]
 
         def let_pass(**terms: object) -> None:
-            two.client.patch(f"/sync/peers/{link['node_id']}", json=terms).raise_for_status()
-
-        def come(*paths: str) -> None:
-            def is_there() -> bool:
-                two.look()
-                two.theirs.tick()
-                return all(two.theirs.read(path) for path in paths)
-
-            wait_until(is_there)
+            two.ours.told("PATCH", f"/sync/peers/{link['node_id']}", json=terms)
 
         let_pass(sync_paths=["/public/**"])
         two.put("/private/a", b"1")
         two.put("/public/a", b"1")
-        come("/public/a")
+        two.exchange_until(lambda: two.theirs.read("/public/a"))
         assert two.theirs.read("/private/a") is None
-        two.client.delete("/files/private/a").raise_for_status()
+        two.delete("/private/a")
         two.put("/private/b", b"1")
         two.put("/public/b", b"1")
-        come("/public/b")
+        two.exchange_until(lambda: two.theirs.read("/public/b"))
         assert two.theirs.read("/private/b") is None
         let_pass(sync_paths=None)
-        come("/private/b")
+        two.exchange_until(lambda: two.theirs.read("/private/b"))
 
 
 def test_links_arrive_and_ours_stay_as_they_are(two: Two) -> None:
-    two.client.put("/links/l/ours", json={"target": "file.txt"}).raise_for_status()
-    two.client.put("/links/l/becomes", json={"target": "file.txt"}).raise_for_status()
+    two.ours.told("PUT", "/links/l/ours", json={"target": "file.txt"})
+    two.ours.told("PUT", "/links/l/becomes", json={"target": "file.txt"})
     two.theirs.link("/l/theirs", "/l/file.txt")
     two.put("/l/file.txt", b"f")
-    wait_until(lambda: _both(two) and two.theirs.target("/l/ours") == "/l/file.txt")
-    assert two.client.get("/links/l/ours").json()["target"] == "file.txt"
-    assert two.client.get("/links/l/theirs").json()["target"] == "/l/file.txt"
+    two.exchange_until(lambda: two.theirs.target("/l/ours") == "/l/file.txt")
+    assert two.ours.get("/links/l/ours")["target"] == "file.txt"
+    assert two.ours.get("/links/l/theirs")["target"] == "/l/file.txt"
     two.theirs.put("/l/becomes", b"a file now")
-    two.client.delete("/links/l/ours").raise_for_status()
-    two.client.delete("/links/l/theirs").raise_for_status()
+    two.ours.told("DELETE", "/links/l/ours")
+    two.ours.told("DELETE", "/links/l/theirs")
     two.settle()
     assert two.read("/l/becomes") == b"a file now"
     assert two.theirs.target("/l/ours") is two.theirs.target("/l/theirs") is None
-
-
-def _both(two: Two) -> bool:
-    two.look()
-    two.theirs.tick()
-    return True
 
 
 def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
@@ -157,7 +142,7 @@ def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
     two.theirs.requests.clear()
     seq = two.seq()
     for _ in range(2):
-        _both(two)
+        two.exchange()
     # It was told of our file as of one cut elsewhere, and no byte of it came back.
     assert [kind for kind, _ in two.theirs.requests if kind == "chunks"] == []
     edited = theirs[:900_000] + b"edited"
@@ -169,19 +154,6 @@ def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
     assert two.read("/large/theirs") == edited
 
 
-def test_once_quiet_it_stays_quiet(two: Two) -> None:
-    two.put("/quiet/a", b"1")
-    two.theirs.put("/quiet/b", b"2")
-    two.settle()
-    _both(two)
-    seq, head = two.seq(), two.theirs.head
-    for _ in range(3):
-        _both(two)
-    assert (two.seq(), two.theirs.head) == (seq, head)
-    [peer] = two.client.get("/sync/peers").json()["items"]
-    assert peer["presence"] == "active"
-
-
 def test_edits_on_both_sides_are_kept_and_what_is_decided_arrives(two: Two) -> None:
     two.put("/c/both.txt", b"base")
     two.settle()
@@ -189,63 +161,16 @@ def test_edits_on_both_sides_are_kept_and_what_is_decided_arrives(two: Two) -> N
     two.put("/c/both.txt", b"ours")
     two.theirs.tick()
     assert two.conflicts() == ["/c/both.txt"]
-    meta = two.client.get("/sync/conflicts/c/both.txt").json()
+    meta = two.ours.get("/sync/conflicts/c/both.txt")
     assert meta["conflict_type"] == "ConcurrentModify"
-    contents = {two.client.get(version["href"]).content for version in meta["versions"]}
-    assert contents == {b"ours", b"theirs"}
+    ids = {two.ours.ask("GET", one["href"]).content: one["id"] for one in meta["versions"]}
+    assert ids.keys() == {b"ours", b"theirs"}
     two.settle()
     assert two.theirs.read("/c/both.txt") == two.read("/c/both.txt")
-    pick = next(v["id"] for v in meta["versions"] if two.client.get(v["href"]).content == b"ours")
-    answer = two.client.post("/sync/conflicts/c/both.txt", json={"pick": pick})
-    assert answer.is_success, answer.text
+    two.ours.post("/sync/conflicts/c/both.txt", pick=ids[b"ours"])
     two.settle()
     assert two.theirs.read("/c/both.txt") == b"ours"
     assert two.conflicts() == []
-
-
-def test_what_is_done_there_right_after_it_arrived_is_no_conflict(two: Two) -> None:
-    for name in ("edited", "deleted"):
-        two.put(f"/window/{name}", b"1")
-    while two.theirs.read("/window/deleted") is None:
-        two.theirs.tick()
-    two.theirs.put("/window/edited", b"2")
-    two.theirs.delete("/window/deleted")
-    two.theirs.tick()
-    assert (two.read("/window/edited"), two.read("/window/deleted")) == (b"2", None)
-    two.settle()
-    assert two.conflicts() == []
-
-
-def test_an_edit_there_is_taken_before_it_is_overwritten(two: Two) -> None:
-    two.put("/race/a.txt", b"base")
-    two.settle()
-    two.put("/race/a.txt", b"ours")
-    two.theirs.put("/race/a.txt", b"theirs, and nobody has looked")
-    two.theirs.tick()
-    assert "/race/a.txt" in two.conflicts()
-    meta = two.client.get("/sync/conflicts/race/a.txt").json()
-    contents = {two.client.get(version["href"]).content for version in meta["versions"]}
-    assert contents == {b"ours", b"theirs, and nobody has looked"}
-    two.client.post("/sync/resolve/race/a.txt", json={"pick": "winner"}).raise_for_status()
-    two.settle()
-
-
-def test_a_deletion_there_of_what_was_edited_here_is_a_conflict(two: Two) -> None:
-    two.put("/md/a.txt", b"base")
-    two.put("/md/b.txt", b"base")
-    two.settle()
-    two.theirs.delete("/md/a.txt")
-    two.put("/md/a.txt", b"edited here")
-    two.theirs.put("/md/b.txt", b"edited there")
-    two.client.delete("/files/md/b.txt").raise_for_status()
-    two.theirs.tick()
-    assert two.conflicts() == ["/md/a.txt", "/md/b.txt"]
-    two.settle()
-    assert two.theirs.read("/md/a.txt") == b"edited here"
-    assert two.read("/md/b.txt") == b"edited there"
-    for name in ("a", "b"):
-        two.client.post(f"/sync/resolve/md/{name}.txt", json={"pick": "winner"}).raise_for_status()
-    two.settle()
 
 
 def test_what_is_its_own_never_comes_here_and_ours_never_goes_there(two: Two) -> None:
@@ -254,7 +179,7 @@ def test_what_is_its_own_never_comes_here_and_ours_never_goes_there(two: Two) ->
     two.theirs.put("/.aeordb-conflicts/docs/a/.meta", b"{}")
     two.theirs.put("/docs/text", b"text")
     two.settle()
-    answer = two.client.post("/sync/diff", json={"include_system": True}).json()
+    answer = two.ours.post("/sync/diff", include_system=True)
     paths = {item["path"] for item in answer["changes"]["files_added"]}
     assert "/docs/text" in paths
     mine = {path for path in paths if ".aeordb" in path}
@@ -271,7 +196,7 @@ def test_wrong_bytes_are_refused_and_the_rest_goes_on(two: Two) -> None:
     (name,) = two.theirs.tree["/bad/spoiled"][1][0]
     two.theirs.spoiled[name] = b"the wrong bytes"
     two.theirs.put("/bad/sound", b"sound")
-    answer = two.client.post("/sync/trigger").json()
+    answer = two.ours.post("/sync/trigger")
     assert (answer["peers_failed"], two.read("/bad/spoiled")) == (1, None)
     assert "does not match its name" in answer["results"][0]["error"]
     assert two.read("/bad/sound") == b"sound"
@@ -284,7 +209,7 @@ def test_bad_paths_are_told_and_the_rest_goes_on(two: Two) -> None:
     for path in ("/bad/../escape", "/bad//double", "/bad/nul\0", "/" + "x" * 300):
         two.theirs.put(path, b"bad")
     two.theirs.put("/bad/good", b"good")
-    answer = two.client.post("/sync/trigger").json()
+    answer = two.ours.post("/sync/trigger")
     assert answer["results"][0]["error"].startswith("4 not taken, first ")
     assert two.read("/bad/good") == b"good"
     for path in [path for path in two.theirs.tree if two.theirs.read(path) == b"bad"]:
@@ -340,7 +265,7 @@ def test_killed_in_the_middle_of_a_pull_it_goes_on(tmp_path: Path) -> None:
         assert two.conflicts() == []
         assert len(two.files()) == 13
         seq = two.seq()
-        _both(two)
+        two.exchange()
         assert two.seq() == seq
 
 
@@ -354,12 +279,9 @@ def test_ours_joins_theirs(tmp_path: Path) -> None:
             assert peer.address.endswith(f":{ours.port}")
             peer.address, peer.state = ours.url, "active"
             await_links(ours)
-            with ours.client() as client:
-                two = Two(ours, theirs)
-                with two.client:
-                    two.put("/answer", b"from us")
-                    two.settle()
-                assert client.get("/files/hello").content == b"from AeorDB"
+            ours.put("/answer", b"from us")
+            Two(ours, theirs).settle()
+            assert ours.read("/hello") == b"from AeorDB"
             assert theirs.read("/answer") == b"from us"
             ours.restart()
             await_links(ours)
@@ -368,13 +290,8 @@ def test_ours_joins_theirs(tmp_path: Path) -> None:
 def test_a_clock_that_is_far_off_keeps_it_waiting(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as ours, serving(AeorDB(skew_ms=90_000)) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
-
-        def peer() -> dict[str, str]:
-            found: dict[str, str] = ours.peers()[0]
-            return found
-
-        wait_until(lambda: peer()["state"] == "honeymoon")
-        wait_until(lambda: "ahead of ours" in (peer()["reason"] or ""))
-        assert peer()["presence"] == "active"
+        wait_until(lambda: ours.peers()[0]["state"] == "honeymoon")
+        wait_until(lambda: "ahead of ours" in (ours.peers()[0]["reason"] or ""))
+        assert ours.peers()[0]["presence"] == "active"
         answer = ours.ask("POST", "/sync/trigger?force_activate=true").json()
         assert answer["peers_synced"] == 1

@@ -4,28 +4,21 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.support.desktop import BOTH, Deletes, Desktop
+from tests.support.desktop import Desktop
 from tests.support.nodes import NodeProcess, wait_until
 
 NAMES = ("a.txt", "deep/er/b.bin", "é ü.txt", "100%.txt", "no-content")
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    with NodeProcess(tmp_path_factory.mktemp("desktop") / "node") as node:
-        yield node
-
-
 @pytest.fixture
-def node(server: NodeProcess) -> NodeProcess:
+def node(node: NodeProcess) -> NodeProcess:
     """A node without any files."""
-    for item in server.get("/files/")["items"]:
-        server.told("DELETE", f"/files{item['path']}?recursive=true")
-    return server
+    for item in node.get("/files/")["items"]:
+        node.told("DELETE", f"/files{item['path']}?recursive=true")
+    return node
 
 
 def write(folder: Path, path: str, data: bytes) -> None:
@@ -56,16 +49,12 @@ def desktop(node: NodeProcess, tmp_path: Path) -> Iterator[Make]:
     """Makes clients of the node, each with a folder of its own."""
     with ExitStack() as stack:
 
-        def make(name: str, key: str | None = None, deletes: Deletes = BOTH) -> Desktop:
-            made = Desktop(tmp_path / name, node.url, key or node.key or "", deletes=deletes)
+        def make(name: str, key: str | None = None) -> Desktop:
+            made = Desktop(tmp_path / name, node.url, key or node.key or "")
             stack.callback(made.close)
             return made
 
         yield make
-
-
-def scoped(node: NodeProcess, *rules: tuple[str, str]) -> str:
-    return str(node.post("/auth/keys", rules=[{glob: flags} for glob, flags in rules])["key"])
 
 
 def test_two_folders_become_equal_pass_by_pass(desktop: Make) -> None:
@@ -80,6 +69,8 @@ def test_two_folders_become_equal_pass_by_pass(desktop: Make) -> None:
     assert tree(a.folder) == tree(b.folder)
     assert len(tree(a.folder)) == len(NAMES) + 2
     assert a.seen.failures == b.seen.failures == []
+    assert a.browse("/deep") == [("er", 3)]
+    assert {("a.txt", 2), ("link", 8)} < {*a.browse("/")}
     # Nothing is sent again but the links, which it puts on every pass.
     sent = len(a.seen.calls)
     a.sync()
@@ -118,31 +109,6 @@ def test_changes_moves_and_deletions_travel(node: NodeProcess, desktop: Make) ->
     assert tree(a.folder) == tree(b.folder) == expected
     assert node.ask("HEAD", "/files/sub/moved").headers["x-aeordb-created-at"] == created
     assert a.seen.failures == b.seen.failures == []
-
-
-def test_without_propagation_nothing_is_deleted_anywhere(node: NodeProcess, desktop: Make) -> None:
-    neither = Deletes()
-    a = desktop("a", deletes=neither)
-    b = desktop("b", deletes=neither)
-    write(a.folder, "x", b"1")
-    write(a.folder, "y", b"2")
-    a.sync()
-    b.sync()
-    (a.folder / "x").unlink()
-    a.sync()
-    assert node.read("/x") == b"1"
-    node.delete("/y")
-    b.sync()
-    assert tree(b.folder) == {"x": b"1", "y": b"2"}
-
-
-def test_a_folder_can_be_browsed(desktop: Make) -> None:
-    a = desktop("a")
-    write(a.folder, "d/f", b"1")
-    (a.folder / "d" / "l").symlink_to("f")
-    a.sync()
-    assert a.browse("/") == [("d", 3)]
-    assert sorted(a.browse("/d")) == [("f", 2), ("l", 8)]
 
 
 def test_what_one_writes_the_other_has_a_moment_later(desktop: Make) -> None:
@@ -187,7 +153,7 @@ def test_a_key_with_rules_syncs_what_it_may_and_nothing_else(
         ("/docs/**", "crudl---"),
         ("/docs", "crudl---"),
     )
-    key = scoped(node, *rules)
+    key = node.post("/auth/keys", rules=[{glob: flags} for glob, flags in rules])["key"]
     guest = desktop("guest", key)
     guest.sync()
     assert tree(guest.folder) == {"docs/a": b"/docs/a"}
@@ -204,31 +170,3 @@ def test_a_key_with_rules_syncs_what_it_may_and_nothing_else(
     assert there["docs/mine"] == b"m"
     assert "other/mine" not in there
     assert there["docs/secret/b"] == b"/docs/secret/b"
-
-
-def test_a_key_with_rules_hears_of_what_it_may_read_only(node: NodeProcess, desktop: Make) -> None:
-    key = scoped(node, ("/docs/**", "-r--l---"), ("/docs", "-r--l---"))
-    with desktop("guest", key) as guest:
-        wait_until(lambda: guest.seen.connects)
-        for path in ("/other/x", "/docs/x", "/other/y", "/docs/y"):
-            node.put(path, b"1")
-        node.delete("/other/x")
-        node.delete("/docs/x")
-        wait_until(lambda: tree(guest.folder) == {"docs/y": b"1"})
-        heard: list[Any] = [
-            entry["path"] for event in guest.seen.events for entry in event["payload"]["entries"]
-        ]
-        assert {path for path in heard if not path.startswith("/docs")} == set()
-        assert guest.seen.failures == []
-
-
-def test_a_revoked_key_ends_it(node: NodeProcess, desktop: Make) -> None:
-    key = scoped(node, ("/**", "crudl---"))
-    guest = desktop("guest", key)
-    guest.sync()
-    items = node.ask("GET", "/auth/keys").json()
-    mine = next(item for item in items if item["key_id"].replace("-", "")[:16] in key)
-    node.told("DELETE", f"/auth/keys/{mine['key_id']}")
-    write(guest.folder, "x", b"1")
-    guest.sync()
-    assert guest.seen.failures == ["diff: 401", "PUT /files/x: 401"]

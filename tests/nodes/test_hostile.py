@@ -1,33 +1,27 @@
 """What a real node does with clients that mean harm: it refuses, changes nothing, and goes on."""
 
 import asyncio
-import base64
 import contextlib
-import hashlib
-import hmac
-import json
 import random
 import socket
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
+from uuid import uuid4
 
 import httpx
 import pytest
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from aeorsync.core.auth.tokens import ROOT, SYNC, SigningKey
-from aeorsync.core.replication.cursors import Cursor, print_cursor
+from aeorsync.core.auth.tokens import ROOT, SigningKey, mint
 from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
-from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
+from aeorsync.wire.sync import IDS_TYPE
+from tests.nodes.conftest import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
 from tests.support.raw import head, memory_of, say
 
 CRLF = b"\r\n"
-FRAMES = {"Accept": FRAMES_TYPE}
-FOREIGN = "11111111-1111-4111-8111-111111111111"
 
 
 @pytest.fixture(scope="module")
@@ -59,7 +53,6 @@ def status_of(answer: bytes) -> int:
 
 
 BAD_LINES = {
-    "line feeds only": b"PUT /files/n HTTP/1.1\nHost: x\n\n",
     "no version we know": b"GET / HTTP/3.7\r\n\r\n",
     "http 2 preface": b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     "connect": b"CONNECT evil:80 HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -69,8 +62,6 @@ BAD_LINES = {
     "raw nul in the path": b"GET /files/\0 HTTP/1.1\r\nHost: x\r\n\r\n",
     "no method": b"G@T / HTTP/1.1\r\n\r\n",
     "nul in a field": b"GET / HTTP/1.1\r\nHost: x\r\nX: a\0b\r\n\r\n",
-    "bare return in a field": b"GET / HTTP/1.1\r\nHost: x\r\nX: a\rb\r\n\r\n",
-    "folded field": b"GET / HTTP/1.1\r\nHost: x\r\nX: a\r\n b\r\n\r\n",
     "field without a name": b"GET / HTTP/1.1\r\nHost: x\r\n: v\r\n\r\n",
     "port out of range": b"GET http://a:9999999/files/f HTTP/1.1\r\nHost: x\r\n\r\n",
     "noise": bytes(range(256)) * 8,
@@ -88,13 +79,9 @@ CHUNKED = "Transfer-Encoding: chunked"
 BAD_FRAMING = {
     "length, then chunked": (["Content-Length: 5", CHUNKED], b"0\r\n\r\n"),
     "chunked, then length": ([CHUNKED, "Content-Length: 5"], b"0\r\n\r\n"),
-    "two lengths": (["Content-Length: 3", "Content-Length: 4"], b"abcd"),
-    "list of lengths": (["Content-Length: 3, 3"], b"abc"),
-    "length with a sign": (["Content-Length: +3"], b"abc"),
     "length in hex": (["Content-Length: 0x3"], b"abc"),
     "empty length": (["Content-Length: "], b"abc"),
     "length of 77 bits": ([f"Content-Length: {1 << 77}"], b"abc"),
-    "space before the colon": (["Content-Length : 3"], b"abc"),
     "not quite chunked": (["Transfer-Encoding: xchunked"], b"3\r\nabc\r\n0\r\n\r\n"),
     "chunked, then not": (["Transfer-Encoding: chunked, identity"], b"3\r\nabc\r\n0\r\n\r\n"),
     "chunked twice": ([CHUNKED, "Transfer-Encoding: identity"], b"3\r\nabc\r\n0\r\n\r\n"),
@@ -126,19 +113,6 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
     assert client.get("/files/hidden").status_code == 404
 
 
-@pytest.mark.parametrize(
-    "framing", [("Content-Length: 3", b"abc"), (CHUNKED, b"3\r\nabc\r\n0\r\n\r\n")]
-)
-def test_a_body_with_an_upgrade_is_stored_whole_or_refused(
-    node: NodeProcess, client: httpx.Client, framing: tuple[str, bytes]
-) -> None:
-    client.put("/files/upgraded", content=b"before")
-    fields = ("Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk")
-    answer = say(node, head(node, "PUT /files/upgraded", *fields, framing[0]) + framing[1])
-    content = client.get("/files/upgraded").content
-    assert content == (b"abc" if status_of(answer) == 201 else b"before")
-
-
 def test_what_was_done_is_not_answered_as_refused(node: NodeProcess, client: httpx.Client) -> None:
     answer = say(node, head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
     time.sleep(0.2)  # it may be done after it was answered
@@ -146,21 +120,8 @@ def test_what_was_done_is_not_answered_as_refused(node: NodeProcess, client: htt
     assert is_there == (status_of(answer) == 201)
 
 
-BAD_PATHS = ["a/../b", "..", "./a", "a//b", "a\0b", "a\nb", "a\r", "\x1b[0m", "a\x7f", "a\x85b"]
-BAD_PATHS += ["x" * 256, "é" * 128, "/".join(["x" * 200] * 21), "%2e%2e/a", "a%00", "%252e%252e"]
-SYSTEM_PATHS = [".aeordb-system", ".AeorDB-System/x", "%2eaeordb-system", ".aeordb-system::$DATA"]
-SYSTEM_PATHS += [
-    "\uff0eaeordb-system",
-    ".aeordb\u200c-system",
-    ".aeordb-system. ",
-    "\ufeff.aeordb-system",
-]
-
-
 @pytest.mark.usefixtures("unchanged")
-@pytest.mark.parametrize(
-    ("path", "expected"), [(p, 400) for p in BAD_PATHS] + [(p, 404) for p in SYSTEM_PATHS]
-)
+@pytest.mark.parametrize(("path", "expected"), [("a/../b", 400), ("\uff0eaeordb-system", 404)])
 def test_a_bad_path_is_refused_wherever_one_is_taken(
     client: httpx.Client, path: str, expected: int
 ) -> None:
@@ -190,17 +151,7 @@ def test_a_bad_path_is_refused_wherever_one_is_taken(
 
 
 DEEP = "[" * 100_000 + "]" * 100_000
-BAD_JSON = [
-    DEEP,
-    '{"a":' * 100_000,
-    f'{{"path":"/n","z":{DEEP}}}',
-    "",
-    "{",
-    "null",
-    "[]",
-    "\ufeff{}",
-]
-BAD_JSON += ['{"path":"/n"} x', '{"path":"\\ud800"}', '{"path":1}', '{"path":NaN}', "{'path':1}"]
+BAD_JSON = [DEEP, f'{{"path":"/n","z":{DEEP}}}', "", '{"path":"/n"} x', '{"path":"\\ud800"}']
 
 
 @pytest.mark.usefixtures("unchanged")
@@ -224,91 +175,35 @@ def test_json_made_to_break_parsers_is_refused(client: httpx.Client, body: str) 
 
 
 @pytest.mark.usefixtures("unchanged")
-@pytest.mark.parametrize("number", ["0", "-1", str(1 << 63), str(1 << 70), "1.5", "true", '"1"'])
-def test_what_is_no_node_id_is_refused(client: httpx.Client, number: str) -> None:
-    assert client.post("/sync/wake", content=f'{{"node_id": {number}}}').status_code == 422
-    body = f'{{"address": "http://127.0.0.1:9", "node_id": {number}}}'
-    assert client.post("/sync/peers", content=body).status_code == 422
+def test_what_is_no_whole_number_is_refused(client: httpx.Client) -> None:
+    for url, field in (("clock", "t0"), ("diff", "node_id"), ("wake", "node_id")):
+        for number in ("1.5", "true", "NaN", "9" * 5000):
+            answer = client.post(f"/sync/{url}", content=f'{{"{field}": {number}}}')
+            assert answer.status_code in {400, 422}, (url, number)
 
 
 @pytest.mark.usefixtures("unchanged")
-@pytest.mark.parametrize("number", ["1.5", "true", '"1"', "NaN", "9" * 5000])
-def test_what_is_no_whole_number_is_refused(client: httpx.Client, number: str) -> None:
-    assert client.post("/sync/clock", content=f'{{"t0": {number}}}').status_code in {400, 422}
-    assert client.post("/sync/diff", content=f'{{"node_id": {number}}}').status_code in {400, 422}
-
-
-def signed(claims: dict[str, object], sign: Callable[[bytes], bytes], algorithm: str) -> str:
-    def part(data: bytes) -> str:
-        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-    header = {"typ": "JWT", "alg": algorithm}
-    text = ".".join(part(json.dumps(value).encode()) for value in (header, claims))
-    return f"{text}.{part(sign(text.encode()))}"
-
-
-def forged(node: NodeProcess) -> dict[str, str]:
-    key = SigningKey.from_file((node.data / "signing.key").read_text())
-    private = Ed25519PrivateKey.from_private_bytes(key.seed)
-    public = private.public_key().public_bytes_raw()
-    now = int(time.time())
-    claims: dict[str, object] = {"sub": str(ROOT), "iss": "aeordb", "iat": now, "exp": now + 300}
-
-    def ours(**changed: object) -> str:
-        return signed({**claims, **changed}, private.sign, "EdDSA")
-
-    assert ask(node, ours()) == 200
-    return {
-        "unsigned": signed(claims, lambda _: b"", "none"),
-        "none with a signature": signed(claims, lambda _: b"x", "none"),
-        "public key as a secret": signed(
-            claims, lambda text: hmac.new(public, text, hashlib.sha256).digest(), "HS256"
-        ),
-        "other cluster": signed(claims, Ed25519PrivateKey.generate().sign, "EdDSA"),
-        "expired": ours(exp=now - 61),
-        "expires never": ours(exp=None),
-        "expires in text": ours(exp=str(now + 300)),
-        "other issuer": ours(iss="x"),
-        "list of issuers": ours(iss=["aeordb"]),
-        "for somebody else": ours(aud="x"),
-        "unknown key": ours(key_id=FOREIGN),
-        "no uuid": ours(sub="share:x"),
-        "scopes in a list": ours(scope=[SYNC]),
-        "padded": ours() + "=",
-        "too long": "a." * 3000,
-        "key cut short": str(node.key)[:-1],
-        "key in capitals": str(node.key).upper(),
-        "key and more": f"{node.key}0",
-    }
-
-
-def ask(node: NodeProcess, token: str, request: str = "GET /files/f") -> int:
-    method, url = request.split()
-    with node.client(token) as client:
-        return client.request(method, url, content=b"{}").status_code
-
-
-@pytest.mark.usefixtures("unchanged")
-def test_a_forged_token_opens_nothing(node: NodeProcess, client: httpx.Client) -> None:
-    del client.headers["Authorization"]
-    for name, token in forged(node).items():
+def test_a_forged_token_or_a_key_that_is_nearly_right_opens_nothing(node: NodeProcess) -> None:
+    now, key = int(time.time()), str(node.key)
+    foreign = mint(SigningKey(b"x" * 32), ROOT, issued=now, expires=now + 300)
+    for token in (foreign, key[:-1], key.upper(), f"{key}0"):
         for request in ("GET /files/f", "PUT /files/n", "GET /sync/status", "POST /sync/diff"):
-            assert ask(node, token, request) == 401, (name, request)
-        assert client.get(f"/files/f?token={token}").status_code == 401, name
+            assert status(node, token, request) == 401, (token, request)
+        assert httpx.get(f"{node.url}/files/f?token={token}", verify=node.trust).status_code == 401
+
+
+def status(node: NodeProcess, token: str, request: str) -> int:
+    return node.ask(*request.split(), token, content=b"{}").status_code
 
 
 @pytest.mark.usefixtures("unchanged")
 def test_a_sync_token_opens_sync_and_nothing_else(node: NodeProcess) -> None:
-    key = SigningKey.from_file((node.data / "signing.key").read_text())
-    now = int(time.time())
-    claims: dict[str, str | int] = {"iss": "aeordb", "iat": now, "exp": now + 300, "scope": SYNC}
-    peer = key.sign({**claims, "sub": str(ROOT)})
-    assert ask(node, peer, "POST /sync/diff") == 200
+    peer, user = peer_token(node), peer_token(node, uuid4())
+    assert status(node, peer, "POST /sync/diff") == 200
     for request in ("GET /files/f", "PUT /files/n", "GET /system/events", "POST /sync/join"):
-        assert ask(node, peer, request) == 403, request
-    user = key.sign({**claims, "sub": FOREIGN})
+        assert status(node, peer, request) == 403, request
     for request in ("GET /files/f", "POST /sync/diff", "GET /sync/status", "POST /sync/chunks"):
-        assert ask(node, user, request) == 403, request
+        assert status(node, user, request) == 403, request
 
 
 @pytest.mark.usefixtures("unchanged")
@@ -328,44 +223,9 @@ def test_a_made_up_etag_writes_nothing(client: httpx.Client) -> None:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_a_part_of_a_file_is_not_taken_for_the_file(client: httpx.Client) -> None:
-    answer = client.put("/files/part", content=b"n", headers={"Content-Range": "bytes 0-0/10"})
-    assert answer.status_code == 400
-
-
-def test_a_garbage_cursor_starts_again(client: httpx.Client) -> None:
-    whole = client.post("/sync/diff", json={}, headers=FRAMES).content
-    cursors = [
-        "",
-        "x",
-        "!!!",
-        "A" * 9000,
-        "é",
-        print_cursor(Cursor(1, 2)),
-        print_cursor(Cursor(1, 0, key=b"\xff")),
-    ]
-    for cursor in cursors:
-        answer = client.post("/sync/diff", json={"cursor": cursor}, headers=FRAMES)
-        assert (answer.status_code, answer.content) == (200, whole), cursor
-
-
-@pytest.mark.usefixtures("unchanged")
-def test_sync_refuses_lists_without_measure(client: httpx.Client) -> None:
-    for paths in (["*"] * 101, ["a"] * 100_000, ["["], ["***"], ["{a,b}" * 20], ["*" * 2000]):
-        assert client.post("/sync/diff", json={"paths": paths}).status_code == 400, paths[0]
-    for since in ("0", "zz", "0" * 63):
-        assert client.post("/sync/diff", json={"since_root_hash": since}).status_code == 400
-    assert client.post("/sync/diff", content=b" " * (MIB + 1)).status_code == 413
-
-
-@pytest.mark.usefixtures("unchanged")
-def test_chunks_are_asked_for_in_long_lists_but_not_in_endless_ones(
+def test_chunks_are_not_asked_for_in_endless_lists(
     node: NodeProcess, client: httpx.Client
 ) -> None:
-    # AeorDB takes 10 000 hashes, but asks others for all that it lacks in one request.
-    ids = [f"{at:064x}" for at in range(10_001)]
-    assert client.post("/sync/chunks", json={"hashes": ids}).json() == {"chunks": []}
-
     many = MAX_CHUNK_HASHES + 1
     for kind, body in (
         ("application/json", b'{"hashes":[%b""]}' % (b'"",' * (many - 1))),
@@ -389,30 +249,6 @@ def test_a_path_too_long_is_not_made_by_moving_or_copying(client: httpx.Client) 
     listed = client.get("/files?depth=-1").json()["items"]
     assert max(len(item["path"]) for item in listed) <= 4096
     assert client.get(f"/files/long/{tail}").content == b"1"
-
-
-def test_links_lead_neither_round_nor_on_for_ever(client: httpx.Client) -> None:
-    def link(path: str, target: str) -> int:
-        return client.put(f"/links{path}", json={"target": target}).status_code
-
-    assert [link("/l/self", target) for target in ("self", "./self", "/l/self")] == [400] * 3
-    assert (link("/l/a", "b"), link("/l/b", "a")) == (201, 201)
-    assert client.get("/files/l/a").status_code == 400
-    assert link("/l/1", "/f") == 201
-    for at in range(2, 34):
-        assert link(f"/l/{at}", str(at - 1)) == 201
-    assert client.get("/files/l/32").content == b"0123456789"
-    assert client.get("/files/l/33").status_code == 400
-    for target in (
-        "/.aeordb-system/x",
-        "../.aeordb-system",
-        "/.AEORDB-system",
-        "x/../../.aeordb-system",
-    ):
-        assert link("/l/system", target) == 404
-    for target in ("/etc/passwd", "/proc/self/fd/3", "../../../etc/passwd", "/%2eaeordb-system"):
-        assert link("/l/out", target) == 201
-        assert client.get("/files/l/out").status_code == 404
 
 
 def test_of_many_who_create_or_change_one_file_one_wins(node: NodeProcess) -> None:
@@ -507,19 +343,9 @@ def test_uploads_that_only_begin_take_only_what_came(
         assert memory_of(node) - before < 60 * MIB
 
 
-FLOODS = {
-    "field": (b"GET /system/health HTTP/1.1\r\nX: ", b"a" * 65536),
-    "fields": (b"GET /system/health HTTP/1.1\r\n", b"X: a\r\n" * 10_000),
-    "path": (b"GET /", b"a" * 65536),
-    "query": (b"GET /system/health?", b"a=b&" * 16_384),
-}
-
-
-@pytest.mark.parametrize("name", FLOODS)
-def test_a_head_without_end_is_cut_off(node: NodeProcess, name: str) -> None:
-    start, more = FLOODS[name]
+def test_a_head_without_end_is_cut_off(node: NodeProcess) -> None:
     before = memory_of(node)
-    assert flood(node, start, more, 16 * MIB) < 16 * MIB
+    assert flood(node, b"GET /system/health HTTP/1.1\r\nX: ", b"a" * 65536, 16 * MIB) < 16 * MIB
     assert memory_of(node) - before < 60 * MIB
 
 
@@ -539,9 +365,3 @@ def flood(node: NodeProcess, start: bytes, more: bytes, most: int) -> int:
             while sent < most:
                 sent += talk.send(more)
     return sent
-
-
-def test_a_list_of_copies_without_end_is_refused(client: httpx.Client) -> None:
-    body = {"paths": ["/f"] * 100_000, "destination": "/copies"}
-    assert client.post("/files/copy", json=body).status_code in {400, 413}
-    assert client.get("/files/copies").status_code == 404

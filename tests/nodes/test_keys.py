@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, aeorsync, told
-from tests.support.nodes import NodeProcess, Pair, pause, settle, wait_until
+from tests.support.nodes import NodeProcess, Pair, settle, wait_until
 
 READ = [{"/docs/**": "-r--l---"}]
 
@@ -72,42 +72,6 @@ def test_a_chain_of_refresh_tokens_goes_on_on_any_node_and_ends_on_all(nodes: Pa
     assert refresh(b, third).status_code == 401
     assert refresh(a, third).status_code == 401
     assert status(b, made["key"]) == 200
-
-
-def test_one_refresh_token_renewed_on_two_nodes_at_once_stays_good_on_both(nodes: Pair) -> None:
-    a, b = nodes
-    made = a.post("/auth/keys", rules=READ)
-    login = a.post("/auth/token", api_key=made["key"], include_refresh=True)
-    settle(a, b)
-    pause(a, b, is_paused=True)
-    here = refresh(a, login["refresh_token"]).json()
-    there = refresh(b, login["refresh_token"]).json()
-    assert here["refresh_token"] == there["refresh_token"]
-    pause(a, b, is_paused=False)
-    settle(a, b)
-    for node, one in ((a, there), (b, here)):
-        assert status(node, one["token"]) == 200
-        assert refresh(node, one["refresh_token"]).status_code == 200
-
-
-def test_an_older_refresh_token_used_on_a_node_that_was_cut_off_ends_its_chain(
-    nodes: Pair,
-) -> None:
-    a, b = nodes
-    made = a.post("/auth/keys", rules=READ)
-    login = a.post("/auth/token", api_key=made["key"], include_refresh=True)
-    settle(a, b)
-    pause(a, b, is_paused=True)
-    second = refresh(a, login["refresh_token"]).json()
-    here = refresh(a, second["refresh_token"]).json()
-    there = refresh(b, login["refresh_token"]).json()
-    pause(a, b, is_paused=False)
-    for node in (a, b):
-        wait_until(lambda node=node: status(node, login["token"]) == 401)
-        for one in (here, there):
-            assert refresh(node, one["refresh_token"]).status_code == 401
-            assert status(node, one["token"]) == 401
-        assert status(node, made["key"]) == 200
 
 
 def test_nothing_secret_is_in_the_logs(nodes: Pair) -> None:

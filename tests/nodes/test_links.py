@@ -4,9 +4,8 @@ import os
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -21,17 +20,6 @@ CONSOLE = "/api/console/cluster"
 
 
 CHAIN = ("--topology", "explicit")
-
-
-@contextmanager
-def terms(node: NodeProcess, peer: NodeProcess, **wanted: object) -> Iterator[None]:
-    """Change a link, and change it back."""
-    before = {name: node.link(peer)[name] for name in wanted}
-    node.change(peer, **wanted)
-    try:
-        yield
-    finally:
-        node.change(peer, **before)
 
 
 def test_a_good_link_settles_and_shows_the_clock(nodes: Pair) -> None:
@@ -62,15 +50,13 @@ def test_a_write_is_on_the_other_node_in_a_few_milliseconds(nodes: Pair) -> None
         wait_until(lambda: seconds_on_the_way() < 0.1)
 
 
-@pytest.mark.parametrize("compression", ["gzip", "none", "zstd"])
-def test_every_compression_brings_the_same_bytes_and_stores_them_as_small(
-    nodes: Pair, compression: str
-) -> None:
+def test_a_link_without_compression_brings_bytes_that_are_stored_as_small(nodes: Pair) -> None:
     a, b = nodes
-    body = compression.encode() * 200_000 + os.urandom(300_000)
-    with terms(b, a, compression=compression):
-        a.put(f"/c/{compression}", body)
-        wait_until(lambda: b.read(f"/c/{compression}") == body)
+    body = b"text" * 200_000 + os.urandom(300_000)
+    b.change(a, compression="none")
+    a.put("/plain", body)
+    wait_until(lambda: b.read("/plain") == body)
+    b.change(a, compression=None)
     packs = sum(path.stat().st_size for path in b.data.glob("packs/*"))
     assert packs < sum(path.stat().st_size for path in a.data.glob("packs/*")) + 500_000
 
@@ -94,16 +80,15 @@ def test_a_removal_is_clean_on_both_ends(tmp_path: Path) -> None:
         a.put("/after", b"1")
         time.sleep(0.3)
         assert b.read("/after") is None
-        with a.client() as client, b.client() as other:
-            client.post("/sync/peers", json={"address": b.url}).raise_for_status()
-            other.post("/sync/peers", json={"address": a.url}).raise_for_status()
-            settle(a, b)
-            b.kill()
-            began = time.monotonic()
-            answer = client.delete(f"/sync/peers/{b.node_id}").json()
-            assert time.monotonic() - began < 5
-            assert (answer["removed"], answer["peer_told"]) == (True, False)
-            assert "cannot reach" in answer["reason"]
+        a.post("/sync/peers", address=b.url)
+        b.post("/sync/peers", address=a.url)
+        settle(a, b)
+        b.kill()
+        began = time.monotonic()
+        answer = a.told("DELETE", f"/sync/peers/{b.node_id}")
+        assert time.monotonic() - began < 5
+        assert (answer["removed"], answer["peer_told"]) == (True, False)
+        assert "cannot reach" in answer["reason"]
         assert a.peers() == []
 
 
@@ -165,14 +150,9 @@ def test_an_edge_that_is_linked_with_a_filter_never_gets_what_that_leaves_out(
         edge.put("/other/edge")
         wait_until(lambda: edge.read("/public/b") and origin.read("/public/edge"))
         pull_twice(edge, origin)
-        assert edge.paths() == {"/public/a", "/public/b", "/public/edge", "/other/edge"}
-        assert origin.paths() == {
-            "/public/a",
-            "/public/b",
-            "/public/edge",
-            "/private/a",
-            "/private/b",
-        }
+        public = {"/public/a", "/public/b", "/public/edge"}
+        assert edge.paths() == public | {"/other/edge"}
+        assert origin.paths() == public | {"/private/a", "/private/b"}
         assert edge.link(origin)["given_paths"] == PUBLIC
 
 
@@ -225,10 +205,6 @@ def test_a_folder_that_turns_between_them_keeps_what_only_one_has_and_carries_ed
 # What the settings of a node say about all its links
 
 
-def trigger(node: NodeProcess, direction: str = "pull") -> Any:
-    return node.post(f"/sync/trigger?direction={direction}")
-
-
 def test_a_link_has_the_terms_of_the_node_until_it_gets_its_own(tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text('[cluster]\ncompression = "gzip"\nbandwidth_limit = 300\n')
@@ -275,9 +251,9 @@ def test_a_node_told_so_exchanges_files_only_on_request_but_keys_at_once(tmp_pat
         assert b.get("/sync/health")["healthy"] is True
         assert b.get("/sync/health")["laggyNodes"] == []
 
-        assert trigger(b)["peers_synced"] == 1
+        assert b.post("/sync/trigger")["peers_synced"] == 1
         assert b.read("/theirs") == b"1"
-        assert trigger(b, "push")["peers_synced"] == 1
+        assert b.post("/sync/trigger?direction=push")["peers_synced"] == 1
         assert a.read("/ours") == b"2"
         a.put("/later", b"3")
         assert b.post(f"{CONSOLE}/replicate", direction="pull")["status"] == "success"

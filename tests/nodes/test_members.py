@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import count
@@ -12,9 +11,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.core.auth.tokens import ROOT, mint
-from aeorsync.storage.data_folder import DataFolder
-from tests.nodes.conftest import SOON, Run, aeorsync, backup, told
+from tests.nodes.conftest import SOON, Run, aeorsync, backup, peer_token, told
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
@@ -102,19 +99,15 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
 
 
 def test_another_node_lists_the_members_and_removes_none(node: NodeProcess) -> None:
-    now = int(time.time())
-    key = DataFolder(node.data).kept_key()
-    token = mint(key, ROOT, issued=now, expires=now + 60, scope="sync")
+    token = peer_token(node)
     with node.client(token) as client:
         assert client.get("/sync/members").json() == {"items": []}
         refused = client.delete("/sync/members/7")
         assert (refused.status_code, refused.json()["code"]) == (403, "FORBIDDEN")
+        assert client.get("/sync/members", headers={"X-AeorSync-From": "me"}).status_code == 400
     assert node.ask("DELETE", f"/sync/members/{node.node_id}").status_code == 409
     assert node.ask("DELETE", "/sync/members/77").status_code == 404
     assert node.ask("DELETE", "/sync/members/x").status_code == 400
-    with node.client(token) as client:
-        odd = client.get("/sync/members", headers={"X-AeorSync-From": "me"})
-        assert odd.status_code == 400
 
 
 # Who is shut out keeps its files

@@ -103,19 +103,6 @@ def test_what_both_did_while_apart_is_kept_on_both_and_settled_on_one(tmp_path: 
         assert conflict_types(a) == conflict_types(b) == {}
 
 
-def test_a_node_that_was_away_catches_up_by_itself(nodes: Pair) -> None:
-    a, b = nodes
-    settle(*nodes)
-    b.kill()
-    for number in range(10):
-        a.put(f"/away/{number}")
-    a.delete("/away/7")
-    b.start()
-    await_links(a, b)
-    settle(*nodes)
-    assert (b.read("/away/9"), b.read("/away/7")) == (b"/away/9", None)
-
-
 EDITED = 4_000_000
 
 

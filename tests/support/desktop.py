@@ -7,8 +7,8 @@
 
 What makes it faithful: every request ends after 30 s in all, be it a stream; all six arrays of a
 diff are demanded; paths are not percent-encoded; every symlink is put on every pass; a pull writes
-over whatever is there; the cursor is saved even after failures; deletions travel only where
-`Deletes` says so; a token is never renewed.
+over whatever is there; the cursor is saved even after failures; a token is never
+renewed. Deletions travel both ways, as where somebody has switched that on.
 """
 
 import json
@@ -42,18 +42,6 @@ ARRAYS = (
 SSE_KINDS = "entries_created,entries_deleted"
 
 
-@dataclass(frozen=True)
-class Deletes:
-    """Which way deletions travel; neither, unless somebody switched it on."""
-
-    remote_to_local: bool = False
-    local_to_remote: bool = False
-
-
-NEITHER = Deletes()
-BOTH = Deletes(remote_to_local=True, local_to_remote=True)
-
-
 @dataclass
 class Seen:
     """What a client took notice of."""
@@ -68,18 +56,9 @@ class Seen:
 class Desktop:
     """One relationship between a folder and a server."""
 
-    def __init__(
-        self,
-        folder: Path,
-        url: str,
-        key: str,
-        *,
-        deletes: Deletes = NEITHER,
-        remote_path: str = "/",
-    ) -> None:
+    def __init__(self, folder: Path, url: str, key: str) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self.folder, self.url, self.key = folder, url, key
-        self.deletes, self.remote_path = deletes, remote_path
         self.cursor: str | None = None
         self.known: dict[str, str] = {}
         self.seen = Seen()
@@ -148,9 +127,8 @@ class Desktop:
         for entry in (*changes["symlinks_added"], *changes["symlinks_modified"]):
             _ = entry["hash"]
             self._try(f"link {entry['path']}", self._take_link, entry["path"], entry["target"])
-        if self.deletes.remote_to_local:
-            for entry in (*changes["files_deleted"], *changes["symlinks_deleted"]):
-                self._try(f"drop {entry['path']}", self._drop, entry["path"])
+        for entry in (*changes["files_deleted"], *changes["symlinks_deleted"]):
+            self._try(f"drop {entry['path']}", self._drop, entry["path"])
         # Whatever failed: a known habit of the client.
         self.cursor = str(body["root_hash"])
 
@@ -201,10 +179,9 @@ class Desktop:
         fresh = {path: new for path, new in files.items() if self.known.get(path) != new}
         for path, content in fresh.items():
             self._push_file(path, content, gone)
-        if self.deletes.local_to_remote:
-            for path in gone:
-                if self._tell("DELETE", f"/files{path}"):
-                    del self.known[path]
+        for path in gone:
+            if self._tell("DELETE", f"/files{path}"):
+                del self.known[path]
 
     def _push_file(self, path: str, content: str, gone: dict[str, str]) -> None:
         """Put a file, or move the one of this content that is gone from elsewhere."""
@@ -316,7 +293,7 @@ class Desktop:
     def _events(self) -> Iterator[dict[str, Any]]:
         """Events as they come, with the raw API key as bearer, till 30 s are over."""
         until = time.monotonic() + TOTAL_S
-        query = f"events={SSE_KINDS}&path_prefix={self.remote_path}"
+        query = f"events={SSE_KINDS}&path_prefix=/"
         headers = {"Authorization": f"Bearer {self.key}"}
         with httpx.Client(timeout=TOTAL_S, trust_env=False) as http:
             url = f"{self.url}/system/events?{query}"

@@ -131,6 +131,11 @@ class NodeProcess:
         """The flags by which another node joins this one."""
         return "--join", self.url, "--join-token", self.key or ""
 
+    @property
+    def asking(self) -> tuple[str, ...]:
+        """The flags by which a command asks this node."""
+        return "--url", self.url, "--key", self.key or ""
+
     def admit(self, data: Path, *flags: str, port: int = 0, **environment: str) -> "NodeProcess":
         """Start a node that joins this one, and is asked with the same key."""
         other = NodeProcess(data, *self.joining, *flags, port=port, **environment)
