@@ -76,17 +76,17 @@ def test_after_a_change_of_network_saved_files_and_news_travel_within_seconds(
             folder.start()
         with folder:
             wait_until(lambda: is_there("first"))
-            wait_until(lambda: folder.status()["state"] == "in-sync")
+            folder.await_state("in-sync")
             hosts.move()
             (folder.root / "saved").write_text("x")
             assert seconds_until(lambda: is_there("saved")) < SOON_S
-            wait_until(lambda: folder.status()["state"] == "in-sync")
+            folder.await_state("in-sync")
             hosts.move()
             with hosts.at_server():
                 http.put("/files/notes/news", content=b"x")
             assert seconds_until((folder.root / "news").exists) < SOON_S
             hosts.part()
-            assert seconds_until(lambda: folder.status()["state"] == "offline") < 2 * SOON_S
+            assert seconds_until(lambda: folder.note()["state"] == "offline") < 2 * SOON_S
 
 
 def test_a_peer_whose_wire_is_dead_is_away_and_is_pulled_from_when_it_is_back(

@@ -37,7 +37,7 @@ def test_of_two_users_who_keep_one_shared_folder_the_second_is_told_who_keeps_it
     bob = keeps(node, tmp_path, "bob", shared, "/docs")
     ada.start()
     try:
-        wait_until(lambda: ada.status()["state"] == "in-sync")
+        ada.await_state("in-sync")
         done = bob.once()
         assert done.returncode == 4, done.stdout + done.stderr
         assert "you keep this folder" in done.stdout
@@ -139,9 +139,9 @@ def test_folders_of_two_users_that_would_copy_each_other_are_refused(
     inner = keeps(node, tmp_path, "bob", home / "notes", "/all")
     inner.start()
     try:
-        wait_until(lambda: inner.status()["state"] == "in-sync")
+        inner.await_state("in-sync")
         assert outer.once().returncode == 0
-        wait_until(lambda: inner.status()["state"] == "stopped")
+        inner.await_state("stopped")
     finally:
         inner.stop()
     done = inner.once()

@@ -295,7 +295,7 @@ def test_news_come_to_a_watched_folder_through_a_proxy(node: NodeProcess, tmp_pa
         folder.environment["http_proxy"] = proxy.address
         folder.start()
         with folder, node.client() as client:
-            wait_until(lambda: folder.status()["state"] == "in-sync")
+            folder.await_state("in-sync")
             client.put("/files/notes/news", content=b"x").raise_for_status()
             wait_until((folder.root / "news").exists, 10)
         assert proxy.asked

@@ -59,7 +59,7 @@ def test_a_note_never_waits_for_a_film_and_nobody_says_in_sync_meanwhile(
             assert sorted(took)[1] < 1, took
             line.rate = 0
             wait_until(lambda: reads(sink.root / name, film))  # noqa: B023
-            wait_until(lambda: far.status()["state"] == "in-sync")
+            far.await_state("in-sync")
         assert far.aeorsync("sync", "status").returncode == 0
 
 
@@ -91,16 +91,16 @@ def test_a_film_that_nobody_is_to_have_any_more_does_not_travel_on(
         wait_until(lambda: on_its_way(far, "film"))
         (near.root / "film").unlink()
         near.once()
-        assert seconds_until(lambda: far.status()["state"] == "in-sync") < FILM / RATE / 2
+        assert seconds_until(lambda: far.note()["state"] == "in-sync") < FILM / RATE / 2
         wait_until(lambda: not [*far.root.iterdir()])
         (far.root / "secret").write_bytes(os.urandom(FILM))
         wait_until(lambda: on_its_way(far, "secret"))
         (far.root / ".aeorsyncignore").write_text("secret\n")
-        assert seconds_until(lambda: far.status()["state"] == "in-sync") < FILM / RATE / 2
+        assert seconds_until(lambda: far.note()["state"] == "in-sync") < FILM / RATE / 2
 
 
 def on_its_way(folder: FolderProcess, name: str) -> bool:
-    standing = folder.status()
+    standing = folder.note()
     return standing["state"] == "waiting" and name in {one["path"] for one in standing["late"]}
 
 
@@ -137,7 +137,7 @@ def test_an_ignored_log_that_is_written_to_all_the_time_is_nothing_that_waits(
     with keeper("a") as a:
         (a.root / ".aeorsyncignore").write_text("*.log\n")
         a.start()
-        wait_until(lambda: a.status()["state"] == "in-sync")
+        a.await_state("in-sync")
         passes = sum(event["event"] == "pass-started" for event in a.events())
         with (a.root / "b.log").open("w") as log:
             for _ in range(20):

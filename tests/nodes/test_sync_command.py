@@ -303,7 +303,7 @@ def test_what_waited_for_a_name_comes_as_soon_as_the_name_is_free(two: Two) -> N
     assert other.status()["state"] == "problems"
     (other.root / "d").rename(other.root / "e")
     wait_until((other.root / "d/new").exists)
-    wait_until(lambda: other.status()["state"] == "in-sync")
+    other.await_state("in-sync")
     one.once()
     assert (one.root / "e").read_text() == "a file now"
     assert not (one.root / "d/x").exists()
@@ -329,7 +329,7 @@ def test_records_that_are_deleted_are_begun_anew(node: NodeProcess, kept: Folder
     kept.start()
     arrives(node, kept, "one")
     shutil.rmtree(kept.state)
-    wait_until(lambda: kept.status()["state"] == "in-sync")
+    kept.await_state("in-sync")
     arrives(node, kept, "two")
     assert "were deleted" in kept.log_file.read_text()
     assert sorted(path.name for path in kept.root.iterdir()) == ["one", "two"]
@@ -348,7 +348,7 @@ def test_a_full_disk_below_the_records_is_named_and_waited_for(
         assert '"offline"' not in kept.log_file.read_text()
         (small / "others").unlink()
         arrives(node, kept, "two")
-        wait_until(lambda: kept.status()["state"] == "in-sync")
+        kept.await_state("in-sync")
         kept.stop()
 
 
@@ -374,11 +374,11 @@ def test_a_new_login_is_all_that_a_revoked_key_needs(
     arrives(node, kept, "one")
     assert node.ask("DELETE", f"/auth/keys/{first}").status_code < 300
     (kept.root / "two").write_text("two")
-    wait_until(lambda: kept.status()["state"] == "offline")
+    kept.await_state("offline")
     assert "aeorsync login" in kept.status()["reason"]
     login()
     arrives(node, kept, "three")
-    wait_until(lambda: kept.status()["state"] == "in-sync")
+    kept.await_state("in-sync")
 
 
 def test_a_link_to_a_disk_that_is_not_mounted_is_called_so(kept: FolderProcess) -> None:

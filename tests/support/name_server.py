@@ -2,7 +2,6 @@
 
 import socket
 from threading import Thread
-from types import TracebackType
 from typing import Self
 
 import dns.flags
@@ -39,12 +38,7 @@ class NameServer:
         self._thread.start()
         return self
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._socket.sendto(b"", self._socket.getsockname())
         self._thread.join()
         self._socket.close()

@@ -10,7 +10,6 @@ import termios
 import time
 from collections.abc import Sequence
 from fcntl import ioctl
-from types import TracebackType
 from typing import Self
 
 
@@ -36,12 +35,7 @@ class Terminal:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self.process.poll() is None:
             self.process.kill()
             self.process.wait()

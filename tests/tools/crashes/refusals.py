@@ -10,7 +10,7 @@ in the end      everything is as it would have been, and sound
 
 import errno
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -22,7 +22,7 @@ from aeorsync.storage.repository import Repository
 from tests.support.repositories import files
 from tests.tools.crashes import store
 from tests.tools.crashes.folder import FolderStory
-from tests.tools.crashes.store import Seen, Store, StoreStory, see
+from tests.tools.crashes.store import Seen, Store, StoreStory, is_one_of, see
 from tests.tools.crashes.stories import record
 from tests.tools.disk.disk import RecordedDisk
 
@@ -99,13 +99,13 @@ class RefusingStore(Store):
         except AeorError as error:
             self._refused(error)
             after = see(self.repository)
-            self._again(act, has_moved=not _is_in(after, [before]))
+            self._again(act, has_moved=not is_one_of(after, [before]))
         self.note()
 
     def _refused(self, error: AeorError) -> None:
         assert self.refuser.was, error
         self.refuser.is_mended = True
-        assert _is_in(see(self.repository), self.told), "something half-made is seen"
+        assert is_one_of(see(self.repository), self.told), "something half-made is seen"
 
     def _recover(self, error: AeorError) -> None:
         assert self.refuser.was & _SYNCS, f"{self.refuser.was} has to do with no bytes"
@@ -125,10 +125,6 @@ class RefusingStore(Store):
         except AeorError:
             # It had been done, and just that was not told.
             assert has_moved
-
-
-def _is_in(found: Seen, allowed: Sequence[Seen]) -> bool:
-    return any((found.entries, found.notes) == (one.entries, one.notes) for one in allowed)
 
 
 def refuse(story: StoreStory, folder: Path, at: int, how: Refusal) -> tuple[set[str], object]:

@@ -155,7 +155,7 @@ class StoreStory:
         repository = open_repository(data, NODE)
         try:
             found = see(repository)
-            assert not moment.past or _is_one_of(found, moment.allowed), _tell_apart(
+            assert not moment.past or is_one_of(found, moment.allowed), _tell_apart(
                 found, moment.allowed
             )
             for seen in moment.past:
@@ -172,7 +172,7 @@ class StoreStory:
             repository.close()
 
 
-def _is_one_of(found: Seen, allowed: Sequence[Seen]) -> bool:
+def is_one_of(found: Seen, allowed: Sequence[Seen]) -> bool:
     return any((found.entries, found.notes) == (one.entries, one.notes) for one in allowed)
 
 

@@ -14,7 +14,6 @@ only cost time. `crashes` tells what a power cut would have left of it.
 
 import io
 import os
-from types import TracebackType
 from typing import Any, Self
 from unittest.mock import patch
 
@@ -50,12 +49,7 @@ class RecordedDisk(Notes):
         TAP.watch(self)
         return self
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         TAP.watch(None)
         for one in reversed(self._patches):
             one.stop()

@@ -9,8 +9,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from types import TracebackType
 from typing import Any, Self
+
+import msgspec
+
+from aeorsync.folder.ledger.registry import FolderRegistry, Note
+from tests.support.nodes import wait_until
 
 
 class FolderProcess:
@@ -88,6 +92,16 @@ class FolderProcess:
         known: list[dict[str, Any]] = json.loads(done.stdout or "{}").get("folders", [])
         return known[0] if known else {"state": "new", "problems": [], "is_running": False}
 
+    def note(self) -> dict[str, Any]:
+        """The same from its note, for who asks often: the command costs a process each time."""
+        found = FolderRegistry(self.state / "aeorsync").around(self.root.resolve())
+        note = found[0][1] if found else Note(local="", url="", path="")
+        return dict(msgspec.to_builtins(note))
+
+    def await_state(self, state: str) -> None:
+        """Wait until it stands so."""
+        wait_until(lambda: self.note()["state"] == state)
+
     def events(self) -> Iterator[dict[str, Any]]:
         """What it told so far."""
         for line in self.log_file.read_text(errors="replace").splitlines():
@@ -144,12 +158,7 @@ class FolderProcess:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self.is_running:
             self.thaw()
             self.kill()

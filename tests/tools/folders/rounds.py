@@ -25,7 +25,7 @@ from typing import Final
 
 import httpx
 
-from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.nodes import NodeProcess, await_links
 from tests.tools.folders import actors
 from tests.tools.folders.actors import Editor
 from tests.tools.folders.clients import FolderProcess
@@ -116,7 +116,7 @@ class World:
             self._act()
             if self._random.random() < 0.5:
                 time.sleep(self._random.random() * 0.1)
-        left = {top: self._left(client, top) for client, top in self._owned()}
+        left = {top: below(walk(client.root), top) for client, top in self._owned()}
         self._note("quiet")
         began = time.monotonic()
         seen = self._settle()
@@ -133,11 +133,9 @@ class World:
         first = self._stack.enter_context(NodeProcess(self._work / "server-a"))
         servers = [first]
         for name in "bcd"[: self._size.servers - 1]:
-            flags = ("--join", first.url, "--join-token", first.key or "")
-            server = self._stack.enter_context(NodeProcess(self._work / f"server-{name}", *flags))
-            server.key = first.key
+            server = self._stack.enter_context(first.admit(self._work / f"server-{name}"))
             servers.append(server)
-            wait_until(lambda server=server: is_active(server))  # type: ignore[misc]
+            await_links(server)
         return servers
 
     def _start_clients(self) -> list[FolderProcess]:
@@ -247,9 +245,6 @@ class World:
             self._note("tar x")
             actors.unpack(self._archive, self._unpacked)
 
-    def _left(self, client: FolderProcess, top: str) -> Tree:
-        return _below(walk(client.root), top)
-
     def _settle(self) -> list[Seen]:
         """Wait until all folders and servers are equal and stay so.
 
@@ -262,11 +257,11 @@ class World:
         equal_since = None
         while True:
             seen = self._look_at_all()
-            wrong = self._unequal(seen)
+            wrong = unequal(seen, self._clients, self._servers)
             now = time.monotonic()
             if wrong:
                 equal_since = None
-                self._clear_clashes(seen)
+                clear_clashes(seen, self._clients, self._editors)
             elif equal_since is None:
                 equal_since = now
             elif now - equal_since > _STEADY_S:
@@ -290,58 +285,20 @@ class World:
             client.start()
 
     def _look_at_all(self) -> list[Seen]:
-        servers = [self._look_at(server) for server in self._servers]
+        servers = [look_at(server) for server in self._servers]
         while True:
             with contextlib.suppress(OSError):
                 return [look(client.root, servers[0].tree) for client in self._clients] + servers
-
-    def _look_at(self, server: NodeProcess) -> Seen:
-        with server.client() as client:
-            try:
-                return look_at_server(client, TOP)
-            except (httpx.HTTPError, AssertionError):
-                # Somebody deleted a folder while it was listed.
-                return Seen({"(not to be read just now)": FOLDER}, {}, [])
-
-    def _unequal(self, seen: list[Seen]) -> list[str]:
-        count = len(self._clients)
-        names = [client.name for client in self._clients]
-        names += [server.data.name for server in self._servers]
-        first = seen[0]
-        wrong: list[str] = []
-        for number, other in enumerate(seen[1:], 1):
-            one, two = first.tree, other.tree
-            if number >= count:
-                one, two = without_times(one), without_times(two)
-            found = differences(one, two)
-            found += [
-                f"{path}: copies {first.copies.get(path)} / {other.copies.get(path)}"
-                for path in sorted(first.copies.keys() | other.copies.keys())
-                if first.copies.get(path) != other.copies.get(path)
-            ]
-            wrong += [f"{names[0]} / {names[number]}: {line}" for line in found]
-        return wrong
-
-    def _clear_clashes(self, seen: list[Seen]) -> None:
-        """Do what a person does about a file and a folder of one name: move one away."""
-        there = seen[len(self._clients)].tree
-        for number, client in enumerate(self._clients):
-            for problem in client.status()["problems"]:
-                path = problem["path"]
-                here = seen[number].tree.get(path)
-                other = there.get(path)
-                if here and other and (here.kind == "folder") != (other.kind == "folder"):
-                    self._editors[number].clear_way(path)
 
     def _judge(self, seen: list[Seen], left: dict[str, Tree]) -> None:
         for editor in (*self._editors, *self._owners):
             editor.swept()
         wrong = [f"temporary file: {path}" for some in seen for path in some.temps]
         first = seen[0]
-        wrong += self.model.wrong(_only(first, (SHARED, "own-")))
+        wrong += self.model.wrong(only(first, (SHARED, "own-")))
         for client, top in self._owned():
             for number, some in enumerate(seen[: len(self._clients)]):
-                now = _below(some.tree, top)
+                now = below(some.tree, top)
                 found = differences(left[top], now)
                 wrong += [f"{top} of {client.name} in f{number}: {line}" for line in found]
         owned = tuple(f"{top}/" for _, top in self._owned())
@@ -382,11 +339,53 @@ class World:
         return WrongError("\n".join(lines))
 
 
-def _below(tree: Tree, top: str) -> Tree:
+def look_at(server: NodeProcess) -> Seen:
+    """See the synced path on a server."""
+    with server.client() as client:
+        try:
+            return look_at_server(client, TOP)
+        except (httpx.HTTPError, AssertionError):
+            # Somebody deleted a folder while it was listed.
+            return Seen({f"(not to be read just now: {server.data.name})": FOLDER}, {}, [])
+
+
+def unequal(seen: list[Seen], clients: list[FolderProcess], nodes: list[NodeProcess]) -> list[str]:
+    """What differs from the first folder, in words; ``seen`` has the folders, then the nodes."""
+    names = [client.name for client in clients] + [node.data.name for node in nodes]
+    first = seen[0]
+    wrong: list[str] = []
+    for number, other in enumerate(seen[1:], 1):
+        one, two = first.tree, other.tree
+        if number >= len(clients):
+            one, two = without_times(one), without_times(two)
+        found = differences(one, two)
+        found += [
+            f"{path}: copies {first.copies.get(path)} / {other.copies.get(path)}"
+            for path in sorted(first.copies.keys() | other.copies.keys())
+            if first.copies.get(path) != other.copies.get(path)
+        ]
+        wrong += [f"{names[0]} / {names[number]}: {line}" for line in found]
+    return wrong
+
+
+def clear_clashes(seen: list[Seen], clients: list[FolderProcess], editors: list[Editor]) -> None:
+    """Do what a person does about a file and a folder of one name: move one away."""
+    there = seen[len(clients)].tree
+    for number, client in enumerate(clients):
+        for problem in client.note()["problems"]:
+            path = problem["path"]
+            here, other = seen[number].tree.get(path), there.get(path)
+            if here and other and (here.kind == "folder") != (other.kind == "folder"):
+                editors[number].clear_way(path)
+
+
+def below(tree: Tree, top: str) -> Tree:
+    """One folder of a tree."""
     return {path: leaf for path, leaf in tree.items() if path == top or path.startswith(f"{top}/")}
 
 
-def _only(seen: Seen, heads: tuple[str, ...]) -> Seen:
+def only(seen: Seen, heads: tuple[str, ...]) -> Seen:
+    """What was seen of paths that begin so."""
     tree = {path: leaf for path, leaf in seen.tree.items() if path.startswith(heads)}
     copies = {path: some for path, some in seen.copies.items() if path.startswith(heads)}
     return Seen(tree, copies, [])

@@ -203,6 +203,10 @@ class Maker:
     def _node(self) -> int:
         return self._chance.randrange(self._nodes)
 
+    def _pair(self) -> list[Any]:
+        a = self._node()
+        return [a, (a + self._chance.randint(1, self._nodes - 1)) % self._nodes]
+
     def _client(self) -> int:
         return self._chance.randrange(CLIENTS)
 

@@ -162,7 +162,3 @@ class PlacedMaker(Maker):
         name = self._chance.choice(("put", "collect", "keep", "collect"))
         inner = self.step(name)
         return [inner[1], self._chance.randrange(8), self._chance.random() < 0.5, inner]
-
-    def _pair(self) -> list[Any]:
-        a = self._node()
-        return [a, (a + self._chance.randint(1, self._nodes - 1)) % self._nodes]

@@ -130,10 +130,6 @@ class WholeMaker(Maker):
             return ("pass", _LONG_S)
         return super().step(name)
 
-    def _pair(self) -> list[Any]:
-        a = self._node()
-        return [a, (a + self._chance.randint(1, self._nodes - 1)) % self._nodes]
-
 
 _OFFSETS = (5_000, 20_000, 40_000, HOUR_MS, 10 * YEAR_MS)
 _TERMS: tuple[dict[str, Any], ...] = (

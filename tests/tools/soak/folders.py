@@ -15,25 +15,19 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-import httpx
-
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.actors import Editor
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.model import Model
+from tests.tools.folders.rounds import SHARED, TOP, below, clear_clashes, look_at, only, unequal
 from tests.tools.folders.trees import (
-    FOLDER,
     Seen,
     Tree,
     differences,
     look,
-    look_at_server,
     walk,
-    without_times,
 )
 
-TOP: Final = "/team"
-SHARED: Final = "shared"
 OVER_HTTP: Final = "http"
 _HOT: Final = ("hot.txt", "docs/hot.bin", "plan")
 _BUSY: Final = (FileNotFoundError, NotADirectoryError, FileExistsError, IsADirectoryError)
@@ -104,7 +98,7 @@ class Folders:
         self.start_missing()
         for client in self.clients:
             top = f"own-{client.name}"
-            self._left[client.name] = _below(walk(client.root), top)
+            self._left[client.name] = below(walk(client.root), top)
 
     def unequal(self, nodes: list[NodeProcess]) -> list[str]:
         """What keeps folders and nodes from being equal, in words; does what a person would."""
@@ -112,21 +106,9 @@ class Folders:
         if seen is None:
             return ["something moved while it was looked at"]
         wrong = [f"{client.name} ended" for client in self.clients if not client.is_running]
-        first = seen[0]
-        names = [client.name for client in self.clients] + [node.data.name for node in nodes]
-        for number, other in enumerate(seen[1:], 1):
-            one, two = first.tree, other.tree
-            if number >= len(self.clients):
-                one, two = without_times(one), without_times(two)
-            found = differences(one, two)
-            found += [
-                f"{path}: copies {first.copies.get(path)} / {other.copies.get(path)}"
-                for path in sorted(first.copies.keys() | other.copies.keys())
-                if first.copies.get(path) != other.copies.get(path)
-            ]
-            wrong += [f"{names[0]} / {names[number]}: {line}" for line in found]
+        wrong += unequal(seen, self.clients, nodes)
         if wrong:
-            self._clear_clashes(seen)
+            clear_clashes(seen, self.clients, self._editors)
         return wrong
 
     def judge(self, nodes: list[NodeProcess]) -> list[str]:
@@ -138,13 +120,13 @@ class Folders:
             editor.swept()
         first = seen[0]
         wrong = [f"temporary file: {path}" for some in seen for path in some.temps]
-        for line in self.model.wrong(_only(first, (f"{SHARED}/", "own-"))):
+        for line in self.model.wrong(only(first, (f"{SHARED}/", "own-"))):
             wrong.append(line)
             wrong += [f"    {told}" for told in self.model.story_of(line)[-12:]]
         for client in self.clients:
             top = f"own-{client.name}"
             for other, some in zip(self.clients, seen, strict=False):
-                found = differences(self._left[client.name], _below(some.tree, top))
+                found = differences(self._left[client.name], below(some.tree, top))
                 wrong += [f"{top} in {other.name}: {line}" for line in found]
         owned = tuple(f"own-{client.name}/" for client in self.clients)
         wrong += [f"false conflict: {path}" for path in first.copies if path.startswith(owned)]
@@ -162,20 +144,10 @@ class Folders:
 
     def _look(self, nodes: list[NodeProcess]) -> list[Seen] | None:
         try:
-            servers = [_look_at(node) for node in nodes]
+            servers = [look_at(node) for node in nodes]
             return [look(client.root, servers[0].tree) for client in self.clients] + servers
         except OSError:
             return None
-
-    def _clear_clashes(self, seen: list[Seen]) -> None:
-        """Do what a person does about a file and a folder of one name: move one away."""
-        there = seen[len(self.clients)].tree
-        for number, client in enumerate(self.clients):
-            for problem in client.status()["problems"]:
-                path = problem["path"]
-                here, other = seen[number].tree.get(path), there.get(path)
-                if here and other and (here.kind == "folder") != (other.kind == "folder"):
-                    self._editors[number].clear_way(path)
 
 
 def work_until(is_over: Callable[[], bool], folders: Folders, per_second: float) -> None:
@@ -184,22 +156,3 @@ def work_until(is_over: Callable[[], bool], folders: Folders, per_second: float)
     while not is_over():
         folders.act()
         time.sleep(source.expovariate(per_second))
-
-
-def _look_at(node: NodeProcess) -> Seen:
-    with node.client() as client:
-        try:
-            return look_at_server(client, TOP)
-        except (httpx.HTTPError, AssertionError):
-            # Somebody deleted a folder while it was listed.
-            return Seen({f"(not to be read just now: {node.data.name})": FOLDER}, {}, [])
-
-
-def _below(tree: Tree, top: str) -> Tree:
-    return {path: leaf for path, leaf in tree.items() if path == top or path.startswith(f"{top}/")}
-
-
-def _only(seen: Seen, heads: tuple[str, ...]) -> Seen:
-    tree = {path: leaf for path, leaf in seen.tree.items() if path.startswith(heads)}
-    copies = {path: some for path, some in seen.copies.items() if path.startswith(heads)}
-    return Seen(tree, copies, [])

@@ -19,11 +19,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from tests.tools.folders.rounds import TOP
 from tests.tools.soak.calls import Caller, Tally, Weather, new_session, stopped
 from tests.tools.soak.checkpoint import Checkpoint
 from tests.tools.soak.choir import ChoirProcess
 from tests.tools.soak.figures import Latencies
-from tests.tools.soak.folders import OVER_HTTP, TOP, Folders, work_until
+from tests.tools.soak.folders import OVER_HTTP, Folders, work_until
 from tests.tools.soak.keys import Keys
 from tests.tools.soak.oracle import Oracle
 from tests.tools.soak.readers import Readers
