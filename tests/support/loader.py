@@ -9,6 +9,7 @@ they wait for it as for any other. See `tests.support.processes`.
 
 import atexit
 import contextlib
+import ctypes
 import gc
 import importlib
 import json
@@ -20,6 +21,7 @@ import socket
 import sys
 import threading
 import time
+from pathlib import Path
 from typing import Any, Final
 
 import aeorsync
@@ -39,6 +41,8 @@ _LATE: Final = (
 )
 """What others load when they are used for the first time."""
 _AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+_COLLAPSE: Final = 25
+"""MADV_COLLAPSE of madvise(2)."""
 
 
 def load() -> None:
@@ -51,6 +55,17 @@ def load() -> None:
     system_trust()  # which takes a node as long as a third of its start
     gc.collect()
     gc.freeze()
+    gather_pages()
+
+
+def gather_pages() -> None:
+    """Ask for huge pages, where the system has them: a fork copies one entry for each page."""
+    advise = ctypes.CDLL(None).madvise
+    for line in Path("/proc/self/maps").read_text().splitlines():
+        span, rights, _, _, _, *name = line.split()
+        if rights == "rw-p" and name in ([], ["[heap]"]):
+            start, end = (int(address, 16) for address in span.split("-"))
+            advise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), _COLLAPSE)
 
 
 def next_request(asked: socket.socket) -> dict[str, Any]:
