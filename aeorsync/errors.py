@@ -1,45 +1,7 @@
 """Every error the package raises on purpose.
 
 The class says what the reader should do; ``code`` is the word on the wire, ``status`` the HTTP
-status that carries it.
-
-    AeorError                         something we understand went wrong
-    ├── BadRequestError        400    the caller sent nonsense
-    │   ├── InvalidFieldError  422    well-formed, but a field has the wrong type
-    │   ├── ReusedIdError      422    the id of this write was that of another one
-    │   ├── TooDeepError       -      a path is too long for nodes, once it is encrypted
-    │   ├── TooLargeError      413    more bytes than this request may carry
-    │   └── BadRangeError      416    the byte range cannot be served
-    ├── UnauthorizedError      401    no valid proof of who is asking
-    ├── DeniedError            403    the caller may not do this
-    │   ├── RemovedError       403    a node that was removed from the cluster
-    │   ├── ReadOnlyError      403    this node takes no changes from clients
-    │   ├── RevokedError       403    a node whose certificate was revoked
-    │   └── TwinError          403    a second process under the id of a node
-    ├── NotFoundError          404    no such path, version or object (or not for this caller)
-    ├── EndedError             410    a public link that has ended
-    ├── ConflictError          409    the name is taken, or a file is where a folder is
-    │   └── WouldMergeError    409    joining would make one cluster of two; a person has to agree
-    ├── PreconditionError      412    If-Match or If-None-Match did not hold
-    ├── LockedError            423    a WebDAV client has locked it
-    ├── RateLimitedError       429    too many attempts; wait
-    ├── OverloadedError        429    too much is being done at once; send it again
-    ├── BusyError              409    it is being done already; wait until that has ended
-    ├── StaleError             409    the head moved; re-read and retry
-    ├── CorruptError           500    bytes do not match the name they are stored under
-    ├── ForgedError            -      a private folder was changed without its key
-    ├── PassphraseError        -      no slot of a private folder opens with this passphrase
-    ├── OtherFolderError       -      the node has not the private folder that was opened
-    ├── UnavailableError       503    a peer, a disk or this node cannot serve now
-    │   ├── AwayError          503    a node that was away for long, and has to ask first
-    │   ├── FullError          507    there is no room on a disk
-    │   ├── QuorumError        503    too few nodes can be reached for what was asked
-    │   ├── SilentError        503    a peer did not answer for as long as it was waited for
-    │   ├── FailedError        503    a peer answered what means nothing to us, or failed
-    │   ├── PlainError         503    a peer at an http:// address seems to speak HTTPS
-    │   └── UntrustedError     503    a peer could not prove by its certificate who it is
-    ├── UnconfirmedError       504    written, but not on as many nodes as was asked
-    └── StartupError           -      the node cannot start; carries the exit code
+status that carries it. Errors that never travel have no status of their own.
 """
 
 from typing import Final
@@ -50,33 +12,21 @@ msgspec and of text that is no UTF-8 are ValueErrors, and what is nested too dee
 
 
 class AeorError(Exception):
-    """Base of all errors raised on purpose.
+    """Base of all errors raised on purpose."""
 
-    Attributes:
-        message: One sentence for a person: what happened, what was kept, what to do.
-        code: Stable upper-case word for programs.
-        status: HTTP status that carries this error.
-        retry: Whether the same call may work later without a change by the caller.
-        is_passing: Whether it may work in a moment: who has patience sends it again by itself.
-        retry_after: Seconds until that, where somebody said so.
-        is_doubtful: Whether the same request was sent before, and nobody knows what became of it.
-        details: What else is told of it, by the names that programs read.
-        told: What the other end of a connection gave as its reason; empty when it was not asked
-            or gave none.
-    """
-
-    code = "INTERNAL_ERROR"
+    code = "INTERNAL_ERROR"  # stable upper-case word for programs
     status = 500
-    retry = False
-    is_passing = False
+    retry = False  # whether the same call may work later without a change by the caller
+    is_passing = False  # whether it may work in a moment: who has patience sends it again
+    # Whether the same request was sent before, and nobody knows what became of it.
     is_doubtful = False
-    retry_after: int | None = None
-    told: str = ""
+    retry_after: int | None = None  # seconds until it may work, where somebody said so
+    told: str = ""  # the reason that the other end of a connection gave, if any
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
-        self.message = message
-        self.details: dict[str, object] = {}
+        self.message = message  # for a person: what happened, what was kept, what to do
+        self.details: dict[str, object] = {}  # what else is told, by the names that programs read
 
     @property
     def path(self) -> str | None:
@@ -124,11 +74,7 @@ class TooLargeError(BadRequestError):
 
 
 class BadRangeError(BadRequestError):
-    """The requested byte range is malformed or lies outside the file.
-
-    Attributes:
-        size: Size of the whole file in bytes.
-    """
+    """The requested byte range is malformed or lies outside the file of ``size`` bytes."""
 
     code = "BAD_RANGE"
     status = 416
@@ -326,14 +272,10 @@ class PlainError(UnavailableError):
 
 
 class UntrustedError(UnavailableError):
-    """A peer by ``https://`` did not prove who it is; nothing was sent to it.
-
-    Attributes:
-        is_unknown: Whether nobody here knows the authority that signed its certificate.
-    """
+    """A peer by ``https://`` did not prove who it is; nothing was sent to it."""
 
     is_passing = False
-    is_unknown = False
+    is_unknown = False  # whether nobody here knows the authority that signed its certificate
 
 
 class UnconfirmedError(AeorError):
@@ -345,11 +287,7 @@ class UnconfirmedError(AeorError):
 
 
 class StartupError(AeorError):
-    """The node cannot start.
-
-    Attributes:
-        exit_code: Process exit code, listed in ``docs/troubles.md``.
-    """
+    """The node cannot start; each ``exit_code`` is listed in ``docs/troubles.md``."""
 
     code = "STARTUP_FAILED"
 

@@ -44,29 +44,18 @@ class BriefHello(msgspec.Struct, frozen=True):
 
 
 class Same(msgspec.Struct, frozen=True):
-    """Nothing changed since the cursor; the root and the knowledge are those that came with it.
+    """Nothing changed since the cursor; the root and the knowledge are those that came with it."""
 
-    Attributes:
-        node_id: The answering node.
-        database: Id made with its database.
-        same: True.
-    """
-
-    node_id: int
-    database: int
-    same: bool
+    node_id: int  # the answering node
+    database: int  # id made with its database
+    same: bool  # always true
 
 
 class Mark(NamedTuple):
-    """Stands for the root and the knowledge of a node at the end of a page.
+    """Stands for the root and the knowledge of a node at the end of a page."""
 
-    Attributes:
-        root_hash: Hex root of its live tree.
-        text: A short hash of the root and the knowledge, hex.
-    """
-
-    root_hash: str
-    text: str
+    root_hash: str  # hex root of its live tree
+    text: str  # a short hash of the root and the knowledge, hex
 
 
 def mark(root_hash: str, knowledge: Vector) -> Mark:
@@ -78,9 +67,7 @@ def mark(root_hash: str, knowledge: Vector) -> Mark:
 def diff_query(same: Mark | None, along: bytes | None) -> str:
     """Return the query of a request for changes, its question mark included.
 
-    Args:
-        same: The mark that came with the cursor, to get a brief answer if nothing changed.
-        along: Root of the asking node's live tree, to get inline files.
+    ``same`` came with the cursor; ``along`` is the root of the asking node's live tree.
     """
     parameters = [] if same is None else [f"same={same.text}"]
     if along is not None:

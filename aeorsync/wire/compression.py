@@ -83,8 +83,7 @@ class Decompressor:
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Yield the plain bytes of ``data``; each piece is decompressed when it is asked for.
 
-        Raises:
-            BadRequestError: The data is not gzip, or something follows its end.
+        BadRequestError if the data is not gzip, or something follows its end.
         """
         while data:
             if self._stream.eof:
@@ -98,10 +97,6 @@ class Decompressor:
                 yield piece
 
     def finish(self) -> None:
-        """Check that the stream is complete.
-
-        Raises:
-            BadRequestError: The stream was cut off.
-        """
+        """Raise BadRequestError if the stream was cut off."""
         if not self._stream.eof:
             raise BadRequestError("a compressed answer was cut off")

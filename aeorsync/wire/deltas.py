@@ -17,7 +17,7 @@ their parts (`core.chunks.signature`), and sends recipes for the new chunks.
     RECIPE    id 32 ‖ size u32 ‖ bases u8 ‖ base id 32 ... ‖ steps
 
 In both cases the result is checked by its id like any chunk, so a bad delta costs time but never
-makes a wrong chunk.
+makes a wrong chunk. Parsers raise BadRequestError for what is cut off, or beyond a limit.
 """
 
 import struct
@@ -28,7 +28,7 @@ import msgspec
 
 from aeorsync.core.chunks.delta_bases import MAX_BASES
 from aeorsync.core.chunks.signature import check_parts
-from aeorsync.core.hashing import HASH_SIZE
+from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import BadRequestError
 from aeorsync.wire import framing
 from aeorsync.wire.limits import MAX_CHUNK
@@ -41,19 +41,12 @@ Bases = Mapping[bytes, Sequence[bytes]]
 
 
 class Delta(NamedTuple):
-    """A delta or a recipe for one chunk; this module does not check its id.
+    """A delta or a recipe for one chunk; this module does not check its id."""
 
-    Attributes:
-        id: Claimed id of the chunk.
-        size: Claimed bytes of the chunk, at most `MAX_CHUNK`.
-        bases: Ids of the old chunks, 1 to `MAX_BASES`.
-        stored: The zstd frame, or the steps of a recipe, at most `MAX_CHUNK` bytes.
-    """
-
-    id: bytes
-    size: int
-    bases: tuple[bytes, ...]
-    stored: bytes
+    id: bytes  # claimed id of the chunk
+    size: int  # claimed bytes of the chunk, at most `MAX_CHUNK`
+    bases: tuple[bytes, ...]  # ids of the old chunks, 1 to `MAX_BASES`
+    stored: bytes  # the zstd frame, or the steps of a recipe, at most `MAX_CHUNK` bytes
 
 
 def encode_wants(ids: Sequence[bytes], bases: Bases) -> bytes:
@@ -66,11 +59,7 @@ def encode_wants(ids: Sequence[bytes], bases: Bases) -> bytes:
 
 
 def parse_wants(body: bytes) -> dict[bytes, tuple[bytes, ...]]:
-    """Return the chunks that a body asks for, each with its delta bases.
-
-    Raises:
-        BadRequestError: The body is cut off, or has more than `MAX_BASES` for a chunk.
-    """
+    """Return the chunks that a body asks for, each with its delta bases."""
     wants: dict[bytes, tuple[bytes, ...]] = {}
     at = 0
     while at < len(body):
@@ -78,7 +67,7 @@ def parse_wants(body: bytes) -> dict[bytes, tuple[bytes, ...]]:
         stop = at + 1 + HASH_SIZE * (1 + count)
         if count > MAX_BASES or stop > len(body):
             raise BadRequestError("the body is no list of wanted chunks")
-        name, *bases = _ids(body, at + 1, stop)
+        name, *bases = parse_ids(body[at + 1 : stop])
         wants[name] = tuple(bases)
         at = stop
     return wants
@@ -96,11 +85,7 @@ def join_delta(delta: Delta) -> bytes:
 
 
 def parse_delta(payload: bytes) -> Delta:
-    """Return the delta in the payload of a DELTA frame.
-
-    Raises:
-        BadRequestError: Its length, the size of the chunk or the number of bases is impossible.
-    """
+    """Return the delta in the payload of a DELTA frame."""
     if len(payload) < _HEAD.size:
         raise BadRequestError("A delta frame is too short.")
     name, size, count = _HEAD.unpack_from(payload)
@@ -109,11 +94,7 @@ def parse_delta(payload: bytes) -> Delta:
         raise BadRequestError("A delta frame has an impossible length.")
     if size > MAX_CHUNK:
         raise BadRequestError("A delta frame has an impossible size.")
-    return Delta(name, size, _ids(payload, _HEAD.size, start), payload[start:])
-
-
-def _ids(data: bytes, start: int, stop: int) -> tuple[bytes, ...]:
-    return tuple(data[at : at + HASH_SIZE] for at in range(start, stop, HASH_SIZE))
+    return Delta(name, size, tuple(parse_ids(payload[_HEAD.size : start])), payload[start:])
 
 
 MAX_DESCRIBED = 1_000
@@ -138,11 +119,7 @@ def encode_parts(name: bytes, described: bytes) -> bytes:
 
 
 def parse_parts(payload: bytes) -> tuple[bytes, bytes]:
-    """Return the id and the parts in the payload of a PARTS frame.
-
-    Raises:
-        BadRequestError: It is cut off.
-    """
+    """Return the id and the parts in the payload of a PARTS frame."""
     if len(payload) < HASH_SIZE:
         raise BadRequestError("A frame of parts is too short.")
     return payload[:HASH_SIZE], check_parts(payload[HASH_SIZE:])
@@ -154,9 +131,5 @@ def encode_recipe(recipe: Delta) -> bytes:
 
 
 def parse_recipe(payload: bytes) -> Delta:
-    """Return the recipe in the payload of a RECIPE frame.
-
-    Raises:
-        BadRequestError: Its length, the size of the chunk or the number of bases is impossible.
-    """
+    """Return the recipe in the payload of a RECIPE frame."""
     return parse_delta(payload)

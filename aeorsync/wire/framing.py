@@ -15,14 +15,15 @@
     9     RECIPE   see `wire.deltas`; only in ``/blobs``
 
 Only END shows that a stream is complete. A connection that breaks between two frames looks like a
-short answer, and a short list of entries must never be taken for the whole.
+short answer, and a short list of entries must never be taken for the whole. Whatever breaks these
+rules, or a limit, raises BadRequestError.
 """
 
 import struct
 from enum import IntEnum
 from typing import NamedTuple, cast
 
-from aeorsync.core.hashing import HASH_SIZE, Buffer
+from aeorsync.core.hashing import Buffer, parse_ids
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FRAME
 
@@ -57,32 +58,21 @@ class Codec(IntEnum):
 
 
 class Frame(NamedTuple):
-    """One frame as it arrived.
-
-    Attributes:
-        kind: The kind of the frame.
-        payload: Its bytes. That of a CHUNK is really a view of the received data; pass it only to
-            `parse_chunk`.
-    """
+    """One frame as it arrived."""
 
     kind: Kind
+    # Its bytes. That of a CHUNK is really a view of the received data; pass it only to
+    # `parse_chunk`.
     payload: bytes
 
 
 class Chunk(NamedTuple):
-    """A chunk as stored and sent; this module does not check its id.
+    """A chunk as stored and sent; this module does not check its id."""
 
-    Attributes:
-        id: Claimed id.
-        codec: How ``stored`` holds the bytes.
-        size: Claimed bytes when decompressed, at most `MAX_CHUNK`.
-        stored: The bytes, at most `MAX_CHUNK`.
-    """
-
-    id: bytes
-    codec: Codec
-    size: int
-    stored: bytes | memoryview
+    id: bytes  # claimed id
+    codec: Codec  # how `stored` holds the bytes
+    size: int  # claimed bytes when decompressed, at most `MAX_CHUNK`
+    stored: bytes | memoryview  # the bytes, at most `MAX_CHUNK`
 
 
 _KINDS = {kind.value: kind for kind in Kind}
@@ -98,14 +88,7 @@ def encode(kind: Kind, payload: bytes) -> bytes:
 
 
 def encode_chunk(name: bytes, codec: Codec, size: int, stored: bytes | memoryview) -> bytes:
-    """Return one CHUNK frame.
-
-    Args:
-        name: Id of the chunk, 32 bytes.
-        codec: How ``stored`` holds the chunk.
-        size: Bytes of the chunk when decompressed.
-        stored: Bytes as stored.
-    """
+    """Return one CHUNK frame; the parameters are the fields of `Chunk`."""
     return encode_chunk_head(name, codec, size, len(stored)) + stored
 
 
@@ -119,11 +102,7 @@ def encode_chunk_head(name: bytes, codec: Codec, size: int, stored: int) -> byte
 
 
 def parse_chunk(payload: bytes | memoryview) -> Chunk:
-    """Return the chunk in the payload of a CHUNK frame.
-
-    Raises:
-        BadRequestError: It is too short, too long, or of an unknown codec.
-    """
+    """Return the chunk in the payload of a CHUNK frame."""
     if not CHUNK_HEAD_SIZE <= len(payload) <= CHUNK_HEAD_SIZE + MAX_CHUNK:
         raise BadRequestError("A chunk frame has an impossible length.")
     name, number, size = _CHUNK_HEAD.unpack_from(payload)
@@ -135,24 +114,15 @@ def parse_chunk(payload: bytes | memoryview) -> Chunk:
 
 
 def parse_missing(payload: bytes) -> list[bytes]:
-    """Return the ids in the payload of a MISSING frame.
-
-    Raises:
-        BadRequestError: Its length is no multiple of 32.
-    """
-    if len(payload) % HASH_SIZE:
-        raise BadRequestError("A frame of missing chunks has an impossible length.")
-    return [payload[at : at + HASH_SIZE] for at in range(0, len(payload), HASH_SIZE)]
+    """Return the ids in the payload of a MISSING frame."""
+    return parse_ids(payload)
 
 
 class Decoder:
     """Turns received bytes into frames; keeps at most one unfinished frame.
 
     The payloads of chunks are views of the received data, so their bytes are not copied if a whole
-    frame arrives at once. Other payloads are bytes.
-
-    Args:
-        max_frame: Largest payload in bytes.
+    frame arrives at once. Other payloads are bytes. ``max_frame`` is the longest payload.
     """
 
     def __init__(self, max_frame: int = MAX_FRAME) -> None:
@@ -163,11 +133,7 @@ class Decoder:
         self._last: Kind | None = None
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Return the frames that ``data`` completes, in order.
-
-        Raises:
-            BadRequestError: A frame is of an unknown kind, too long, or follows the last one.
-        """
+        """Return the frames that ``data`` completes, in order."""
         frames: list[Frame] = []
         view = memoryview(data)
         while self._begun and view:
@@ -193,11 +159,7 @@ class Decoder:
         return frames
 
     def finish(self) -> None:
-        """Check that the stream is complete.
-
-        Raises:
-            BadRequestError: Its last frame is not END, or is cut.
-        """
+        """Check that the stream has ended with a whole END frame."""
         if self._last is not Kind.END:
             raise BadRequestError("The stream of frames ends before its END.")
 

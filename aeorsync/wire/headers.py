@@ -81,15 +81,10 @@ def read_pulse(text: str) -> int:
 
 
 class ETag(msgspec.Struct, frozen=True):
-    """One entity tag.
+    """One entity tag."""
 
-    Attributes:
-        opaque: The text between the quotes.
-        is_weak: Whether it stands for the same meaning only, not for the same bytes.
-    """
-
-    opaque: str
-    is_weak: bool = False
+    opaque: str  # the text between the quotes
+    is_weak: bool = False  # whether it stands for the same meaning only, not for the same bytes
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -99,15 +94,10 @@ class ETag(msgspec.Struct, frozen=True):
 
 
 class ETags(msgspec.Struct, frozen=True):
-    """The value of If-Match or If-None-Match.
+    """The value of If-Match or If-None-Match."""
 
-    Attributes:
-        is_any: Whether it is ``*``: anything that exists.
-        tags: The listed tags, in order; empty for ``*``.
-    """
-
-    is_any: bool
-    tags: tuple[ETag, ...] = ()
+    is_any: bool  # whether it is `*`: anything that exists
+    tags: tuple[ETag, ...] = ()  # the listed tags, in order; empty for `*`
 
     def names(self) -> list[str]:
         """Return the opaque tags that the client may mean.
@@ -120,11 +110,7 @@ class ETags(msgspec.Struct, frozen=True):
 
 
 def parse_etags(text: str) -> ETags:
-    """Return the tags that ``text`` lists.
-
-    Raises:
-        BadRequestError: It is no list of tags, or the list is too long.
-    """
+    """Return the tags that ``text`` lists."""
     if len(text) > MAX_HEADER:
         raise BadRequestError("The list of entity tags is too long.")
     text = text.strip(" \t")
@@ -151,10 +137,8 @@ def parse_range(header: str, size: int) -> tuple[int, int] | None:
     """Return the range of bytes to serve, as start and stop (exclusive, at most ``size``).
 
     None if the header has to be ignored: its unit is not bytes, it names several ranges, or it
-    asks for the first or last bytes of an empty file, which are all that it has.
-
-    Raises:
-        BadRangeError: It is malformed or outside the file.
+    asks for the first or last bytes of an empty file, which are all that it has. BadRangeError if
+    it is malformed, or outside the file.
     """
     if header[:6].lower() != "bytes=" or "," in header:
         return None
@@ -191,11 +175,7 @@ def print_no_range(size: int) -> str:
 
 
 def parse_mtime(text: str) -> int:
-    """Return the nearest time that a version can have, in nanoseconds since the Unix epoch.
-
-    Raises:
-        BadRequestError: It is no decimal number of milliseconds.
-    """
+    """Return the nearest time that a version can have, in nanoseconds since the Unix epoch."""
     if not (found := _MTIME.match(text)):
         raise BadRequestError("A modification time must be decimal milliseconds.")
     ns = int(found[2]) * NS_PER_MS + int((found[3] or "").ljust(6, "0"))
@@ -211,26 +191,20 @@ def print_mtime(ns: int) -> str:
 
 
 def parse_mode(text: str) -> bool:
-    """Return whether an octal mode lets the owner execute the file.
-
-    Raises:
-        BadRequestError: It is not three octal digits (with or without a leading zero).
-    """
-    if not _MODE.match(text):
-        raise BadRequestError("A mode must be three octal digits.")
-    return bool(int(text, 8) & OWNER_MAY_EXECUTE)
+    """Return whether an octal mode lets the owner execute the file."""
+    return bool(_mode(text) & OWNER_MAY_EXECUTE)
 
 
 @lru_cache  # a commit has thousands of modes, nearly all equal
 def parse_closed(text: str) -> int:
-    """Return which classes of users an octal mode keeps from reading (`core.modes`).
+    """Return which classes of users an octal mode keeps from reading (`core.modes`)."""
+    return modes.closed_by(_mode(text))
 
-    Raises:
-        BadRequestError: It is not three octal digits (with or without a leading zero).
-    """
+
+def _mode(text: str) -> int:
     if not _MODE.match(text):
         raise BadRequestError("A mode must be three octal digits.")
-    return modes.closed_by(int(text, 8))
+    return int(text, 8)
 
 
 def print_mode(*, is_executable: bool, closed: int = 0) -> str:
@@ -253,12 +227,7 @@ def print_attachment(name: str) -> str:
 
 
 def parse_path(text: str) -> TreePath:
-    """Return the path that `print_path` printed.
-
-    Raises:
-        BadRequestError: It is not a valid path.
-        NotFoundError: It lies in the system namespace.
-    """
+    """Return the path that `print_path` printed; NotFoundError in the system namespace."""
     try:
         return parse(decode(text.encode("ascii")))
     except UnicodeEncodeError as error:

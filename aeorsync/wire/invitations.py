@@ -56,39 +56,23 @@ class TakeReply(msgspec.Struct, frozen=True):
 
 
 class Guest(msgspec.Struct, frozen=True):
-    """Who has the code.
+    """Who has the code."""
 
-    Attributes:
-        name: What the machine is called.
-        is_node: Whether it is a node that wants to join.
-    """
-
-    name: str
-    is_node: bool = False
+    name: str  # what the machine is called
+    is_node: bool = False  # whether it is a node that wants to join
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):
-    """What a code stood for.
+    """What a code stood for."""
 
-    Attributes:
-        key: The API key; for a node a root token, with which it can join at once.
-        key_id: Names the key; None for a node.
-        label: What the key is called.
-        path: The folder that it opens.
-        may_write: Whether it may change anything there.
-        cluster: Fingerprint of the cluster's signing key.
-        authority: Certificate (PEM) of the cluster's authority.
-        addresses: Base URLs at which the node can be reached, best first.
-    """
-
-    key: str
-    key_id: UUID | None
-    label: str
-    path: str
-    may_write: bool
-    cluster: str
-    authority: str
-    addresses: tuple[str, ...] = ()
+    key: str  # the API key; for a node a root token, with which it can join at once
+    key_id: UUID | None  # names the key; None for a node
+    label: str  # what the key is called
+    path: str  # the folder that it opens
+    may_write: bool  # whether it may change anything there
+    cluster: str  # fingerprint of the cluster's signing key
+    authority: str  # certificate (PEM) of the cluster's authority
+    addresses: tuple[str, ...] = ()  # base URLs at which the node can be reached, best first
 
 
 def local_name(path: TreePath) -> str:

@@ -196,54 +196,34 @@ class CyclesNoted(msgspec.Struct, frozen=True):
 
 
 class Hello(msgspec.Struct, frozen=True):
-    """The first event, ``hello``: the answering node and its tree. A brief one has only ``seq``.
+    """The first event, ``hello``: the answering node and its tree; if brief, only ``seq``."""
 
-    Attributes:
-        node_id: The answering node.
-        database: Id made with its database.
-        root_hash: Hex root of its live tree.
-        seq: Number of the last change in its feed.
-        version: Version of its software.
-    """
-
-    node_id: int = 0
-    database: int = 0
-    root_hash: str = ""
-    seq: int = 0
-    version: str = ""
+    node_id: int = 0  # the answering node
+    database: int = 0  # id made with its database
+    root_hash: str = ""  # hex root of its live tree
+    seq: int = 0  # number of the last change in its feed
+    version: str = ""  # version of its software
 
 
 class RootMoved(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The event ``root``: the tree changed, so there is something to pull.
+    """The event ``root``: the tree changed, so there is something to pull."""
 
-    Attributes:
-        root_hash: Hex root of the live tree.
-        seq: Number of the last change in the feed.
-        awaited: Whether a client waits until other nodes hold its write: a node that pulls tells
-            at once how far it is.
-        via: Nodes that sent all that is new; empty if any of it was made on the telling node.
-        graves_hash: With ``via``, the hex root of the tree of its deletions.
-    """
-
-    root_hash: str
-    seq: int
+    root_hash: str  # hex root of the live tree
+    seq: int  # number of the last change in the feed
+    # Whether a client waits until other nodes hold its write: a node that pulls tells at once how
+    # far it is.
     awaited: bool = False
+    # Nodes that sent all that is new; empty if any of it was made on the telling node.
     via: tuple[int, ...] = ()
-    graves_hash: str = ""
+    graves_hash: str = ""  # with `via`, the hex root of the tree of its deletions
 
 
 class ClockTold(msgspec.Struct, frozen=True):
-    """Two readings of the sender's clock.
+    """Two readings of the sender's clock."""
 
-    Attributes:
-        intent_time: When the heartbeat was due.
-        construct_time: When it was made.
-        node_id: The sender.
-    """
-
-    intent_time: int
-    construct_time: int
-    node_id: int
+    intent_time: int  # when the heartbeat was due
+    construct_time: int  # when it was made
+    node_id: int  # the sender
 
 
 class Heartbeat(msgspec.Struct, frozen=True):

@@ -13,32 +13,22 @@ from aeorsync.wire.sync import NodeId, SaidFilters
 
 
 class OfferHeader(msgspec.Struct, frozen=True, kw_only=True):
-    """The first frame of an offer: the offering node, and what it gives.
+    """The first frame of an offer: the offering node, and what it gives."""
 
-    Attributes:
-        node_id: The offering node.
-        database: Id made with its database.
-        root_hash: Hex root of its live tree when the page was read.
-        version: Version of its software.
-        receipt: ``receipt`` of the last answer that the node processed; None for none.
-        knowledge: The knowledge of the offering node, if this page completes the offer of
-            everything that it has; see `wire.sync.DiffEnd`.
-        sync_paths: Globs of paths that it gives; None for all.
-        excludes: Globs of exceptions, which it does not give; None for no exception.
-        kept_back: Whether it left out changes because of these globs.
-        said_filters: As in `wire.sync.DiffHeader`.
-    """
-
-    node_id: NodeId
-    database: int
-    root_hash: str = ""
-    version: str = ""
+    node_id: NodeId  # the offering node
+    database: int  # id made with its database
+    root_hash: str = ""  # hex root of its live tree when the page was read
+    version: str = ""  # version of its software
+    # `receipt` of the last answer that the node processed; None for none.
     receipt: str | None = None
+    # The knowledge of the offering node, if this page completes the offer of everything that it
+    # has; see `wire.sync.DiffEnd`.
     knowledge: tuple[tuple[int, int], ...] | None = None
-    sync_paths: tuple[str, ...] | None = None
+    sync_paths: tuple[str, ...] | None = None  # globs of paths that it gives; None for all
+    # Globs of exceptions, which it does not give; None for no exception.
     excludes: tuple[str, ...] | None = None
-    kept_back: bool = False
-    said_filters: SaidFilters | None = None
+    kept_back: bool = False  # whether it left out changes because of these globs
+    said_filters: SaidFilters | None = None  # as in `wire.sync.DiffHeader`
 
     @property
     def link_filters(self) -> SaidFilters:

@@ -69,29 +69,20 @@ SaidFilters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
 
 
 class DiffHeader(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The first frame: the answering node, and what it gives.
+    """The first frame: the answering node, and what it gives."""
 
-    Attributes:
-        node_id: The answering node.
-        database: Id made with its database; a copy of the database keeps it.
-        root_hash: Hex root of its live tree when this page was begun.
-        version: Version of its software.
-        deltas: Whether requests for chunks may name delta bases (`wire.deltas`).
-        sync_paths: Globs of paths that the asking node is given; None for all.
-        excludes: Globs of exceptions, which it is not given; None for no exception.
-        kept_back: Whether changes were left out because of these globs.
-        said_filters: The part of these globs that people said of the link, as a pair of the same;
-            None for all of them. The rest says where the node may write.
-    """
-
-    node_id: int
-    database: int
-    root_hash: str
-    version: str = ""
-    deltas: bool = False
+    node_id: int  # the answering node
+    database: int  # id made with its database; a copy of the database keeps it
+    root_hash: str  # hex root of its live tree when this page was begun
+    version: str = ""  # version of its software
+    deltas: bool = False  # whether requests for chunks may name delta bases (`wire.deltas`)
+    # Globs of paths that the asking node is given; None for all.
     sync_paths: tuple[str, ...] | None = None
+    # Globs of exceptions, which it is not given; None for no exception.
     excludes: tuple[str, ...] | None = None
-    kept_back: bool = False
+    kept_back: bool = False  # whether changes were left out because of these globs
+    # The part of these globs that people said of the link, as a pair of the same; None for all of
+    # them. The rest says where the node may write.
     said_filters: SaidFilters | None = None
 
     @property
@@ -101,19 +92,13 @@ class DiffHeader(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class DiffEnd(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The last frame: how to go on.
+    """The last frame: how to go on."""
 
-    Attributes:
-        cursor: The cursor for the next request.
-        more: Whether there is another page already.
-        root_hash: Hex root of the live tree when this page was begun.
-        knowledge: The knowledge of the node at that time (`core.replication.knowledge`), if the
-            request asks for it and this is the last page.
-    """
-
-    cursor: str
-    more: bool
-    root_hash: str
+    cursor: str  # the cursor for the next request
+    more: bool  # whether there is another page already
+    root_hash: str  # hex root of the live tree when this page was begun
+    # The knowledge of the node at that time (`core.replication.knowledge`), if the request asks
+    # for it and this is the last page.
     knowledge: tuple[tuple[int, int], ...] | None = None
 
 

@@ -30,36 +30,23 @@ class NodesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class NodesHeader(msgspec.Struct, frozen=True):
-    """The first frame: the answering node, and its present trees.
+    """The first frame: the answering node, and its present trees."""
 
-    Attributes:
-        node_id: The answering node.
-        database: Id made with its database.
-        root_hash: Hex root of its live tree.
-        graves_hash: Hex root of its tree of tombstones.
-        seq: Number of the last change in its feed.
-        version: Version of its software.
-        away: Whether it was away for long, and first has to learn what others deleted
-            (`cluster.members.absence`).
-    """
-
-    node_id: int
-    database: int
-    root_hash: str
-    graves_hash: str
-    seq: int
-    version: str = ""
+    node_id: int  # the answering node
+    database: int  # id made with its database
+    root_hash: str  # hex root of its live tree
+    graves_hash: str  # hex root of its tree of tombstones
+    seq: int  # number of the last change in its feed
+    version: str = ""  # version of its software
+    # Whether it was away for long, and first has to learn what others deleted
+    # (`cluster.members.absence`).
     away: bool = False
 
 
 class NodesEnd(msgspec.Struct, frozen=True):
-    """The last frame.
+    """The last frame."""
 
-    Attributes:
-        more: Whether tree nodes were left out because the answer is full.
-    """
-
-    more: bool = False
+    more: bool = False  # whether tree nodes were left out because the answer is full
 
 
 class NodeData(msgspec.Struct, frozen=True):
