@@ -9,4 +9,6 @@ Begin with `versions`, then `merge`: all other packages are built on these two.
     replication         what nodes remember of each other; when deletions may be forgotten
     auth                users, API keys, tokens and access rules
     reconcile           the decision of the folder client about one path
+
+Input that is refused raises `BadRequestError`, unless a function names another error.
 """

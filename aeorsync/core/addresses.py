@@ -23,10 +23,7 @@ _MAX_NAME: Final = 253
 
 
 def parse_address(text: str) -> str:
-    """Return the base URL ``text`` names, without a trailing slash, host in lower case.
-
-    Raises `BadRequestError` if it is not the http or https URL of a host.
-    """
+    """Return the base URL ``text`` names, without a trailing slash, host in lower case."""
     if not text or len(text) > _MAX_ADDRESS or not text.isprintable() or " " in text:
         raise BadRequestError(
             f"a peer's address must be a URL of at most {_MAX_ADDRESS} characters"
@@ -46,9 +43,8 @@ def parse_address(text: str) -> str:
 def complete(text: str, scheme: str = "http") -> str:
     """Return the URL that a person means by a host, perhaps with a port, or by a URL.
 
-    Such as ``192.168.1.2``, ``nas:6830`` or ``wss:
-
-    nas:6830``; it is not checked. ``scheme`` is added if it has none.
+    Such as ``192.168.1.2``, ``nas:6830`` or ``wss://nas:6830``; it is not checked. ``scheme`` is
+    added if it has none.
     """
     before, mark, rest = text.partition("://")
     if mark:

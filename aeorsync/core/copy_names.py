@@ -6,14 +6,14 @@ same name. If the name is taken, it gets a number; if it is too long, its stem i
 """
 
 import re
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from datetime import UTC, datetime
+from itertools import chain, count
 from typing import Final
 
 from aeorsync.core.hashing import content_hash
+from aeorsync.core.paths import MAX_NAME
 
-MAX_NAME: Final = 255
-"""Bytes of UTF-8 that file systems allow in a name."""
 _MAX_SUFFIX: Final = 16
 _ID_DIGITS: Final = 6
 _MAX_MS: Final = 253_402_300_799_999
@@ -32,13 +32,8 @@ def copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = 
     day = datetime.fromtimestamp(min(max(updated_ms, 0), _MAX_MS) // 1000, UTC)
     digits = content_hash(version.encode()).hex()[:_ID_DIGITS]
     mark = f" (conflict {digits} {day:%Y-%m-%d %H-%M-%S})"
-    number = 1
-    while True:
-        tail = f"{mark} {number}{suffix}" if number > 1 else mark + suffix
-        found = _shorten(stem, MAX_NAME - len(tail.encode())) + tail
-        if found not in taken:
-            return found
-        number += 1
+    tails = chain([mark + suffix], (f"{mark} {number}{suffix}" for number in count(2)))
+    return _first_free(stem, tails, taken)
 
 
 def numbered(name: str, taken: Container[str], mark: str = " {}") -> str:
@@ -49,13 +44,7 @@ def numbered(name: str, taken: Container[str], mark: str = " {}") -> str:
     stem, suffix = _split(name)
     if stem.endswith(".tar") and stem != ".tar":
         stem, suffix = stem.removesuffix(".tar"), ".tar" + suffix
-    number = 2
-    while True:
-        tail = mark.format(number) + suffix
-        found = _shorten(stem, MAX_NAME - len(tail.encode())) + tail
-        if found not in taken:
-            return found
-        number += 1
+    return _first_free(stem, (mark.format(number) + suffix for number in count(2)), taken)
 
 
 def looks_like_copy(name: str) -> bool:
@@ -88,5 +77,11 @@ def _split(name: str) -> tuple[str, str]:
     return stem, dot + suffix
 
 
-def _shorten(stem: str, size: int) -> str:
-    return stem.encode()[: max(size, 0)].decode(errors="ignore")
+def _first_free(stem: str, tails: Iterable[str], taken: Container[str]) -> str:
+    """Return the first name that is free; its stem is cut so that its tail fits."""
+    raw = stem.encode()
+    names = (
+        raw[: max(MAX_NAME - len(tail.encode()), 0)].decode(errors="ignore") + tail
+        for tail in tails
+    )
+    return next(name for name in names if name not in taken)

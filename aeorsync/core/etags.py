@@ -22,9 +22,8 @@ from typing import Annotated
 import msgspec
 from blake3 import blake3
 
+from aeorsync.core.versions import Vector
 from aeorsync.errors import UNREADABLE
-
-Vector = tuple[tuple[int, int], ...]
 
 MAX_SEAL = 8192  # characters
 TAG_SIZE = 8  # bytes

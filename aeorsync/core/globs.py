@@ -79,10 +79,7 @@ class Glob:
 
     @classmethod
     def parse(cls, text: str) -> "Glob":
-        """Return the glob that ``text`` spells.
-
-        Raises `BadRequestError` if it is too long, too deeply nested, or has no meaning.
-        """
+        """Return the glob that ``text`` spells."""
         try:
             raw = text.encode()
         except UnicodeEncodeError as error:

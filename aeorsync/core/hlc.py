@@ -36,11 +36,6 @@ def wall_ms(stamp: int) -> int:
     return stamp >> TICK_BITS
 
 
-def tick(stamp: int) -> int:
-    """Return the place of a stamp within its millisecond."""
-    return stamp & ((1 << TICK_BITS) - 1)
-
-
 def is_too_far_ahead(stamp: int, wall_ms: int) -> bool:
     """Whether ``stamp`` is so far in the future that the clock of its node must be wrong."""
     return stamp >> TICK_BITS > wall_ms + MAX_AHEAD_MS

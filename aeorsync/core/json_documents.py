@@ -58,10 +58,7 @@ def merge_patch(document: bytes | None, patch: bytes, depth: int = ALL) -> bytes
 
 
 def check_json(text: bytes, what: str) -> None:
-    """Check that ``text`` is JSON; ``what`` names it in the error.
-
-    Raises `BadRequestError` if it is not JSON, or it is nested too deeply.
-    """
+    """Check that ``text`` is JSON; ``what`` names it in the error."""
     try:
         # No values are made: that would hold up all other threads for ten times as long.
         msgspec.json.decode(text.decode(), type=msgspec.Raw)

@@ -138,13 +138,10 @@ def restate(local: State | None, remote: State | None, policy: Policy) -> Decisi
     versions that the client has seen, and stands beside those it has not.
     """
     if local == remote:
-        return Decision(Verb.FORGET if local is None else Verb.RECORD)
-    if local is None:
-        return _allowed(Decision(Verb.DELETE_REMOTE), policy)
-    folders = (local.kind is Kind.DIRECTORY, remote is not None and remote.kind is Kind.DIRECTORY)
-    if remote is not None and any(folders):
+        return _equal(local)
+    if local is not None and remote is not None and Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
-    return _allowed(_UPLOAD, policy)
+    return _allowed(_given(local), policy)
 
 
 def taken_back(remote: State | None, policy: Policy) -> Decision:
@@ -168,9 +165,9 @@ def _decide(
     agreed: State | None, local: State | None, remote: State | None, direction: Direction
 ) -> Decision:
     if local == remote:
-        return _equal(agreed, local)
+        return _NOTHING if local == agreed else _equal(local)
     if local == agreed:
-        return _taken(remote)
+        return Decision(Verb.DELETE_LOCAL) if remote is None else _DOWNLOAD
     if remote == agreed:
         return _given(local)
     if local is None or remote is None:
@@ -180,19 +177,11 @@ def _decide(
     return _edited(agreed, local, remote)
 
 
-def _equal(agreed: State | None, both: State | None) -> Decision:
-    if both == agreed:
-        return _NOTHING
+def _equal(both: State | None) -> Decision:
     return Decision(Verb.FORGET if both is None else Verb.RECORD)
 
 
-def _taken(remote: State | None) -> Decision:
-    """Only the server's side changed."""
-    return Decision(Verb.DELETE_LOCAL) if remote is None else _DOWNLOAD
-
-
 def _given(local: State | None) -> Decision:
-    """Only our side changed."""
     return Decision(Verb.DELETE_REMOTE) if local is None else _UPLOAD
 
 

@@ -26,10 +26,7 @@ _MEANT: Final = (
 
 
 def parse_start(stated: str | int, now_ms: int) -> int:
-    """Return a start time in milliseconds since the Unix epoch.
-
-    Raises `BadRequestError` if it names no zone, no time, or one that has not come yet.
-    """
+    """Return a start time in milliseconds since the Unix epoch."""
     at_ms = stated if isinstance(stated, int) else _read(stated)
     if at_ms is None or not 0 <= at_ms <= now_ms:
         raise BadRequestError(_MEANT)

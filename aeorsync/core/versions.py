@@ -208,6 +208,16 @@ def covers(vector: Vector, dot: Dot) -> bool:
     return False
 
 
+def is_sound_vector(vector: Vector, most: int) -> bool:
+    """Whether a vector from a peer is strictly sorted, in range, and no longer than ``most``."""
+    members = [incarnation for incarnation, _ in vector]
+    return (
+        len(members) <= most
+        and members == sorted(set(members))
+        and all(0 < i < _U64 and 0 < n < _U64 for i, n in vector)
+    )
+
+
 _encoder = msgspec.msgpack.Encoder()
 _entry_decoder = msgspec.msgpack.Decoder(Entry)
 
@@ -223,10 +233,7 @@ def decode_entry(data: bytes) -> Entry:
 
 
 def parse_entry(data: bytes) -> Entry:
-    """Read an entry that a peer sent, and check every rule of this module.
-
-    Raises `BadRequestError` if it is not an entry, or breaks a rule.
-    """
+    """Read an entry that a peer sent, and check every rule of this module."""
     try:
         entry = _entry_decoder.decode(data)
     except UNREADABLE as error:
@@ -253,10 +260,7 @@ def _check_beside(versions: tuple[Version, ...]) -> None:
 
 
 def check_version(version: Version) -> None:
-    """Check every rule that a single version must keep.
-
-    Raises `BadRequestError` if it breaks one; the text says which.
-    """
+    """Check every rule that a single version must keep."""
     problem = (
         _number_problem(version)
         or _text_problem(version)
@@ -306,13 +310,8 @@ def _text_problem(version: Version) -> str:
 
 
 def _vector_problem(version: Version) -> str:
-    if not version.vector:
-        return ""
-    members = [incarnation for incarnation, _ in version.vector]
-    if len(members) > MAX_VECTOR or members != sorted(set(members)):
-        return "the vector is too long or not strictly sorted"
-    if any(not (0 < i < _U64 and 0 < n < _U64) for i, n in version.vector):
-        return "the vector has a member out of range"
+    if version.vector and not is_sound_vector(version.vector, MAX_VECTOR):
+        return "the vector is too long, not strictly sorted, or has a member out of range"
     if covers(version.vector, version.dot):
         return "the vector covers the version itself"
     return ""

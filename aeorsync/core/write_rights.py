@@ -15,6 +15,7 @@ enough for folders closed inside open ones, opened inside those, and closed once
 What would be open inside the last stays closed, and nobody can make such policies (`check`).
 """
 
+from collections.abc import Iterable
 from itertools import chain
 from typing import Final, TypeAlias
 
@@ -28,7 +29,6 @@ Filters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
 
 EVERYTHING: Final[Filters] = (None, None)
 NOTHING: Final[Filters] = (None, ("/**",))
-_MAX_GLOBS: Final = 100
 _OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN, _TOO_DEEP = range(1, 6)
 
 
@@ -41,11 +41,7 @@ def writable(table: PolicyTable, node_id: int) -> Filters:
 
 
 def check(table: PolicyTable) -> None:
-    """Check that every node can be told where it may write.
-
-    Raises `BadRequestError` if there are too many folders with writers, or one is nested too
-    deeply.
-    """
+    """Check that every node can be told where it may write."""
     named = chain.from_iterable(policy.writers or () for policy in table.all.values())
     for node_id in {0, *named}:
         layers = _layers(table, node_id)
@@ -66,7 +62,7 @@ def both(one: Filters, other: Filters) -> Filters:
     if ours and theirs and ours != theirs:
         if any(text.startswith("!") for text in ours):
             return NOTHING
-        excluded = (*excluded, "!{" + ",".join(map(_without_commas, ours)) + "}")
+        excluded = (*excluded, _none_of(ours))
         ours = ()
     try:
         return _checked(theirs or ours, excluded)
@@ -112,7 +108,7 @@ def _reach(folder: TreePath) -> str:
     return "/**" if folder == ROOT else f"{folder}{{,/**}}"
 
 
-def _none_of(globs: list[str]) -> str:
+def _none_of(globs: Iterable[str]) -> str:
     return "!{" + ",".join(map(_without_commas, globs)) + "}"
 
 
@@ -129,7 +125,5 @@ def _without_commas(glob: str) -> str:
 
 def _checked(included: tuple[str, ...], excluded: tuple[str, ...]) -> Filters:
     excluded = tuple(dict.fromkeys(excluded))
-    if max(len(included), len(excluded)) > _MAX_GLOBS:
-        raise BadRequestError("there are too many globs")
-    Filter.parse(included, excluded)
+    Filter.parse(included, excluded)  # refuses too many, and too long ones
     return (included or None, excluded or None)

@@ -23,8 +23,7 @@ NEXT = {
 def test_the_next_stamp_is_just_later_than_both_the_last_and_the_wall(
     last: tuple[int, int], following: tuple[int, int]
 ) -> None:
-    stamp = hlc.next_stamp(hlc.make_stamp(*last), NOW)
-    assert (hlc.wall_ms(stamp), hlc.tick(stamp)) == following
+    assert hlc.next_stamp(hlc.make_stamp(*last), NOW) == hlc.make_stamp(*following)
 
 
 def test_thirty_seconds_ahead_is_accepted_and_one_millisecond_more_is_not() -> None:

@@ -233,7 +233,7 @@ class Access:
 
     def flags(self, path: str) -> str:
         """The eight flags of a path, as `effective_permissions` shows them."""
-        return "".join(op.value if self.may(path, op) else "-" for op in Op)
+        return print_flags([op for op in Op if self.may(path, op)])
 
 
 EVERYTHING = Access()
@@ -246,10 +246,7 @@ def missing(path: str) -> NotFoundError:
 
 
 def parse_flags(text: str) -> frozenset[Op]:
-    """Return what eight flags allow.
-
-    Raises `BadRequestError` if they are not eight, or one is neither its letter nor a dash.
-    """
+    """Return what eight flags allow."""
     ok = len(text) == len(LETTERS) and all(
         flag in {letter, "-"} for flag, letter in zip(text, LETTERS, strict=True)
     )

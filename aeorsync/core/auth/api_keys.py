@@ -21,7 +21,7 @@ not.
 import hmac
 import re
 from collections.abc import Mapping, Sequence
-from typing import Annotated
+from typing import Annotated, TypeVar
 from uuid import UUID
 
 import msgspec
@@ -40,6 +40,7 @@ MAX_RECORD = 1 << 20  # bytes of JSON
 _FORM = re.compile(r"aeor_k_([0-9a-f]{16})_[0-9a-f]{64}\Z")
 _CONTEXT = "aeorsync 2025 api key digest v1"
 
+T = TypeVar("T")
 Digest = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 
@@ -51,10 +52,7 @@ class ApiKey(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> "ApiKey":
-        """Return the key with this text.
-
-        Raises `UnauthorizedError` if the text is malformed; the same error as for a wrong key.
-        """
+        """Return the key with this text; a malformed one gets the same `refusal` as any other."""
         if not (form := _FORM.match(text)):
             raise refusal()
         return cls(half=form[1], text=text)
@@ -123,12 +121,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def from_json(cls, body: bytes) -> "KeyRecord":
         """Return the record ``body`` holds."""
-        if len(body) > MAX_RECORD:
-            raise BadRequestError("A key record is too long.")
-        try:
-            return _DECODER.decode(body)
-        except UNREADABLE as error:
-            raise BadRequestError("A key record cannot be read.") from error
+        return read_record(cls, body, "A key record")
 
     def to_json(self) -> bytes:
         """Return the record as JSON; equal records have equal bytes."""
@@ -167,7 +160,14 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
     return NOTHING if needs_user and not any(user[:1]) else access
 
 
-_DECODER = msgspec.json.Decoder(KeyRecord)
+def read_record(kind: type[T], body: bytes, what: str) -> T:
+    """Return the record of a key, a user or a login; ``what`` names it in a BadRequestError."""
+    if len(body) > MAX_RECORD:
+        raise BadRequestError(f"{what} is too long.")
+    try:
+        return msgspec.json.decode(body, type=kind)
+    except UNREADABLE as error:
+        raise BadRequestError(f"{what} cannot be read.") from error
 
 
 def join_records(versions: Sequence[KeyRecord]) -> KeyRecord:
@@ -201,11 +201,7 @@ _MAX_SHOWN = 100
 
 
 def read_rules(stated: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
-    """Return the rules that a request states, in order.
-
-    Raises `BadRequestError` if there are too many, one cannot be read, or they are too slow to
-    match; the text says which.
-    """
+    """Return the rules that a request states, in order."""
     if len(stated) > MAX_RULES:
         raise BadRequestError(f"there are more than {MAX_RULES} rules")
     rules = tuple(_read(number, rule) for number, rule in enumerate(stated, 1))

@@ -30,6 +30,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from aeorsync.core.auth.fingerprints import ORGANIZATION, fingerprint
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError
 
 KEY_SIZE: Final = 32
@@ -41,8 +42,7 @@ BACKDATED: Final = timedelta(days=30)
 that of the node ahead."""
 _FROM: Final = datetime(2026, 1, 1, tzinfo=UTC)
 _UNTIL: Final = datetime(2076, 1, 1, tzinfo=UTC)
-_LAUNCH: Final = datetime(2026, 12, 1, tzinfo=UTC)
-"""A clock that shows an earlier time is wrong: this program did not exist."""
+_LAUNCH: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
 _ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 """Number of keys on P-256."""
 _MAX_NAMES: Final = 100

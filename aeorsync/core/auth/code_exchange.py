@@ -64,10 +64,7 @@ class Exchange:
         self.message: bytes = self._side.start()  # for the other side
 
     def agree(self, message: bytes) -> Secret:
-        """Return the secret that follows from the message of the other side.
-
-        Raises `BadRequestError` if it is no such message.
-        """
+        """Return the secret that follows from the message of the other side."""
         if len(message) != MESSAGE_SIZE:
             raise BadRequestError(f"the message of an exchange has {MESSAGE_SIZE} bytes")
         try:

@@ -30,10 +30,7 @@ class Code(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> "Code":
-        """Return the code that a person typed, in any case, with hyphens or blanks.
-
-        Raises `BadRequestError` if it is none; the text says which word was probably meant.
-        """
+        """Return the code that a person typed, in any case, with hyphens or blanks."""
         found = _FORM.fullmatch(text)
         if found is None:
             raise BadRequestError("a code is a number and two words, like 7-river-lamp")

@@ -51,10 +51,7 @@ def sign(payload: bytes, private_key: bytes) -> str:
 
 
 def check(token: str, public_key: bytes) -> bytes:
-    """Return the payload of a token after checking its signature.
-
-    Raises `ValueError` if the token is malformed, or signed by another key or algorithm.
-    """
+    """Return the payload of a token; ValueError if this key and algorithm did not sign it."""
     try:
         payload: bytes = _JWS.decode(token, public_key, [ALGORITHM])
     except PyJWTError as error:

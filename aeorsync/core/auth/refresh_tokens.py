@@ -37,8 +37,8 @@ import msgspec
 from blake3 import blake3
 from msgspec import UNSET, UnsetType
 
-from aeorsync.core.auth.api_keys import Digest
-from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
+from aeorsync.core.auth.api_keys import Digest, read_record
+from aeorsync.errors import UnauthorizedError
 
 PREFIX = "aeor_r_"
 LIFE_MS = 30 * 86_400_000
@@ -66,10 +66,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> "RefreshToken":
-        """Return the token that ``text`` spells.
-
-        Raises `UnauthorizedError` if it is malformed; the same error as for every invalid token.
-        """
+        """Return the token with this text; a malformed one gets the same `refusal` as any."""
         if not (form := _FORM.match(text)):
             raise refusal()
         return cls(half=form[1], chain=form[2], text=text)
@@ -126,17 +123,11 @@ class LoginSession(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def from_json(cls, body: bytes) -> "LoginSession":
         """Return the record ``body`` holds."""
-        try:
-            return _DECODER.decode(body)
-        except UNREADABLE as error:
-            raise BadRequestError("A record of refresh tokens cannot be read.") from error
+        return read_record(cls, body, "A record of refresh tokens")
 
     def to_json(self) -> bytes:
         """Return the record as JSON; equal records have equal bytes."""
         return msgspec.json.encode(self)
-
-
-_DECODER = msgspec.json.Decoder(LoginSession)
 
 
 def mark(name: str) -> str:

@@ -46,11 +46,8 @@ def revokes(revoked: int, shown: int) -> bool:
 def parse_serial(text: str) -> int:
     """Return the serial that a person or a program copied: hex digits, perhaps with colons."""
     digits = text.strip().lower().removeprefix("0x").replace(":", "").replace(" ", "")
-    if 0 < len(digits) <= _MAX_DIGITS and digits.isascii() and digits.isalnum():
-        try:
-            return int(digits, 16)
-        except ValueError:
-            pass
+    if 0 < len(digits) <= _MAX_DIGITS and set(digits) <= set("0123456789abcdef"):
+        return int(digits, 16)
     raise BadRequestError(
         f"{text!r:.80} is no serial number of a certificate; it has 1 to {_MAX_DIGITS} hex digits"
     )

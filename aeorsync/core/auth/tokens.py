@@ -16,7 +16,6 @@ is an argument.
 """
 
 import base64
-import binascii
 import re
 from dataclasses import dataclass, field
 from typing import Literal
@@ -58,17 +57,13 @@ class SigningKey:
         """Return the key whose seed ``text`` spells in standard base64."""
         try:
             seed = base64.b64decode(text.strip(), validate=True)
-        except (binascii.Error, ValueError) as error:
+        except ValueError as error:
             raise BadRequestError("A signing key must be base64.") from error
         return cls(seed)
 
     @classmethod
     def from_file(cls, text: str) -> "SigningKey":
-        """Return the key in a file: a line for `from_text`, and perhaps a line with a fingerprint.
-
-        Raises `BadRequestError` if the file holds no key, or the fingerprint is that of another
-        key.
-        """
+        """Return the key in a file: a line for `from_text`, and perhaps a line with a fingerprint."""
         seed, _, rest = text.strip().partition("\n")
         key = cls.from_text(seed)
         if rest.strip() and rest.split() != ["check", key.fingerprint]:
@@ -97,10 +92,7 @@ class SigningKey:
         return eddsa.sign(msgspec.json.encode(claims), self._private)
 
     def open(self, token: str) -> "Claims":
-        """Return the claims of a token that this key signed; their times are not checked.
-
-        Raises `ValueError` if this key did not sign it, or it carries other claims than ours.
-        """
+        """Return the claims of a token that this key signed, or ValueError; no time is checked."""
         from aeorsync.core.auth import eddsa  # noqa: PLC0415
 
         return _decode(eddsa.check(token, self._public))

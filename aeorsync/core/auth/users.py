@@ -10,8 +10,8 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.errors import UNREADABLE, BadRequestError
+from aeorsync.core.auth.api_keys import KeyRule, read_record
+from aeorsync.errors import BadRequestError
 
 ROOT_NAME = "root"
 MAX_NAME = 64  # characters
@@ -40,12 +40,7 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def from_json(cls, body: bytes) -> "UserRecord":
         """Return the record ``body`` holds."""
-        if len(body) > MAX_RECORD:
-            raise BadRequestError("A user record is too long.")
-        try:
-            return _DECODER.decode(body)
-        except UNREADABLE as error:
-            raise BadRequestError("A user record cannot be read.") from error
+        return read_record(cls, body, "A user record")
 
     def to_json(self) -> bytes:
         """Return the record as JSON; equal records have equal bytes."""
@@ -55,9 +50,6 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
     def limits(self) -> tuple[tuple[KeyRule, ...], ...]:
         """All lists of rules that bind the user's keys; the first is what was granted."""
         return self.rules, *self.bounds
-
-
-_DECODER = msgspec.json.Decoder(UserRecord)
 
 
 def join_records(versions: Sequence[UserRecord]) -> UserRecord:
@@ -82,11 +74,7 @@ def join_records(versions: Sequence[UserRecord]) -> UserRecord:
 
 
 def check_username(name: str) -> str:
-    """Return a name in its one spelling (NFC).
-
-    Raises `BadRequestError` if it is empty, over 64 characters, reserved, could be taken for an
-    id, or has anything but letters, digits and ``.-_+@`` in it.
-    """
+    """Return a name in its one spelling (NFC)."""
     name = unicodedata.normalize("NFC", name)
     if not name or len(name) > MAX_NAME:
         raise BadRequestError(f"a username has 1 to {MAX_NAME} characters")

@@ -170,10 +170,7 @@ def _descend(
 
 
 def check_piece(body: bytes, size: int) -> bytes:
-    """Return ``body`` if it is a piece that covers exactly ``size`` file bytes.
-
-    Raises `CorruptError` if it is not.
-    """
+    """Return ``body`` if it is a piece that covers exactly ``size`` file bytes, or CorruptError."""
     if not body or len(body) % REF_SIZE or len(body) > _PIECE_MAX * REF_SIZE:
         raise CorruptError("a manifest piece is torn or too long")
     if sum(below for _, below in check_references(body)) != size:
@@ -182,10 +179,7 @@ def check_piece(body: bytes, size: int) -> bytes:
 
 
 def check_references(refs: bytes) -> list[tuple[bytes, int]]:
-    """Return the (chunk id, bytes below it) pairs of a reference list, in file order.
-
-    Raises `CorruptError` if a reference covers zero bytes.
-    """
+    """Return the `references` in a list; CorruptError if one covers zero bytes."""
     if len(refs) == REF_SIZE and any(refs[HASH_SIZE:]):
         return [(refs[:HASH_SIZE], int.from_bytes(refs[HASH_SIZE:]))]  # most files
     pairs = list(references(refs))

@@ -102,8 +102,5 @@ def parse_hex(text: str) -> Cursor | None:
         return None
     tag, epoch, seq, phase = _FIXED.unpack_from(raw)
     key = raw[_FIXED.size :]
-    is_ours = tag == _TAG and max(epoch, seq) < 1 << 63 and phase in _PHASES
+    is_ours = tag == _TAG and max(epoch, seq) < 1 << 63 and phase <= max(Phase)
     return Cursor(epoch, seq, Phase(phase), key) if is_ours else None
-
-
-_PHASES = frozenset(phase.value for phase in Phase)

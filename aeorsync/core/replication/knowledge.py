@@ -23,14 +23,13 @@ from typing import TypeAlias
 import msgspec
 
 from aeorsync.core.hlc import wall_ms
-from aeorsync.core.versions import Entry, Vector
+from aeorsync.core.versions import Entry, Vector, is_sound_vector
 
 Knowledge: TypeAlias = Mapping[int, int]
 """Highest n known of each incarnation."""
 
 MAX_KNOWLEDGE = 100_000
 """Incarnations in published knowledge. A node with more publishes none; tombstones are kept."""
-_U64 = 1 << 64
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True):
@@ -58,7 +57,7 @@ def knows(knowledge: Knowledge, entry: Entry) -> bool:
 
 def knows_past(knowledge: Knowledge, entry: Entry) -> bool:
     """Whether every version of an entry is known, and everything that its writers had seen."""
-    return all(knowledge.get(incarnation, 0) >= n for incarnation, n in entry.context)
+    return is_within(dict(entry.context), knowledge)
 
 
 def is_tombstone(entry: Entry) -> bool:
@@ -88,9 +87,4 @@ def to_vector(knowledge: Knowledge) -> Vector | None:
 
 def is_vector(vector: Vector) -> bool:
     """Whether a vector from a peer has the form of knowledge: sorted, in range, not too long."""
-    members = [incarnation for incarnation, _ in vector]
-    return (
-        len(members) <= MAX_KNOWLEDGE
-        and members == sorted(set(members))
-        and all(0 < i < _U64 and 0 < n < _U64 for i, n in vector)
-    )
+    return is_sound_vector(vector, MAX_KNOWLEDGE)

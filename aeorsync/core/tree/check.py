@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from aeorsync.core.hashing import HASH_SIZE
-from aeorsync.core.tree.merkle import MAX_ITEMS, MAX_KEY_BYTES, is_boundary
+from aeorsync.core.tree.merkle import is_boundary, is_capped
 from aeorsync.core.tree.nodes import Node, child_count, child_id
 
 _REFERENCE: Final = HASH_SIZE + 8
@@ -76,11 +76,8 @@ def _misfits(place: TreePosition, node: Node) -> Iterator[str]:
 
 def _cut_problem(node: Node, *, is_edge: bool) -> str | None:
     keys = node.keys
-    key_bytes = sum(map(len, keys))
-    is_too_large = len(keys) > MAX_ITEMS or key_bytes - len(keys[-1]) >= MAX_KEY_BYTES
-    if is_too_large or any(is_boundary(node.level, key) for key in keys[:-1]):
+    if is_capped(keys[:-1]) or any(is_boundary(node.level, key) for key in keys[:-1]):
         return "it goes on where a node must end"
-    is_full = len(keys) == MAX_ITEMS or key_bytes >= MAX_KEY_BYTES
-    if not (is_edge or is_full or is_boundary(node.level, keys[-1])):
+    if not (is_edge or is_capped(keys) or is_boundary(node.level, keys[-1])):
         return "it ends where no node may end"
     return None

@@ -18,7 +18,7 @@ always ends.
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, repeat
 from typing import Final, TypeAlias
 
 from aeorsync.core.hashing import node_id
@@ -39,106 +39,45 @@ Difference: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """(key, our value, their value); None where there is none."""
 
 _ROOT_LEVEL: Final = MAX_LEVEL + 1
+_END: Final = (0, b"", b"")
 
 
 def diff(
     old: bytes, new: bytes, read_old: Reader, read_new: Reader, after: bytes = b""
-) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
+) -> Iterator[Difference]:
     """Yield the keys whose values differ, ascending, as (key, old value, new value).
 
     Never descends where both trees hold the same node, nor to keys up to ``after``:
     O(differences * height) reads.
     """
-    if old == new:
-        return
-    left, right = _Walk(old, read_old, after), _Walk(new, read_new, after)
-    while left.is_open and right.is_open:
-        if left.level == right.level == 0:
-            yield from _compare_items(left, right)
-        elif left.name == right.name:
-            left.skip()
-            right.skip()
-        elif left.level >= right.level:
-            left.enter()
+    # What is left of each tree, from right to left: subtrees, and at level 0 items.
+    left, right = [(_ROOT_LEVEL, b"", old)], [(_ROOT_LEVEL, b"", new)]
+    while left or right:
+        old_level, old_key, was = left[-1] if left else _END
+        new_level, new_key, now = right[-1] if right else _END
+        if old_level and new_level and was == now:
+            del left[-1], right[-1]
+        elif old_level and old_level >= new_level:
+            left[-1:] = _parts(read_old(was), after)
+        elif new_level:
+            right[-1:] = _parts(read_new(now), after)
+        elif not right or (left and old_key < new_key):
+            del left[-1]
+            yield old_key, was, None
+        elif not left or new_key < old_key:
+            del right[-1]
+            yield new_key, None, now
         else:
-            right.enter()
-    yield from _rest(left, is_old=True)
-    yield from _rest(right, is_old=False)
+            del left[-1], right[-1]
+            if was != now:
+                yield old_key, was, now
 
 
-def _rest(side: "_Walk", *, is_old: bool) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
-    while side.is_open:
-        if side.level:
-            side.enter()
-            continue
-        key, value = side.item()
-        yield (key, value, None) if is_old else (key, None, value)
-        side.step()
-
-
-def _compare_items(
-    left: "_Walk", right: "_Walk"
-) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
-    (old_key, old), (new_key, new) = left.item(), right.item()
-    if old_key <= new_key:
-        left.step()
-    if new_key <= old_key:
-        right.step()
-    if old_key < new_key:
-        yield old_key, old, None
-    elif new_key < old_key:
-        yield new_key, None, new
-    elif old != new:
-        yield old_key, old, new
-
-
-class _Walk:
-    """A position in a tree: at a subtree (``level`` > 0, ``name`` set) or at a leaf item (0)."""
-
-    def __init__(self, root: bytes, read: Reader, after: bytes) -> None:
-        self._read = read
-        self._after = after
-        self._stack: list[tuple[Node, int]] = []
-        self.name = root
-        self.level = MAX_LEVEL + 1
-        self.is_open = True
-
-    def enter(self) -> None:
-        """Move to the first item of the subtree at this position that may lie behind `_after`."""
-        node = self._read(self.name)
-        at = bisect_right(node.keys, self._after) if self._after else 0
-        self._stack.append((node, at))
-        self._finish()
-
-    def item(self) -> tuple[bytes, bytes]:
-        node, at = self._stack[-1]
-        return node.keys[at], node.values[at]
-
-    def skip(self) -> None:
-        """Move past the subtree at this position."""
-        if not self._stack:
-            self.is_open = False
-            return
-        self.step()
-
-    def step(self) -> None:
-        """Move past the item or subtree at this position."""
-        node, at = self._stack[-1]
-        self._stack[-1] = (node, at + 1)
-        self._finish()
-
-    def _finish(self) -> None:
-        while self._stack:
-            node, at = self._stack[-1]
-            if at < len(node.keys):
-                self.level = node.level
-                self.name = child_id(node.values[at]) if node.level else b""
-                return
-            self._stack.pop()
-            if self._stack:
-                parent, spot = self._stack[-1]
-                self._stack[-1] = (parent, spot + 1)
-        self.is_open = False
+def _parts(node: Node, after: bytes) -> list[tuple[int, bytes, bytes]]:
+    """Return level, key, and value or child id of what a node has past a key, right to left."""
+    first = bisect_right(node.keys, after) if after else 0
+    values = map(child_id, node.values) if node.level else node.values
+    return [*zip(repeat(node.level), node.keys, values, strict=False)][first:][::-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,11 +121,6 @@ class Descent:
         if root != EMPTY:
             self._want(TreePosition(root), _ROOT_LEVEL)
 
-    @property
-    def is_done(self) -> bool:
-        """Whether no more nodes are needed."""
-        return not self._level_of
-
     def begin(self, ours: Ours) -> Iterator[Difference]:
         """Compare the roots, and return the differences known from them alone; call this first."""
         if self._root == ours.root:
@@ -210,10 +144,7 @@ class Descent:
         self._wanted[self._level_of.pop(name)].pop(name)
 
     def check(self, name: bytes, body: bytes) -> None:
-        """Check a needed node against its name, its position and the rules of the tree.
-
-        Raises `BadRequestError` if it fails one of the checks.
-        """
+        """Check a needed node against its name, its position and the rules of the tree."""
         check_node(body, self._wanted[self._level_of[name]][name])
 
     def take(self, name: bytes, body: bytes, ours: Ours) -> Iterator[Difference]:
@@ -243,10 +174,7 @@ class Descent:
 
 
 def check_node(body: bytes, place: TreePosition) -> Node:
-    """Decode a node and check that it fits its position.
-
-    Raises `BadRequestError` if it does not fit; the text says why.
-    """
+    """Decode a node and check that it fits its position."""
     if node_id(body) != place.name:
         raise BadRequestError("a tree node does not match its name")
     try:

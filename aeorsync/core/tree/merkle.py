@@ -190,13 +190,13 @@ def _edit_within(
             if at == len(keys) - 1:
                 raise _NewCutsError
             del keys[at], values[at]
-    if keys != node.keys and (_is_capped(node.keys) or _is_capped(keys)):
+    if keys != node.keys and (is_capped(node.keys) or is_capped(keys)):
         raise _NewCutsError
     return work.add(Node(0, keys, values)), len(keys) - len(node.keys)
 
 
-def _is_capped(keys: list[bytes]) -> bool:
-    """Whether a node may end because of rule 2."""
+def is_capped(keys: list[bytes]) -> bool:
+    """Whether a node ends after these keys because of rule 2."""
     return len(keys) >= MAX_ITEMS or sum(map(len, keys)) >= MAX_KEY_BYTES
 
 

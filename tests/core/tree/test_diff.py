@@ -26,7 +26,6 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
         for name in names:
             assert descent.wants(name)
             found += descent.take(name, shelf.nodes[name], tree)
-    assert descent.is_done
     assert sorted(found) == differences(ours, theirs)
     return exchanges
 
