@@ -81,7 +81,7 @@ class Guarantees:
         self._links = links
         self._policies, self._roles = context.repository.policies, roles
         context.acknowledge, context.hear = self.vote.take, self.acknowledged
-        self._times = CommitTimes(context.wall)
+        self._times = CommitTimes(context.wall, context.repository.head.seq)
         self._repository.listen(self._times.note)
 
     def _is_there(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
@@ -278,10 +278,11 @@ async def _pull(link: Link) -> int | None:
 class CommitTimes:
     """When the last commits were made. The writer thread adds them, any thread reads them."""
 
-    def __init__(self, wall: WallClock) -> None:
+    def __init__(self, wall: WallClock, seq: int) -> None:
+        """The changes up to ``seq`` were made before this run of the node."""
         self._wall = wall
         self._began = wall.monotonic()
-        self._times: deque[tuple[int, float]] = deque(maxlen=_MAX_COMMITS)
+        self._times = deque([(seq, self._began)], maxlen=_MAX_COMMITS)
 
     def note(self, committed: Committed) -> None:
         """Add a commit."""
@@ -290,9 +291,7 @@ class CommitTimes:
 
     def age_ms(self, seq: int) -> int:
         """Return for how long a change has been there, as far as this run of the node knows."""
-        times = list(self._times)
+        times, now = list(self._times), self._wall.monotonic()
         at = bisect_left(times, (seq, 0.0))
-        when = times[at][1] if at < len(times) else self._wall.monotonic()
-        if at == 0 and times and times[0][0] > seq:
-            when = self._began
-        return max(0, round((self._wall.monotonic() - when) * 1000))
+        when = self._began if at == 0 else times[at][1] if at < len(times) else now
+        return max(0, round((now - when) * 1000))

@@ -287,6 +287,20 @@ async def test_what_was_taken_in_part_is_not_acknowledged(cluster: Cluster) -> N
     assert (await vote.take(link, Report(reached="cursor", problem_count=1))).cursor is None
 
 
+async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node_started(
+    ours: Repository,
+) -> None:
+    put(ours, "/before", b"1")
+    guarantees = guarantees_alone(ours, clock := FakeClock())
+    clock.now += 60_000
+    guarantees.positions.hear(2, 1, Taken(None), "")
+    lags = [guarantees.progress(2).lag_ms]
+    guarantees.positions.hear(2, 1, Taken(print_cursor(Cursor(ours.epoch, ours.head.seq))), "")
+    put(ours, "/new folder/a", b"1")
+    lags.append(guarantees.progress(2).lag_ms)
+    assert [lag // 1000 for lag in lags] == [60, 0]
+
+
 async def test_how_far_a_peer_is_behind_is_told(
     ours: Repository, third: FakePeer, cluster: Cluster
 ) -> None:
