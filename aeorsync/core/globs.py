@@ -114,19 +114,27 @@ def fixed_part(text: str) -> str:
     return _ESCAPE.sub(r"\1", found[0]) if found else ""
 
 
+def is_one_path(text: str) -> bool:
+    """Whether a glob has no wildcard; an escaped sign is none."""
+    return _FIXED.fullmatch(text) is not None
+
+
 def parse_stated(text: str) -> Glob:
     """Return the glob in a rule or setting, after checking that it can match a path."""
     glob = Glob.parse(text)
     if not glob.is_vain:
         return glob
-    plain = text.lstrip("!").strip("/")
+    plain = "/".join(filter(None, text.lstrip("!").split("/")))
+    sign, matched = ("!", "everything") if glob.is_negated else ("", "nothing")
     if not plain:
         advice = 'say "**" for everything'
     elif text.endswith("/"):
-        advice = f'no path ends in a slash; say "/{plain}/**"'
+        advice = f'no path ends in a slash; say "{sign}/{plain}/**"'
+    elif "//" in text:
+        advice = f'no path has two slashes in a row; say "{sign}/{plain}"'
     else:
-        advice = f'paths begin with a slash; say "/{plain}" or "**/{plain}"'
-    raise BadRequestError(f"it matches nothing: {advice}")
+        advice = f'paths begin with a slash; say "{sign}/{plain}" or "{sign}**/{plain}"'
+    raise BadRequestError(f"it matches {matched}: {advice}")
 
 
 def require_light(globs: Iterable[Glob]) -> None:
@@ -408,6 +416,6 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
             raise BadRequestError(f"{text[:_MAX_SHOWN]!r}: {error.message}") from error
         found.append(text)
         # Only programs escape a hyphen (`paths.literal`), and they ask for what is inside apart.
-        if _FIXED.fullmatch(text) and "\\-" not in text:
+        if is_one_path(text) and "\\-" not in text:
             found.append(f"{text.rstrip('/')}/**")
     return tuple(dict.fromkeys(found))

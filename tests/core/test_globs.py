@@ -131,7 +131,8 @@ def test_a_hostile_glob_takes_no_exponential_time() -> None:
     [
         ("photos/**", '"/photos/**"'),
         ("*.txt", '"**/*.txt"'),
-        ("!photos/**", '"/photos/**"'),
+        ("!photos/**", 'matches everything: paths begin with a slash; say "!/photos/**"'),
+        ("/a//b", 'say "/a/b"'),
         ("**.txt", "begin with a slash"),
         ("[/]a", "begin with a slash"),
         ("{a,b}/**", "begin with a slash"),
@@ -142,7 +143,7 @@ def test_a_hostile_glob_takes_no_exponential_time() -> None:
 def test_a_glob_that_no_path_can_match_is_refused_with_a_better_one(
     text: str, advice: str
 ) -> None:
-    with pytest.raises(BadRequestError, match="it matches nothing") as refused:
+    with pytest.raises(BadRequestError, match="it matches") as refused:
         parse_stated(text)
     assert advice in refused.value.message
 

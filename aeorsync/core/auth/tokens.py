@@ -63,7 +63,7 @@ class SigningKey:
 
     @classmethod
     def from_file(cls, text: str) -> "SigningKey":
-        """Return the key in a file: a line for `from_text`, and perhaps a line with a fingerprint."""
+        """Return the key in a file: a line for `from_text`, and perhaps its fingerprint."""
         seed, _, rest = text.strip().partition("\n")
         key = cls.from_text(seed)
         if rest.strip() and rest.split() != ["check", key.fingerprint]:

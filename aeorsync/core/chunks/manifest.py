@@ -170,7 +170,7 @@ def _descend(
 
 
 def check_piece(body: bytes, size: int) -> bytes:
-    """Return ``body`` if it is a piece that covers exactly ``size`` file bytes, or CorruptError."""
+    """Return ``body``; CorruptError unless it is a piece of exactly ``size`` file bytes."""
     if not body or len(body) % REF_SIZE or len(body) > _PIECE_MAX * REF_SIZE:
         raise CorruptError("a manifest piece is torn or too long")
     if sum(below for _, below in check_references(body)) != size:

@@ -134,6 +134,11 @@ def test_the_life_of_a_key_is_brought_into_range(days: int | None, lives: int) -
     assert delegation.end_ms(1000, days) > EARLIEST_MS
 
 
+@pytest.mark.parametrize(("glob", "count"), [("/a", 1), (r"/a\[1\]", 1), ("/a*", 0), ("!/a", 0)])
+def test_a_rule_for_one_path_alone_is_warned_of(glob: str, count: int) -> None:
+    assert len(delegation.warnings([KeyRule(glob, "-r--l---")])) == count
+
+
 def test_labels_are_one_line() -> None:
     assert delegation.check_label("Ada's laptop") == "Ada's laptop"
     assert delegation.check_label(None) is None
