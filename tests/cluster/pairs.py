@@ -162,6 +162,12 @@ def content_of(repository: Repository, path: str) -> Content:
     return entry_at(repository, path).versions[0].content
 
 
+def versions_in_conflict(repository: Repository) -> list[bytes]:
+    """The bytes of all sides of its only conflict."""
+    [conflict] = repository.conflicts()
+    return sorted(b"".join(repository.read(v.content)) for v in conflict.entry.versions)
+
+
 def ids_of(repository: Repository, path: str) -> list[bytes]:
     """The chunks of a file, in their order."""
     return [name for _, name, _ in repository.references(content_of(repository, path))]

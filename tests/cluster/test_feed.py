@@ -8,13 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
-from aeorsync.cluster.feed import (
-    FeedRange,
-    ReaderFilter,
-    gone,
-    read_page,
-    spans,
-)
+from aeorsync.cluster.feed import FeedRange, ReaderFilter, gone, read_page, spans
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind

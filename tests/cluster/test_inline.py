@@ -4,21 +4,16 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.api.cluster import diff
-from aeorsync.cluster.feed import (
-    ReaderFilter,
-)
+from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.inline import LARGEST_INLINE, MOST_INLINE, inline_frames, store_inline
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.cursors import Cursor
-from aeorsync.core.versions import Kind
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Codec, Decoder, encode_chunk, parse_chunk
 from tests.support.cycles import cycle, noise
 from tests.support.peer import FakePeer
 from tests.support.repositories import get, put
-
-FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 
 
 def send_along(peer: FakePeer, *chunks: bytes) -> None:

@@ -20,7 +20,7 @@ from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
 from tests.api.readers import Operation, operations, perform
-from tests.cluster.pairs import MIB, put_each
+from tests.cluster.pairs import MIB, put_each, versions_in_conflict
 from tests.support.cycles import context, cycle, noise, put_large, remove
 from tests.support.loops import run
 from tests.support.peer import FakePeer
@@ -57,12 +57,8 @@ def test_everything_we_have_arrives_page_by_page_and_then_one_question_is_enough
     assert (report.changed, report.chunks, report.is_partial) == (29, 25, False)
     seq, asked = theirs.head.seq, len(peer.requests)
     report = pushed(ours, peer)
-    assert (report.told, report.changed, theirs.head.seq, len(peer.requests)) == (
-        0,
-        0,
-        seq,
-        asked + 1,
-    )
+    assert (report.told, report.changed) == (0, 0)
+    assert (theirs.head.seq, len(peer.requests)) == (seq, asked + 1)
 
 
 def test_a_report_counts_conflicts_and_takes_new_folders_for_no_files(
@@ -72,11 +68,7 @@ def test_a_report_counts_conflicts_and_takes_new_folders_for_no_files(
     put(theirs, "/both", b"theirs")
     report = pushed(ours, peer)
     assert (report.changed, report.files, report.conflicts) == (4, 2, 1)
-    [conflict] = theirs.conflicts()
-    assert {b"".join(theirs.read(v.content)) for v in conflict.entry.versions} == {
-        b"ours",
-        b"theirs",
-    }
+    assert versions_in_conflict(theirs) == [b"ours", b"theirs"]
 
 
 @pytest.mark.parametrize(

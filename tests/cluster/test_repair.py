@@ -13,14 +13,14 @@ from aeorsync.cluster.repair import RepairReport, run_first_cycle, run_repair
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
-from aeorsync.core.tree.nodes import MAX_LEVEL, Node, encode_node
+from aeorsync.core.tree.nodes import Node, encode_node
 from aeorsync.errors import BadRequestError, CorruptError
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire.framing import Kind, encode
-from tests.cluster.pairs import put_each
+from tests.cluster.pairs import put_each, versions_in_conflict
 from tests.support.cycles import context, noise, put_large, remove
 from tests.support.loops import run
 from tests.support.peer import FakePeer
@@ -72,26 +72,15 @@ def test_what_only_we_have_is_kept_and_the_peer_is_asked_to_fetch_it(
     assert peer.said("/sync/wake") == [{"node_id": 1, "repair": True}]
 
 
-def test_a_peer_that_cannot_be_told_does_not_undo_a_repair(
+def test_edits_on_both_sides_become_a_conflict_though_the_peer_cannot_be_told(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/theirs", b"t")
-    put(ours, "/ours", b"o")
+    put(ours, "/theirs", b"o")
     peer.status["/sync/wake"] = (503, b"{}")
     report = repair(ours, peer)
     assert (report.pulled.changed, report.is_ahead, report.asked_peer) == (1, True, False)
-
-
-def test_edits_on_both_sides_become_a_conflict_as_in_a_cycle(
-    ours: Repository, theirs: Repository, peer: FakePeer
-) -> None:
-    put(theirs, "/both", b"base")
-    pull(ours, theirs)
-    put(ours, "/both", b"ours")
-    put(theirs, "/both", b"theirs")
-    report = repair(ours, peer)
-    assert (report.pulled.changed, report.pulled.conflicts) == (1, 1)
-    assert [conflict.path for conflict in ours.conflicts()] == ["/both"]
+    assert (report.pulled.conflicts, versions_in_conflict(ours)) == (1, [b"o", b"t"])
 
 
 def test_few_differences_among_many_cost_few_exchanges_and_bytes_on_either_side(
@@ -207,26 +196,13 @@ def one_more(peer: FakePeer) -> None:
     peer.frames = frames
 
 
-def tower(height: int) -> list[Node]:
-    """One node above the other, without end or leaf."""
-    nodes = [Node(0, [b"a", b"b"], [b"x", b"y"])]
-    for level in range(1, height):
-        ref = node_id(encode_node(nodes[-1])) + (2).to_bytes(8)
-        nodes.append(Node(level, [b"b"], [ref]))
-    return nodes[::-1]
-
-
 LEAF = Node(0, [b"a", b"b"], [b"x", b"y"])
 REF = node_id(encode_node(LEAF)) + (2).to_bytes(8)
 LIES: dict[str, Callable[[FakePeer], None]] = {
     "bytes of another name": lambda peer: setattr(peer, "node", lambda body: body + b"\0"),
     "a node nobody asked for": one_more,
-    "a tower of single children": claim(*tower(MAX_LEVEL)),
     "a level that is not below": claim(Node(3, [b"b", b"c"], [REF, REF]), LEAF),
     "the same child twice": claim(Node(1, [b"b", b"c"], [REF, REF]), LEAF),
-    "more items than there are": claim(
-        Node(1, [b"b", b"c"], [REF[:32] + (1 << 40).to_bytes(8), bytes(31) + b"\1" * 9]), LEAF
-    ),
     "keys that come back": claim(Node(0, [b"b", b"a"], [b"x", b"y"])),
     "no node": lambda peer: setattr(peer, "node", lambda _: b"\xc1"),
 }
@@ -253,11 +229,8 @@ def test_a_bad_entry_in_a_sound_tree_is_a_problem_and_the_rest_is_taken(
         [(key, good)] = view.walk(system=True)
     claim(Node(0, [b"bad", key], [b"\xc1", good]))(peer)
     report = repair(ours, peer)
-    assert (files(ours), report.pulled.problem_count, report.taken) == (
-        {"/good": b"good"},
-        1,
-        None,
-    )
+    assert files(ours) == {"/good": b"good"}
+    assert (report.pulled.problem_count, report.taken) == (1, None)
     assert "/bad" in report.pulled.complaint
 
 

@@ -7,7 +7,8 @@ import msgspec
 import pytest
 from blake3 import blake3
 
-from aeorsync.core.etags import Vector, make_etag, read_etag
+from aeorsync.core.etags import make_etag, read_etag
+from aeorsync.core.versions import Vector
 
 SECRET = bytes(range(32))
 PATH = "/a/é.txt"
@@ -39,18 +40,10 @@ def test_a_seal_has_one_spelling_and_is_refused_if_changed_cut_or_lengthened(
 
 
 NO_VECTORS = [
-    None,
-    7,
-    {},
-    "text",
-    [[1]],
-    [[1, 0]],
-    [[-1, 1]],
-    [[1, 1.5]],
-    [[1, True]],
-    [[1, 2, 3]],
+    *(None, 7, {}, "text", [[1]], [[1, 2, 3]]),
+    *([[1, 0]], [[-1, 1]], [[1, 1.5]], [[1, True]]),
+    *([[2, 1], [1, 1]], [[1, 1], [1, 2]]),
 ]
-NO_VECTORS += [[[2, 1], [1, 1]], [[1, 1], [1, 2]]]
 
 
 @pytest.mark.parametrize(

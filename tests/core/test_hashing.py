@@ -45,14 +45,8 @@ def test_a_hash_survives_its_text_in_either_case() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "",
-        "0" * 63,
-        "0" * 65,
-        "g" * 64,
-        " " + "0" * 63,
-        "0" * 64 + "\n",
-        "\u0660" * 64,
-        "0x" + "0" * 62,
+        *("", "0" * 63, "0" * 65, "g" * 64, "\u0660" * 64),
+        *(" " + "0" * 63, "0" * 64 + "\n", "0x" + "0" * 62),
     ],
 )
 def test_anything_but_64_hex_digits_is_refused(text: str) -> None:

@@ -57,9 +57,8 @@ def test_a_folder_may_be_kept_on_some_nodes_and_one_inside_on_all_again() -> Non
 
 
 def test_a_table_tells_whether_any_folder_is_kept_on_some_nodes_only() -> None:
-    assert table(a={"copies": 2}).has_copies
-    assert table(a={"zones": ("attic",)}).has_copies
-    assert not table(a={"copies": "all", "zones": (), "writers": (7,)}).has_copies
+    said = ({"copies": 2}, {"zones": ("attic",)}, {"copies": "all", "zones": (), "writers": (7,)})
+    assert [table(a=one).has_copies for one in said] == [True, True, False]
     assert not PolicyTable().has_copies
 
 

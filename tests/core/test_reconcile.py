@@ -117,14 +117,11 @@ def test_a_direction_is_never_left(policy: Policy) -> None:
 
 def test_a_change_on_one_side_never_waits_where_everything_is_allowed() -> None:
     for agreed, other in itertools.permutations(STATES, 2):
-        assert reconcile(agreed, other, agreed, EVERYTHING).verb in {
-            Verb.UPLOAD,
-            Verb.DELETE_REMOTE,
-        }
-        assert reconcile(agreed, agreed, other, EVERYTHING).verb in {
-            Verb.DOWNLOAD,
-            Verb.DELETE_LOCAL,
-        }
+        given, taken = (
+            reconcile(agreed, *two, EVERYTHING) for two in itertools.permutations((other, agreed))
+        )
+        assert given.verb is (Verb.UPLOAD if other else Verb.DELETE_REMOTE)
+        assert taken.verb is MIRROR[given.verb]
 
 
 MIRROR = {

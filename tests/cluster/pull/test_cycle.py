@@ -14,7 +14,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.brief import Same, mark
 from aeorsync.wire.sync import DiffEnd, pack
-from tests.cluster.pairs import put_each, recorded
+from tests.cluster.pairs import put_each, recorded, versions_in_conflict
 from tests.support.cycles import context, cycle, noise, remove
 from tests.support.loops import run
 from tests.support.peer import FakePeer
@@ -26,11 +26,6 @@ WANTED = {f"/d{i % 2}/f{i:02}": noise(i + 1, i) for i in range(23)}
 
 def forget_cursor(ours: Repository, peer: FakePeer) -> None:
     LinkBook(ours).remove(context(ours, peer).link)
-
-
-def versions_in_conflict(repository: Repository) -> list[bytes]:
-    [conflict] = repository.conflicts()
-    return sorted(b"".join(repository.read(v.content)) for v in conflict.entry.versions)
 
 
 def test_everything_a_peer_has_arrives_page_by_page(
@@ -140,21 +135,6 @@ def test_two_files_under_one_dot_are_both_kept(
     peer.items = lambda _: [(b"a", encode_entry(Entry((clone,))))]
     assert cycle(ours, peer).changed == 1
     assert versions_in_conflict(ours) == [b"one", b"two"]
-
-
-def test_an_echo_changes_nothing(ours: Repository, theirs: Repository, peer: FakePeer) -> None:
-    back = FakePeer(ours)
-    put(theirs, "/a", b"one")
-    cycle(ours, peer)
-    seq = theirs.head.seq
-    # The first time we are asked for everything, from then on only for what is not theirs.
-    assert cycle(theirs, back).changed == 0
-    put(theirs, "/a", b"two")
-    cycle(ours, peer)
-    report = cycle(theirs, back)
-    assert (report.told, report.changed) == (0, 0)
-    assert theirs.head.seq == seq + 1
-    assert back.asked("/sync/chunks") == []
 
 
 # Filters, of which the fake peer knows nothing

@@ -18,12 +18,7 @@ def access(*rules: tuple[str, str]) -> Access:
 
 def test_the_first_rule_that_matches_decides() -> None:
     mine = access(("/a/secret", "--------"), ("/a/**", "crud----"), ("/a/x", "--------"))
-    assert [mine.may(path, Op.READ) for path in ("/a/secret", "/a/x", "/b")] == [
-        False,
-        True,
-        False,
-    ]
-    assert mine.flags("/a/x") == "crud----"
+    assert list(map(mine.flags, ("/a/secret", "/a/x", "/b"))) == ["-" * 8, "crud----", "-" * 8]
 
 
 def test_an_empty_list_does_not_bind_and_nobody_may_do_nothing() -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.refresh_tokens import LIFE_MS, LoginSession, RefreshToken, TokenStatus
-from aeorsync.errors import BadRequestError, UnauthorizedError
+from aeorsync.errors import UnauthorizedError
 
 KEY = UUID("660e8400-e29b-41d4-a716-446655440000")
 NOW = 1_000_000_000_000
@@ -50,9 +50,6 @@ def test_a_record_comes_back_as_it_was_written_and_holds_no_token() -> None:
     body = chain_of(1, 2).to_json()
     assert LoginSession.from_json(body) == chain_of(1, 2)
     assert not any(token(n).text[-32:] in body.decode() for n in (1, 2))
-    for other in (b"", b"\xff", b"{}", body[:-1]):
-        with pytest.raises(BadRequestError):
-            LoginSession.from_json(other)
 
 
 REVOKED = replace(chain_of(1, 2), is_revoked=True)

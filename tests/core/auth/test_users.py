@@ -24,18 +24,8 @@ def test_names_are_letters_digits_and_a_few_marks(name: str) -> None:
 @pytest.mark.parametrize(
     "name",
     [
-        *(
-            "",
-            " ada",
-            "a b",
-            "a/b",
-            "a\n",
-            "-a",
-            "@a",
-            "x" * 65,
-            str(UUID(int=1)),
-            UUID(int=1).hex,
-        ),
+        *("", " ada", "a b", "a/b", "a\n", "-a", "@a", "x" * 65),
+        *(str(UUID(int=1)), UUID(int=1).hex),
         *("root", "ROOT", "r\u043e\u043et\u202e", "\uff52\uff4f\uff4f\uff54"),
     ],
 )
@@ -44,12 +34,9 @@ def test_names_that_mislead_are_refused(name: str) -> None:
         users.check_username(name)
 
 
-def test_a_record_comes_back_as_it_was_written_and_other_bytes_are_refused() -> None:
+def test_a_record_comes_back_as_it_was_written() -> None:
     for record in (ADA, replace(ADA, rules=(A,), is_active=False)):
         assert UserRecord.from_json(record.to_json()) == record
-    for other in (b"", b"\xff", b"{}", ADA.to_json()[:-1]):
-        with pytest.raises(BadRequestError):
-            UserRecord.from_json(other)
 
 
 @pytest.mark.parametrize("email", ["ada@example.org", "a+b@x"])

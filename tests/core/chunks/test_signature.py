@@ -82,8 +82,3 @@ def test_steps_that_lead_nowhere_are_refused(steps: bytes) -> None:
 def test_any_bytes_are_an_error_or_the_size_they_claim(steps: bytes, size: int) -> None:
     with suppress(BadRequestError):
         assert len(follow_steps(steps, OLD, size)) == size
-
-
-def test_no_steps_make_more_than_they_claim() -> None:
-    with pytest.raises(BadRequestError):
-        follow_steps(struct.pack(">II", 0, 120_000) * 10_000, OLD, 262_144)

@@ -59,6 +59,11 @@ def test_trees_of_any_two_heights_are_compared(size: int) -> None:
         descend(tree_of(draw, size), tree_of(draw, other))
 
 
+def test_trees_whose_nodes_end_at_a_cap_keep_the_rules_too() -> None:
+    descend({}, {key + b"k" * 4000: b"" for key in KEYS[:300]})
+    descend({}, dict.fromkeys(INNER, b""))
+
+
 def test_what_lies_behind_the_end_of_the_other_tree_is_told() -> None:
     for end in [key for key in KEYS if is_boundary(0, key) and is_boundary(1, key)][1:4]:
         theirs = dict.fromkeys((key for key in KEYS if key <= end), b"")
@@ -75,10 +80,8 @@ def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
 
 def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
     shelf = Shelf()
-    tree, descent = (
-        Ours(EMPTY, shelf.read),
-        Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)})),
-    )
+    tree = Ours(EMPTY, shelf.read)
+    descent = Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
     list(descent.begin(tree))
     while names := descent.wanted(4):
         for name in names:
@@ -116,28 +119,30 @@ def leaf(*names: bytes) -> Node:
     return Node(0, list(names), [b"v"] * len(names))
 
 
-LIES = {
-    "empty": place_of(Node(0, [], [])),
-    "another level": place_of(leaf(*INNER[:3]), level=1),
-    "a level beyond all": place_of(Node(200, [b"a"], [REF])),
-    "the same key twice": place_of(leaf(INNER[0], INNER[0])),
-    "keys that descend": place_of(leaf(INNER[1], INNER[0])),
-    "a key before its place": place_of(leaf(*INNER[:3]), after=INNER[0]),
-    "another last key": place_of(leaf(*INNER[:3]), last=INNER[3]),
-    "too few items": place_of(leaf(*INNER[:3]), count=4),
-    "a count that does not add up": place_of(Node(1, [b"a", b"b"], [REF, REF]), count=3),
-    "more items than a node holds": place_of(leaf(*sorted(INNER)[: MAX_ITEMS + 1])),
-    "a boundary inside": place_of(leaf(EDGES[0], EDGES[0] + b"x")),
-    "an end without a boundary": place_of(leaf(*INNER[:3]), is_edge=False),
-    "a root with one child": place_of(Node(1, [b"a"], [REF]), level=None, last=None),
-    "a reference cut short": place_of(Node(1, [b"a", b"b"], [REF, REF[:-1]])),
-    "a reference to nothing": place_of(Node(1, [b"a", b"b"], [REF, bytes(40)])),
-}
+LIES = [
+    ("it is empty", place_of(Node(0, [], []))),
+    ("of level 0, not 1", place_of(leaf(*INNER[:3]), level=1)),
+    ("is malformed", place_of(Node(200, [b"a"], [REF]))),
+    ("out of order", place_of(leaf(INNER[0], INNER[0]))),
+    ("out of order", place_of(leaf(INNER[1], INNER[0]))),
+    ("out of order", place_of(leaf(*INNER[:3]), after=INNER[0])),
+    ("another key", place_of(leaf(*INNER[:3]), last=INNER[3])),
+    ("3 entries are below it", place_of(leaf(*INNER[:3]), count=4)),
+    ("2 entries are below it", place_of(Node(1, [b"a", b"b"], [REF, REF]), count=3)),
+    ("must end", place_of(leaf(*INNER[: MAX_ITEMS + 1]))),
+    ("must end", place_of(leaf(EDGES[0], EDGES[0] + b"x"))),
+    ("no node may end", place_of(leaf(*INNER[:3]), is_edge=False)),
+    ("single child", place_of(Node(1, [b"a"], [REF]), level=None, last=None)),
+    ("a reference in it", place_of(Node(1, [b"a", b"b"], [REF, REF[:-1]]))),
+    ("a reference in it", place_of(Node(1, [b"a", b"b"], [REF, bytes(40)]))),
+]
 
 
-@pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
-def test_a_node_that_does_not_fit_its_place_is_refused(lie: tuple[bytes, TreePosition]) -> None:
-    with pytest.raises(BadRequestError):
+@pytest.mark.parametrize(("rule", "lie"), LIES)
+def test_a_node_that_does_not_fit_its_place_is_refused_for_the_rule_it_breaks(
+    rule: str, lie: tuple[bytes, TreePosition]
+) -> None:
+    with pytest.raises(BadRequestError, match=rule):
         check_node(*lie)
 
 
