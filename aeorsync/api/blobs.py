@@ -78,7 +78,7 @@ from aeorsync.wire.blobs import (
     StoredReply,
 )
 from aeorsync.wire.deltas import MAX_DESCRIBED, Delta, RecipesReply, encode_parts, parse_recipe
-from aeorsync.wire.framing import Codec, Frame, Kind
+from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import COMING
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
@@ -86,12 +86,8 @@ from aeorsync.wire.sync import pack as pack_map
 
 _DIGITS = 18
 FRAMES = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
-
-
 _GROUP: Final = 16
 """Chunks that are made, or described, in one call of a thread."""
-
-
 MAX_STRETCH: Final = 64 * MIB
 
 routes = Routes()
@@ -302,17 +298,18 @@ async def _parts(repository: Repository, names: Sequence[bytes]) -> AsyncIterato
 
 
 def _describe(repository: Repository, names: Sequence[bytes]) -> bytes:
-    found = _plain(repository, names)
+    found = plain_chunks(repository, names)
     return b"".join(encode_parts(name, describe(data)) for name, data in found.items())
 
 
-def _plain(repository: Repository, names: Sequence[bytes]) -> dict[bytes, bytes | memoryview]:
-    found: dict[bytes, bytes | memoryview] = {}
+def plain_chunks(
+    repository: Repository, names: Sequence[bytes]
+) -> dict[bytes, bytes | memoryview]:
+    """Return the bytes of those chunks that are here and intact. Blocking."""
+    found = {}
     for chunk in repository.stored_chunks(names):
-        try:
+        with suppress(CorruptError):  # the next read of a file with this chunk fetches it again
             found[chunk.id] = unpack(chunk)
-        except CorruptError:
-            continue  # the next read of a file with this chunk fetches it again
     return found
 
 
@@ -340,7 +337,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
                 group = wanted[at : at + _GROUP]
                 fair = [one for one in group if allowed.issuperset(one.bases)]
                 made = await bridge.run(_make, call.node.repository, fair)
-                await receiver.take(list(made.values()))
+                await receiver.add(list(made.values()))
                 refused += [one.id.hex() for one in group if one.id not in made]
         return answer(RecipesReply(receiver.created + receiver.exists, refused))
 
@@ -356,11 +353,11 @@ def _read_recipes(body: bytes) -> list[Delta]:
     return [parse_recipe(frame.payload) for frame in frames[1:-1]]
 
 
-def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, Frame]:
-    """Make chunks, and return them as CHUNK frames by id, without those that cannot be made."""
-    found: dict[bytes, Frame] = {}
+def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, StoredChunk]:
+    """Make chunks, and return them by id, without those that cannot be made."""
+    found = {}
     for recipe in wanted:
-        plain = _plain(repository, recipe.bases)
+        plain = plain_chunks(repository, recipe.bases)
         if len(plain) < len(set(recipe.bases)):
             continue
         try:
@@ -369,10 +366,7 @@ def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, Frame]
         except BadRequestError:
             continue
         if chunk_id(data) == recipe.id:
-            chunk = pack(recipe.id, data)
-            codec = Codec(chunk.codec)
-            frame = framing.encode_chunk(chunk.id, codec, chunk.size, bytes(chunk.data))
-            found[recipe.id] = Frame(Kind.CHUNK, frame[framing.HEAD_SIZE :])
+            found[recipe.id] = pack(recipe.id, data)
     return found
 
 

@@ -15,12 +15,11 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterable, Seque
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, NamedTuple
 
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.blobs import FRAMES
+from aeorsync.api.blobs import FRAMES, plain_chunks
 from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.frames import ChunkReceiver, read_frames
 from aeorsync.api.files.symlinks import check_target
@@ -53,7 +52,6 @@ from aeorsync.errors import (
     AeorError,
     BadRequestError,
     ConflictError,
-    CorruptError,
     NotFoundError,
     OverloadedError,
     PreconditionError,
@@ -66,8 +64,7 @@ from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.assembly import Known, Plan, Taken
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import unpack
+from aeorsync.storage.store.base import Head, StoredChunk
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
 from aeorsync.wire.blobs import (
@@ -89,8 +86,6 @@ _UNPACKED = 4
 _LIST_HEADS = {b"\xdc": 3, b"\xdd": 5}
 """How a list of msgpack begins, and where its length ends."""
 _decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
-
-
 _HEADS = 64
 """Chunks read at a time to find media types."""
 
@@ -200,7 +195,10 @@ class CommitChunks:
 
     def expect(self, request: CommitRequest) -> None:
         """Read which chunks the files of a request need; call it once, before `note`."""
-        _check_count(request)
+        made = len(request.folders) + len(request.files) + len(request.links)
+        if not (count := len(request.deletes) + made):
+            raise BadRequestError("there is nothing to commit")
+        _require_few(count)
         for file in request.files:
             try:
                 plan, kind = _plan(file), _stated_kind(file)
@@ -282,7 +280,7 @@ def _count(header: bytes) -> int:
 
 
 def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
-    require_few(_count(frame.payload))
+    _require_few(_count(frame.payload))
     try:
         request = _decode(frame.payload)
     except UNREADABLE:
@@ -347,16 +345,7 @@ def to_batch(
     )
 
 
-def _check_count(request: CommitRequest) -> None:
-    made = len(request.folders) + len(request.files) + len(request.links)
-    count = len(request.deletes) + made
-    if not count:
-        raise BadRequestError("there is nothing to commit")
-    require_few(count)
-
-
-def require_few(count: int) -> None:
-    """Refuse a commit of too many changes."""
+def _require_few(count: int) -> None:
     if count > limits.MAX_COMMIT:
         raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
 
@@ -480,10 +469,10 @@ def _old_contents(
 
 def _kinds(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
     """Return the media type to store with each file."""
-    looks = chunks.kinds
-    unseen = chunks.heads.difference(looks)
-    if unseen:
-        looks = {**looks, **_look(repository, sorted(unseen))}
+    looks, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
+    for at in range(0, len(unseen), _HEADS):
+        for name, data in plain_chunks(repository, unseen[at : at + _HEADS]).items():
+            looks[name] = media_types.type_of_bytes(data)
     nothing = media_types.type_of_bytes(b"")
     return [
         kind or (looks.get(plan.chunks[0], media_types.UNKNOWN) if plan.chunks else nothing)
@@ -497,29 +486,7 @@ def _stated_kind(file: CommitFile) -> str | None:
     return media_types.stated_type(stated, file.path.rpartition("/")[2])
 
 
-def _look(repository: Repository, names: Sequence[bytes]) -> dict[bytes, str]:
-    found = {}
-    for at in range(0, len(names), _HEADS):
-        for chunk in repository.stored_chunks(names[at : at + _HEADS]):
-            try:
-                found[chunk.id] = media_types.type_of_bytes(unpack(chunk))
-            except CorruptError:
-                continue  # a client that reads the file gets the error
-    return found
-
-
 # Making the changes, and the answer
-
-
-class _End(NamedTuple):
-    """The client's position in the changes after its commit."""
-
-    root_hash: str = ""  # the position; empty if the client has to ask for changes
-    # Folders that the commit made because the client's files lie in them.
-    above: tuple[str, ...] = ()
-
-
-_NOWHERE: Final = _End()
 
 
 @dataclass(slots=True)
@@ -557,61 +524,44 @@ class _Step:
 
     def placed(self, response: Json[CommitReply]) -> Json[CommitReply]:
         """Return the answer with the position, once the commit is durable. Blocking."""
-        end = self._end()
-        if self.reply is None or not end.root_hash:
+        if self.reply is None or (end := self._end(self.reply)) is None:
             return response
-        reply = msgspec.structs.replace(self.reply, root_hash=end.root_hash, above=end.above)
-        return answer(reply)
-
-    @property
-    def since(self) -> str | None:
-        """The position that the client sent."""
-        return self.request.since_root_hash
-
-    @property
-    def _epoch(self) -> int:
-        return self.node.repository.epoch
+        root_hash, above = end
+        return answer(msgspec.structs.replace(self.reply, root_hash=root_hash, above=above))
 
     def _begins_on(self, draft: Draft) -> bool:
-        return self.since is not None and self.since == self.positions.at(
-            draft.view.head, self._epoch
-        )
+        since = self.request.since_root_hash
+        return since is not None and since == self._position(draft.view.head)
 
-    def _end(self) -> _End:
-        """Return the client's position after the commit; `_NOWHERE` if it has to ask."""
-        if self.reply is None:
-            return _NOWHERE
-        puts = (*self.reply.files, *self.reply.links)
-        dones = (*self.reply.deletes, *self.reply.folders, *puts)
-        if self.since is None or self.draft is None or any(done.conflict for done in dones):
-            return _NOWHERE
+    def _position(self, head: Head) -> str:
+        return self.positions.at(head, self.node.repository.epoch)
+
+    def _end(self, reply: CommitReply) -> tuple[str, tuple[str, ...]] | None:
+        """Return the position and the folders that came unnamed; None if the client has to ask."""
+        puts = (*reply.folders, *reply.files, *reply.links)
+        if self.draft is None or any(done.conflict for done in (*reply.deletes, *puts)):
+            return None
         if self.draft.operations != 1:
-            return _NOWHERE  # the writer thread put changes of other clients in the same commit
+            return None  # the writer thread put changes of other clients in the same commit
         made = self.draft.made
         if made is None:
-            return _End(self.since)
-        wanted = {to_key(TreePath(done.path)): False for done in self.reply.deletes}
-        wanted |= {to_key(TreePath(done.path)): True for done in (*self.reply.folders, *puts)}
+            return self.request.since_root_hash or "", ()
+        wanted = {to_key(TreePath(done.path)): False for done in reply.deletes}
+        wanted |= {to_key(TreePath(done.path)): True for done in puts}
         # What the node keeps of replaced versions is told to no client.
         told = [row for row in made.changes if not is_system_key(row.key)]
         others = [row for row in told if wanted.get(row.key) is not bool(row.now)]
         if any(row.was or row.now != Kind.DIRECTORY for row in others):
-            return _NOWHERE
-        above = tuple(from_key(row.key) for row in others)
-        return _End(self.positions.at(made.after, self._epoch), above)
+            return None
+        return self._position(made.after), tuple(from_key(row.key) for row in others)
 
 
 def _reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
     """Return the answer; the first ``files`` of the puts are files, the others symlinks."""
     lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
-    made = [_committed(node, done) for done in lists]
-    return CommitReply(
-        committed=sum(map(len, lists)),
-        deletes=made[0],
-        folders=made[1],
-        files=made[2],
-        links=made[3],
-    )
+    deletes, folders, made, links = (_committed(node, done) for done in lists)
+    count = sum(map(len, lists))
+    return CommitReply(committed=count, deletes=deletes, folders=folders, files=made, links=links)
 
 
 def _committed(node: Node, changes: Iterable[Done]) -> list[Committed]:

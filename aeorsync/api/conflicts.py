@@ -7,7 +7,7 @@ A `Decision` is an operation of the writer thread. Resolving writes a version th
 others, so it holds on every node. Of many paths, each is decided for itself.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Sized
 from concurrent.futures import Future
 from functools import partial
 from itertools import islice
@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.api.given_up import kept_now, with_given_up
+from aeorsync.api.given_up import have_here, kept_now, with_given_up
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
@@ -58,7 +58,6 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import Settlement, find_settlement
 from aeorsync.storage.repository import Conflict
 from aeorsync.storage.snapshots.history import history
-from aeorsync.storage.snapshots.snapshots import check_here
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import (
     Ancestor,
@@ -84,8 +83,6 @@ _IF_MATCH = Parameter(
     "If-Match", {"type": "string"}, "Only if the conflict is still so.", "header"
 )
 T = TypeVar("T")
-
-
 _Begun: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
 """Paths with the commits that were handed to the writer thread, or why there is none."""
 _CHOICE = "paths"
@@ -301,9 +298,7 @@ async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
     if known is None:
         raise unknown
     files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
-    contents = [file.content for file in files]
-    await node.member.past.bring(contents)
-    await bridge.run(check_here, node.repository, contents)
+    await have_here(node, lambda: [file.content for file in files])
 
     def decide(draft: Draft) -> Decided:
         if not access.may(path, Op.UPDATE):
@@ -420,8 +415,7 @@ async def _decide(call: Call, decision: Decision, **said: str | None) -> Json[Re
 async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], T]) -> Json[T]:
     path = call.path
     permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
-    headers = call.headers()
-    tags = etag_headers.conditions(call.node, path, headers).if_match
+    tags = etag_headers.conditions(call.node, path, call.headers()).if_match
 
     def operation(draft: Draft) -> Decided:
         entry = draft.entry(to_key(path))
@@ -467,8 +461,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
 
 
 async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _Begun:
-    if len(wanted) > limits.MAX_PAGE:
-        raise TooLargeError(f"at most {limits.MAX_PAGE} paths are settled at a time")
+    _require_few(wanted)
     begun: _Begun = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
     await steps.recall(versions)
@@ -526,8 +519,7 @@ def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     if (request.paths is None) == (request.prefix is None):
         raise BadRequestError("name the paths, or a prefix")
     if request.paths is not None:
-        if len(request.paths) > limits.MAX_PAGE:
-            raise TooLargeError(f"at most {limits.MAX_PAGE} paths are settled at a time")
+        _require_few(request.paths)
         return list(dict.fromkeys(map(paths.parse, request.paths))), False
     folder = paths.parse(request.prefix or "")
     node, access = call.node, call.caller.access
@@ -537,3 +529,8 @@ def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
         if paths.is_inside(conflict.path, folder) and visible(node, conflict, access) is not None
     )
     return list(islice(found, limits.MAX_PAGE)), next(found, None) is not None
+
+
+def _require_few(named: Sized) -> None:
+    if len(named) > limits.MAX_PAGE:
+        raise TooLargeError(f"at most {limits.MAX_PAGE} paths are settled at a time")

@@ -41,7 +41,6 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.bulletins import Bulletin, LinksUsed
-from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
     PULSES,
@@ -194,13 +193,11 @@ def _kind(text: str) -> str:
 def _require_folder(call: Call, folder: TreePath) -> None:
     """Refuse a pattern in the place of a folder, since nothing would ever match. Blocking."""
     with call.node.repository.view() as view:
-        is_there = view.live_data(to_key(folder)) is not None
-        is_there = is_there or next(view.walk(folder), None) is not None
+        is_there = view.live_data(to_key(folder)) is not None or view.has_inside(to_key(folder))
     if not (is_there and call.caller.access.may_know(folder)):
-        text = (
+        raise BadRequestError(
             f"path_prefix is a folder, not a pattern like {folder[:80]!r}; POST /query takes one"
         )
-        raise BadRequestError(text)
 
 
 def _parse(text: str) -> tuple[int, int] | None:
@@ -240,7 +237,9 @@ class _Reader:
         node = self._node = call.node
         self._sees_all = call.caller.is_root and call.caller.access.is_everything
         self._wanted = wanted
-        self._teller = _teller(node)
+        if node.bus not in _tellers:
+            _tellers[node.bus] = Teller(node.repository, node.wall)
+        self._teller = _tellers[node.bus]
         self._cycle = node.sync_stats.number
         self._bulletin = node.bulletins.number
         # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
@@ -249,7 +248,7 @@ class _Reader:
     def greeting(self) -> bytes:
         """Return the first event; if the client does not want it, a comment with the position."""
         if not self._wanted.takes_pathless("server_ready"):
-            return print_mark(self._mark(self._position))
+            return print_mark(self._mark())
         now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
         payload = {
             "status": "ready",
@@ -271,7 +270,7 @@ class _Reader:
                 return list(islice(found, count))
 
         events = await bridge.run(read)
-        return [*reversed(events), print_mark(self._mark(self._position))]
+        return [*reversed(events), print_mark(self._mark())]
 
     @property
     def is_behind(self) -> bool:
@@ -323,8 +322,8 @@ class _Reader:
         figures = await recent_figures(self._node)
         return [self._print("metrics", self._node.wall.now_ms(), figures)]
 
-    def _mark(self, seq: int) -> str:
-        return self._wanted.mark(seq, self._node.repository.epoch)
+    def _mark(self) -> str:
+        return self._wanted.mark(self._position, self._node.repository.epoch)
 
     def reset(self) -> bytes:
         """Go to the end of the feed, and return the event that says so; no filter hides it."""
@@ -335,16 +334,8 @@ class _Reader:
     def beat(self, beat: Heartbeat) -> bytes:
         """Return the heartbeat; if the client does not want it, a comment with the position."""
         if not self._wanted.takes_pathless("heartbeat"):
-            return print_mark(self._mark(self._position))
+            return print_mark(self._mark())
         return self._print("heartbeat", beat.clock.construct_time, beat)
 
     def _print(self, kind: str, now_ms: int, payload: object) -> bytes:
-        data = wrap(kind, self._mark(self._position), now_ms, payload)
-        return print_event(kind, data, self._mark(self._position))
-
-
-def _teller(node: Node) -> Teller:
-    teller = _tellers.get(node.bus)
-    if teller is None:
-        teller = _tellers[node.bus] = Teller(node.repository, node.wall)
-    return teller
+        return print_event(kind, wrap(kind, self._mark(), now_ms, payload), self._mark())

@@ -27,9 +27,9 @@ from itertools import groupby, islice
 import msgspec
 
 from aeorsync.api.web.sse import print_event
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.versions import Kind
+from aeorsync.core.versions import Kind, Version
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
@@ -57,11 +57,7 @@ MAX_BACK = 10 * PAGE_ROWS
 """Rows at the end of the feed in which past events are looked for."""
 MAX_INSIDE = 1000
 """Paths in a folder that are searched for one that the client may know of."""
-
-
 _encode = msgspec.json.Encoder().encode
-
-
 _SNAPSHOTS = to_key(SNAPSHOTS)
 
 
@@ -312,8 +308,7 @@ def _row_items(view: View, repository: Repository, row: Change) -> Iterator[_Row
 def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | None:
     path = from_key(row.key)
     if not row.now:
-        gone = EntryTold(path, _word(row.was)) if row.was else None
-        return None if gone is None else _RowItem(row.seq, DELETED, gone)
+        return _RowItem(row.seq, DELETED, EntryTold(path, _word(row.was))) if row.was else None
     entry = view.entry(row.key)
     sight = None if entry is None else repository.shown(path, visible_versions(entry))
     if sight is None or not sight.is_live:
@@ -323,11 +318,10 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
     if winner.kind != Kind.DIRECTORY and not sight.losers:
         inside = tuple(from_key(key) for key, _ in islice(view.walk(path), MAX_INSIDE))
     is_conflict = bool(sight.losers or inside)
-    return _RowItem(row.seq, CREATED, _describe(path, sight), is_conflict, inside)
+    return _RowItem(row.seq, CREATED, _describe(path, winner), is_conflict, inside)
 
 
-def _describe(path: TreePath, sight: Visible) -> EntryTold:
-    version = sight.winner
+def _describe(path: TreePath, version: Version) -> EntryTold:
     return EntryTold(
         path=path,
         entry_type=_word(version.kind),
@@ -386,25 +380,17 @@ def tell(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionT
     sight = None if entry is None else visible_versions(entry)
     if sight is None or sight.is_live != bool(row.now):
         return []  # it has changed since, and a later row makes that event
-    content = sight.winner.content
-    if row.key.startswith(_SNAPSHOTS):
-        snapshot = read_record(content, read, Snapshot)
-        return [] if snapshot is None else _tell_snapshot(snapshot, is_there=sight.is_live)
-    fork = read_record(content, read, Fork)
-    return [] if fork is None else [_tell_fork(fork, is_there=sight.is_live)]
-
-
-def _tell_snapshot(snapshot: Snapshot, *, is_there: bool) -> list[tuple[str, VersionTold]]:
-    item = VersionTold(snapshot.name, "snapshot", snapshot.root, snapshot.id, snapshot.created_at)
-    events = [("versions_created" if is_there else "versions_deleted", item)]
-    if is_there and snapshot.restored is not None:
-        name, root = snapshot.restored
-        events.append(("versions_restored", VersionTold(name, "snapshot", root)))
+    content, is_snapshot = sight.winner.content, row.key.startswith(_SNAPSHOTS)
+    one = read_record(content, read, Snapshot) if is_snapshot else read_record(content, read, Fork)
+    if one is None:
+        return []
+    word = "snapshot" if is_snapshot else "fork"
+    item = VersionTold(one.name, word, one.root, one.id, one.created_at)
+    if not sight.is_live:
+        is_promoted = isinstance(one, Fork) and one.is_promoted
+        return [("versions_promoted" if is_promoted else "versions_deleted", item)]
+    events = [("versions_created", item)]
+    if isinstance(one, Snapshot) and one.restored is not None:
+        name, root = one.restored
+        events.append(("versions_restored", VersionTold(name, word, root)))
     return events
-
-
-def _tell_fork(fork: Fork, *, is_there: bool) -> tuple[str, VersionTold]:
-    item = VersionTold(fork.name, "fork", fork.root, fork.id, fork.created_at)
-    if is_there:
-        return "versions_created", item
-    return "versions_promoted" if fork.is_promoted else "versions_deleted", item

@@ -1,19 +1,26 @@
-"""Tells of past versions, and of those that a write or a decision gives up."""
+"""Tells of past versions and of those that a write gives up, and fetches their bytes."""
 
 import shlex
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
 from typing import TypeVar
 
+from aeorsync.api.state.node import Node
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import given_up
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.versions import Kind, Version
+from aeorsync.core.versions import Content, Kind, Version
+from aeorsync.errors import UnavailableError
+from aeorsync.runtime import bridge
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import PastVersion, place_of
+from aeorsync.storage.snapshots.snapshots import not_here
 from aeorsync.wire.conflicts import Kept
 
 T = TypeVar("T")
+_BATCH = 200
 
 
 def with_given_up(
@@ -60,3 +67,32 @@ def kept(path: TreePath, found: PastVersion) -> Kept:
         end=found.end,
         restore=f"aeorsync restore {shlex.quote(path)} --version {version.id}",
     )
+
+
+async def have_here(node: Node, find: Callable[[], Iterable[Content]]) -> None:
+    """Fetch what ``find`` returns in a thread; refuse if no reachable node has all of it."""
+    if await bring_here(node, find):
+        raise bytes_not_here()
+
+
+async def bring_here(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
+    """Fetch those files that are not here; return those that no reachable node has."""
+    missing = await bridge.run(lambda: list(_lacking(node, find())))
+    if missing:
+        with suppress(UnavailableError):
+            await node.member.past.bring(missing)
+        missing = await bridge.run(lambda: list(_lacking(node, missing)))
+    return missing
+
+
+def _lacking(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
+    """Yield those of some files that are not all on this node; the others stay for a day."""
+    rest = iter(contents)
+    while batch := list(islice(rest, _BATCH)):
+        if node.repository.touch(batch)[0]:
+            yield from (content for content in batch if node.repository.lacking([content])[0])
+
+
+def bytes_not_here() -> UnavailableError:
+    """Return the error for a file that cannot come back, since no node that answers has it."""
+    return not_here("the content of a file that was to come back")

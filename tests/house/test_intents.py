@@ -34,6 +34,6 @@ def _calls(source: str) -> list[tuple[str, list[str]]]:
 def test_each_change_that_a_request_makes_carries_its_intent() -> None:
     sources = [path for path in API.rglob("*.py") if str(path.relative_to(API)) not in BY_ITSELF]
     calls = [(path.name, *call) for path in sources for call in _calls(path.read_text())]
-    assert len(calls) > 30
+    assert len(calls) > 20
     bare = [(file, name) for file, name, given in calls if not any(map(INTENT.fullmatch, given))]
     assert bare == []

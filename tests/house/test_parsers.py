@@ -57,7 +57,6 @@ OWN = {
     "folder.disk.identity:RootId.parse": "a note of our own ledger",
     "folder.ledger.lock:KeeperLock._other": "an answer of the kernel",
     "storage.content.files:Upload.feed": "bytes of a file, which nobody reads",
-    "storage.snapshots.restore:_parse": "what this node stored itself",
     "storage.store.compression:unpack": "hands zstd to `expand`, and compares the hash",
     "runtime.sockets:flow": "what the system says of a socket",
     "wire.compression:Compressor.feed": "makes, reads nothing",

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from aeorsync.api.snapshots.replies import PromotedReply
+from aeorsync.api.snapshots.forks import PromotedReply
 from aeorsync.api.web.replies import CopiedReply, RestoredReply
 from aeorsync.client.model import Copied, Promoted, Undeleted
 

@@ -33,8 +33,6 @@ ENCODING_PARAMETER = Parameter(
     "Of frames only: zstd for chunks as they are stored, gzip, identity for plain ones.",
     "header",
 )
-
-
 CHUNK_FRAME: Final = MAX_CHUNK + KIB
 _GROUP: Final = 2 * MIB
 """Bytes that are stored at a time, at least; the last group may be smaller."""
@@ -101,9 +99,7 @@ class ChunkReceiver:
 
     async def take(self, frames: Sequence[Frame]) -> None:
         """Take frames, which may be CHUNK or END, and store the chunks once they are enough."""
-        size = FRAME_COST * len(frames)
-        for frame in frames:
-            size += len(frame.payload)
+        size = sum(FRAME_COST + len(frame.payload) for frame in frames)
         self._share.take(size + _NAME_COST * len(frames))
         self._size += size
         for kind, payload in frames:

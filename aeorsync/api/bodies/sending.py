@@ -47,14 +47,10 @@ COPIES = 6
 
 Read = Callable[[int], Iterator[bytes | memoryview]]
 """Yields the bytes of a file from an offset on."""
-
-
-_RESCUE_S = 120
-
-
 P = ParamSpec("P")
 T = TypeVar("T")
 
+_RESCUE_S: Final = 120
 _BORROWS: Final = 5
 """How often the same chunks are borrowed from other nodes, should memory be short."""
 
@@ -173,13 +169,8 @@ class FileResponse(Response):
             CorruptError: A chunk is missing or damaged, and no peer has it. Fewer bytes were sent
                 than Content-Length says.
         """
-        await send(
-            {
-                "type": "http.response.start",
-                "status": self.status_code,
-                "headers": self.raw_headers,
-            }
-        )
+        head = {"status": self.status_code, "headers": self.raw_headers}
+        await send({"type": "http.response.start", **head})
         if self._pieces is None or self._node is None:
             await send({"type": "http.response.body", "body": self._first})
             return
@@ -241,7 +232,7 @@ class GeneratedBody:
             try:
                 batch = pieces.gather()
             except LostChunkError as error:
-                if is_vain(self._node, tried, error) or not self._fetch(error):
+                if _is_vain(self._node, tried, error) or not self._fetch(error):
                     raise
                 tried.update(error.chunks)
                 continue
@@ -308,15 +299,14 @@ async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
         try:
             return await read()
         except LostChunkError as error:
-            if is_vain(node, tried, error) or not await node.member.source.bring(
-                error.chunks, error.ahead
-            ):
+            bring = node.member.source.bring
+            if _is_vain(node, tried, error) or not await bring(error.chunks, error.ahead):
                 text = f"{error.message}, and no peer that can be reached could give it"
                 raise LostChunkError(text, error.chunks) from error
             tried.update(error.chunks)
 
 
-def is_vain(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
+def _is_vain(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
     """Return whether it is no use to fetch chunks again.
 
     If a chunk is lost again that was stored here, the disk damages it.

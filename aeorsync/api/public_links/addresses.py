@@ -51,8 +51,6 @@ _LOOKING: Final = (
 )
 _ERRORS: Final = (NotFoundError, EndedError)
 _PATH: Final = f"{HOME}{{path:path}}"
-
-
 _STYLES: Final = ("base", "parts", "pages", "file", "public")
 _PAGE: Final = """<!doctype html>
 <html lang="en">
@@ -174,7 +172,5 @@ def _refusal_page(error: AeorError) -> Response:
     """Return the page for somebody who may not see anything, or not yet."""
     if isinstance(error, UnauthorizedError):
         return _page(state="password", status=error.status)
-    state = {EndedError.status: "ended", NotFoundError.status: "nothing"}.get(
-        error.status, "later"
-    )
-    return _page(state=state, status=error.status)
+    states = {EndedError.status: "ended", NotFoundError.status: "nothing"}
+    return _page(state=states.get(error.status, "later"), status=error.status)

@@ -151,13 +151,19 @@ def _find(view: View, here: Visit) -> Found:
     shared = view.sight(TreePath(here.link.path)) if here.below else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
         raise nothing_here()  # a folder may have the name of the file, after a conflict
-    try:
-        found = resolve.find(view, here.path, access=here.call.caller.access)
-    except AeorError as error:
-        raise nothing_here() from error
-    if here.path.startswith(HIDDEN) or found.path.startswith(HIDDEN):
+    found = _resolved(view, here.path, here.call.caller.access)
+    if found is None:
         raise nothing_here()
     return found
+
+
+def _resolved(view: View, path: TreePath, access: Access) -> Found | None:
+    """Return what a path leads to; None for what no link shows."""
+    try:
+        found = resolve.find(view, path, access=access)
+    except AeorError:
+        return None
+    return None if path.startswith(HIDDEN) or found.path.startswith(HIDDEN) else found
 
 
 def _shown(
@@ -167,11 +173,8 @@ def _shown(
     if child.version is not None and child.kind == Kind.FILE:
         is_shown = access.may(child.path, Op.READ) and not child.path.startswith(HIDDEN)
         return _item(paths.name(child.path), child.version) if is_shown else None
-    try:
-        found = resolve.find(view, child.path, access=access)
-    except AeorError:
-        return None
-    if child.path.startswith(HIDDEN) or found.path.startswith(HIDDEN):
+    found = _resolved(view, child.path, access)
+    if found is None:
         return None
     name = paths.name(child.path)
     if found.sight is not None and found.kind != Kind.DIRECTORY:
@@ -234,10 +237,13 @@ async def sent(here: Visit) -> Response:
     found = await bridge.run(_look_up, here)
     name = paths.name(found.asked) or here.link.title
     if found.kind == Kind.DIRECTORY:
-        whole = await _archived(here, found, is_head=is_head)
-        if not is_head:
+        if is_head:
+            whole = Response(media_type="application/zip")
+            del whole.headers["content-length"]
+        else:
+            whole = await _archived(here, found)
             await count_download(here)
-        return whole
+        return _saved_as(f"{name}.zip", whole)
     headers = call.headers()
     if here.link.downloads is not None and not here.is_paid:
         headers.pop(b"range", None)  # each request is a download, so it gets the whole file
@@ -259,6 +265,10 @@ async def sent(here: Visit) -> Response:
     if response.status_code in {200, 206} and not (is_head or is_preview or _goes_on(response)):
         await count_download(here)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _TOLD]
+    return _saved_as(name, response)
+
+
+def _saved_as(name: str, response: Response) -> Response:
     response.headers["Content-Disposition"] = print_attachment(name)
     response.headers.update(GUARDS)
     return response
@@ -275,19 +285,11 @@ def _goes_on(response: Response) -> bool:
     return part != "" and not part.startswith("bytes 0-")
 
 
-async def _archived(here: Visit, found: Found, *, is_head: bool) -> Response:
-    name = f"{paths.name(found.asked) or here.link.title}.zip"
-    if is_head:
-        response = Response(media_type="application/zip")
-        del response.headers["content-length"]
-    else:
-        try:
-            response = await archive(here.call, [found.path], shared=TreePath(here.link.path))
-        except NotFoundError as error:
-            raise nothing_here() from error
-    response.headers["Content-Disposition"] = print_attachment(name)
-    response.headers.update(GUARDS)
-    return response
+async def _archived(here: Visit, found: Found) -> Response:
+    try:
+        return await archive(here.call, [found.path], shared=TreePath(here.link.path))
+    except NotFoundError as error:
+        raise nothing_here() from error
 
 
 class DownloadAddress(msgspec.Struct, frozen=True):
@@ -307,7 +309,7 @@ async def begun(here: Visit) -> Json[DownloadAddress]:
     found = await bridge.run(_look_up, here)
     if found.kind == Kind.DIRECTORY:
         # Only now can the page say why there is no archive, and no download be spent on it.
-        await _archived(here, found, is_head=False)
+        await _archived(here, found)
     await count_download(here)
     paid = here.make_pass(here.paid_for())
     return answer(DownloadAddress(f"{here.address()}?download=1&pass={paid}"), 201)

@@ -10,7 +10,7 @@ Names lose a dot in front: programs take such files for settings, as `.aeorsynci
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import msgspec
 
@@ -25,7 +25,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import missing
 from aeorsync.core.copy_names import numbered
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.versions import Content, Kind
+from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -86,16 +86,13 @@ async def hand_in(call: Call) -> Json[HandedIn]:
     body = _Body(here, headers, before)
     head, store = await received(call, body)
     stated = headers.get(b"x-aeorsync-mtime")
-    file = _File(
-        kind=media_types.content_type(headers.get(b"content-type"), paths.name(here.path), head),
-        mtime=None if stated is None else parse_mtime(stated.decode("latin-1")),
-        store=store,
-    )
+    kind = media_types.content_type(headers.get(b"content-type"), paths.name(here.path), head)
+    mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
     intent = msgspec.structs.replace(call.intent, author=here.call.caller.mark)
     await call.stop_if_repeated()
     # Meanwhile the link may have ended, and its folder may have been moved.
     here = await visit(call)
-    adding = _Adding(here, file)
+    adding = _Adding(here, lambda: FileState(store(), kind, mtime=mtime))
     try:
         reply = await replace(here.call, intent=intent).commit(
             lambda by: call.node.repository.commit(adding, by),
@@ -106,15 +103,6 @@ async def hand_in(call: Call) -> Json[HandedIn]:
         raise DeniedError("this cannot be handed in now; ask whoever sent the link") from error
     tell(here, "hand_in", adding.path)
     return reply
-
-
-@dataclass(frozen=True, slots=True)
-class _File:
-    """A file that has arrived."""
-
-    kind: str  # its media type
-    mtime: int | None
-    store: Callable[[], Content]  # returns its content; the writer thread calls it
 
 
 class _Body(Body):
@@ -132,7 +120,7 @@ class _Body(Body):
 class _Adding:
     """Stores a file under a free name, and counts it; the writer thread calls it."""
 
-    def __init__(self, here: Visit, file: _File) -> None:
+    def __init__(self, here: Visit, file: Callable[[], FileState]) -> None:
         self._here = here
         self._file = file
         self.path = here.path
@@ -152,12 +140,12 @@ class _Adding:
         # Without its dots, or with a number, a name may be one that no path may have.
         path = self.path = paths.parse(_free(draft, path, name))
         require_new(draft, path, here.call.caller.access)
-        content = self._file.store()
-        put_file(draft, path, FileState(content, self._file.kind, mtime=self._file.mtime))
-        node = here.call.node
-        use = LinkUse(handed_in=1, size=content.size, folders=made, last_used_at=draft.now_ms)
+        file = self._file()
+        put_file(draft, path, file)
+        node, size = here.call.node, file.content.size
+        use = LinkUse(handed_in=1, size=size, folders=made, last_used_at=draft.now_ms)
         node.accounts.public_links.count(draft, here.key, node.member.node_id, use)
-        return content.size
+        return size
 
 
 def _refuse_early(here: Visit) -> None:

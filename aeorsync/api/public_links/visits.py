@@ -21,7 +21,6 @@ import hmac
 from dataclasses import dataclass, replace
 from typing import Final, Literal
 from urllib.parse import quote
-from uuid import UUID
 
 from blake3 import blake3
 
@@ -37,12 +36,7 @@ from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.public_links import SECRET, PublicLink
 from aeorsync.core.paths import TreePath
-from aeorsync.errors import (
-    BadRequestError,
-    EndedError,
-    NotFoundError,
-    UnauthorizedError,
-)
+from aeorsync.errors import BadRequestError, EndedError, NotFoundError, UnauthorizedError
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.public_links import LinkUse
 
@@ -55,8 +49,6 @@ WHO: Final = (
 )
 """Headers by which a link with a password knows who may come in."""
 _COOKIE: Final = "aeorsync-link"
-
-
 PASS_LIFE_S: Final = 86_400
 _CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
@@ -80,9 +72,23 @@ class Visit:
         return paths.parse(f"{self.link.path}/{self.below}")
 
     def make_pass(self, purpose: str) -> str:
-        """Return a pass for this link."""
-        node = self.call.node
-        return make_pass(node.seal_secret, self.key.key_id, purpose, node.wall.now_ms())
+        """Return a new pass for this link."""
+        until = self.call.node.wall.now_ms() // 1000 + PASS_LIFE_S
+        return f"{until}.{self._proof(purpose, until)}"
+
+    def is_pass(self, text: str, purpose: str) -> bool:
+        """Whether a text is a pass of this link for this purpose, and good until now."""
+        now_ms = self.call.node.wall.now_ms()
+        digits, _, proof = text.partition(".")
+        if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
+            return False
+        until = int(digits)
+        wanted = self._proof(purpose, until)
+        return now_ms // 1000 < until and hmac.compare_digest(proof.encode(), wanted.encode())
+
+    def _proof(self, purpose: str, until: int) -> str:
+        said = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
+        return blake3(said, derive_key_context=_CONTEXT).hexdigest()[:32]
 
     def paid_for(self) -> str:
         """Return the purpose of a pass for the download of this path."""
@@ -147,11 +153,8 @@ def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
 def _is_paid(here: Visit) -> bool:
     if here.call.request.method == "POST":
         return False  # it begins a download; else one pass would get the next for ever
-    node = here.call.node
     text = Query.of(here.call).texts("pass")
-    return bool(text) and is_good(
-        text[0], node.seal_secret, here.key.key_id, here.paid_for(), node.wall.now_ms()
-    )
+    return bool(text) and here.is_pass(text[0], here.paid_for())
 
 
 async def _check_password(here: Visit) -> str | None:
@@ -160,10 +163,10 @@ async def _check_password(here: Visit) -> str | None:
     if stored is None:
         return None
     node, scope = call.node, call.request.scope
-    now, fields = node.wall.now_ms(), dict(scope["headers"])
+    fields = dict(scope["headers"])
     for part in fields.get(b"cookie", b"").decode("latin-1").split(";"):
         name, _, text = part.strip().partition("=")
-        if name == _COOKIE and is_good(text, node.seal_secret, here.key.key_id, stored, now):
+        if name == _COOKIE and here.is_pass(text, stored):
             return None
     kind, _, given = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
@@ -183,8 +186,7 @@ async def _check_password(here: Visit) -> str | None:
 async def count_download(here: Visit) -> None:
     """Count a download; only then may it begin, if the link has a number of them.
 
-    Raises:
-        EndedError: Somebody else had the last one meanwhile.
+    Raises `EndedError` if somebody else had the last one meanwhile.
     """
     if here.is_paid:
         return
@@ -201,24 +203,3 @@ def tell(here: Visit, action: Literal["download", "hand_in"], path: TreePath) ->
     """Have event streams tell how a link was used."""
     used = LinkUsed(here.key.key_id, here.key.label, action, path)
     announce(here.call.node, LINKS_USED, LinksUsed((used,)))
-
-
-def make_pass(seal: bytes, key_id: UUID, purpose: str, now_ms: int) -> str:
-    """Return a new pass of a link; ``seal`` is `Node.seal_secret`."""
-    until = now_ms // 1000 + PASS_LIFE_S
-    return f"{until}.{_proof(seal, key_id, purpose, until)}"
-
-
-def is_good(text: str, seal: bytes, key_id: UUID, purpose: str, now_ms: int) -> bool:
-    """Whether a text is a pass for this purpose, and good until now."""
-    digits, _, proof = text.partition(".")
-    if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
-        return False
-    until = int(digits)
-    wanted = _proof(seal, key_id, purpose, until)
-    return now_ms // 1000 < until and hmac.compare_digest(proof.encode(), wanted.encode())
-
-
-def _proof(seal: bytes, key_id: UUID, purpose: str, until: int) -> str:
-    said = f"{until}\0{key_id}\0{purpose}".encode()
-    return blake3(seal + said, derive_key_context=_CONTEXT).hexdigest()[:32]

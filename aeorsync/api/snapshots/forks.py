@@ -5,30 +5,84 @@ and write in a fork (`api.request.revision`), under the same rules as in the tre
 creates and ends forks.
 """
 
+from functools import partial
+
+import msgspec
+
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.snapshots.replies import (
-    AbandonedReply,
-    ForkReply,
-    ForkRequest,
-    ForksReply,
-    PromotedReply,
-)
+from aeorsync.api.snapshots.snapshots import commit_alone
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer
+from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT
-from aeorsync.errors import (
-    ConflictError,
-    NotFoundError,
-)
+from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.forks import Promoted
-from aeorsync.storage.snapshots.snapshots import Fork, Snapshot
+from aeorsync.storage.snapshots.snapshots import Fork
+from aeorsync.wire.answers import Promoted
 
 routes = Routes()
+
+
+class ForkRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A fork to begin.
+
+    Attributes:
+        name: Its name.
+        base: Name or id of the snapshot that it begins with; None for the present.
+    """
+
+    name: str
+    base: str | None = None
+
+
+class ForkReply(msgspec.Struct, frozen=True):
+    """A fork.
+
+    Attributes:
+        name: For people.
+        root_hash: Of the tree it began with.
+        created_at: When.
+        id: Names it for ever.
+        base: Name of the snapshot it began with; None for the tree of then.
+        node_id: Node that made it.
+        available: Whether it can be read and written on this node.
+    """
+
+    name: str
+    root_hash: str
+    created_at: int
+    id: str
+    base: str | None
+    node_id: int
+    available: bool
+
+
+class ForksReply(ListReply, frozen=True):
+    """All forks, oldest first."""
+
+    items: list[ForkReply]
+
+
+class PromotedReply(Promoted, frozen=True):
+    """What a fork changed is in the tree now, and the fork is gone.
+
+    Attributes:
+        promoted: True.
+    """
+
+    promoted: bool  # is sent first: the inherited fields are keyword-only
+
+
+class AbandonedReply(msgspec.Struct, frozen=True):
+    """A fork and what it changed are gone."""
+
+    abandoned: bool
+    name: str
 
 
 @routes.add(
@@ -43,25 +97,22 @@ async def make_fork(call: Call) -> Json[ForkReply]:
     """Begin a fork of the present tree, or of a snapshot's."""
     request = await call.body(ForkRequest)
     name = snapshots.check_name(request.name)
-    repository = call.node.repository
 
-    def operation(draft: Draft) -> ForkReply:
+    def operation(repository: Repository, draft: Draft) -> ForkReply:
         fork = snapshots.make_fork(repository, draft, name, request.base or "")
         return _reply(call.node, fork, permissions.positions_of(call))
 
-    return await call.commit(
-        lambda by: snapshots.commit(repository, operation, by), lambda made: answer(made, 201)
-    )
+    return await commit_alone(call, operation, lambda made: answer(made, 201))
 
 
 @routes.add("GET", "/versions/forks", access=Access.USER, parameters=BY_NAME)
 async def list_forks(call: Call) -> Json[ForksReply]:
     """List the forks, oldest first; none for a key that may not read the root."""
     permissions.require_login(call)
-    if not call.caller.access.may_know(ROOT):
-        return listed(call, ForksReply([]), lambda one: one.id)
-    reply = await bridge.run(_list, call.node, permissions.positions_of(call))
-    return listed(call, reply, lambda one: one.id)
+    found = []
+    if call.caller.access.may_know(ROOT):
+        found = await bridge.run(_list, call.node, permissions.positions_of(call))
+    return listed(call, ForksReply(found), lambda one: one.id)
 
 
 @routes.add(
@@ -72,27 +123,20 @@ async def list_forks(call: Call) -> Json[ForksReply]:
 )
 async def promote(call: Call) -> Json[PromotedReply]:
     """Apply what a fork changed to the tree, and end it."""
-    text, repository = call.request.scope["path_params"]["name"], call.node.repository
 
-    def make_reply(done: tuple[Fork, Snapshot | None, Promoted]) -> Json[PromotedReply]:
-        fork, before, promoted = done
-        return answer(
-            PromotedReply(
-                promoted=True,
-                name=fork.name,
-                changed=promoted.paths,
-                conflicts=promoted.conflicts,
-                auto_snapshot=None if before is None else before.name,
-                private=[*promoted.private],
-            )
+    def operation(repository: Repository, draft: Draft) -> PromotedReply:
+        text = call.request.path_params["name"]
+        fork, before, promoted = snapshots.promote_fork(repository, draft, text)
+        return PromotedReply(
+            promoted=True,
+            name=fork.name,
+            changed=promoted.paths,
+            conflicts=promoted.conflicts,
+            auto_snapshot=None if before is None else before.name,
+            private=[*promoted.private],
         )
 
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository, lambda draft: snapshots.promote_fork(repository, draft, text), by
-        ),
-        make_reply,
-    )
+    return await commit_alone(call, operation, answer)
 
 
 @routes.add(
@@ -100,17 +144,15 @@ async def promote(call: Call) -> Json[PromotedReply]:
 )
 async def abandon(call: Call) -> Json[AbandonedReply]:
     """End a fork, and delete what it changed."""
-    text, repository = call.request.scope["path_params"]["name"], call.node.repository
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository, lambda draft: snapshots.abandon_fork(repository, draft, text), by
-        ),
+    return await commit_alone(
+        call,
+        partial(snapshots.abandon_fork, text=call.request.path_params["name"]),
         lambda fork: answer(AbandonedReply(abandoned=True, name=fork.name)),
     )
 
 
-def _list(node: Node, positions: FeedPositions) -> ForksReply:
-    return ForksReply([_reply(node, fork, positions) for fork in snapshots.forks(node.repository)])
+def _list(node: Node, positions: FeedPositions) -> list[ForkReply]:
+    return [_reply(node, fork, positions) for fork in snapshots.forks(node.repository)]
 
 
 def _reply(node: Node, fork: Fork, positions: FeedPositions) -> ForkReply:

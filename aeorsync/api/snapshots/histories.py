@@ -1,14 +1,13 @@
 """`/versions/history/{path}`: lists the states of a path, snapshot by snapshot."""
 
 import msgspec
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 
 from aeorsync.api.given_up import kept
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.snapshots.replies import HistoryReply, HistoryRow
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, answer
 from aeorsync.core.auth.access import Op
@@ -20,12 +19,73 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.commit.given_up import PastVersion
 from aeorsync.storage.snapshots.history import Step, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
+from aeorsync.wire.conflicts import Author, Kept
 
 _DEFAULT, _MOST = 200, 1000
 _NO_MORE = "-"
 """The mark that nothing comes after; all others begin with a digit or a letter."""
 
 routes = Routes()
+
+
+class HistoryRow(msgspec.Struct, frozen=True):
+    """A state that a path came to, or left.
+
+    Attributes:
+        id: Of the first snapshot that has it so; root of the present tree for the present.
+        snapshot: Name of that snapshot, or its id for a key that may not read the root; ``HEAD``
+            for the present.
+        timestamp: When that snapshot was made; for the present, when the state was written.
+        change_type: ``added``, ``modified`` or ``deleted``.
+        entry_type: 2 file, 3 folder, 8 symlink.
+        conflict: Whether other versions waited to be resolved.
+        size: Bytes of a file; absent for a deletion and a folder.
+        content_hash: BLAKE3-256 of its bytes.
+        content_type: Its media type.
+        hash: Its identity: path, media type and chunks.
+        version: Id of the version; ``?version=`` reads it. Absent for a deletion.
+        updated_at: When the version was accepted; absent for a deletion.
+        stamp: Its hybrid logical clock; absent for a deletion.
+        node_id: Node that accepted it; absent for a deletion.
+        node_name: What that node calls itself; null when unknown, absent for a deletion.
+        author: Who wrote the version; null when unknown, absent for a deletion.
+    """
+
+    id: str
+    snapshot: str
+    timestamp: int
+    change_type: str
+    entry_type: int
+    conflict: bool
+    size: int | UnsetType = UNSET
+    content_hash: str | UnsetType = UNSET
+    content_type: str | UnsetType = UNSET
+    hash: str | UnsetType = UNSET
+    version: str | UnsetType = UNSET
+    updated_at: int | UnsetType = UNSET
+    stamp: int | UnsetType = UNSET
+    node_id: int | UnsetType = UNSET
+    node_name: str | UnsetType | None = UNSET
+    author: Author | UnsetType | None = UNSET
+
+
+class HistoryReply(msgspec.Struct, frozen=True):
+    """What a path was, newest first.
+
+    Attributes:
+        path: Without its leading slash.
+        history: The rows.
+        unavailable: Names of snapshots that are not all on this node, so that nobody knows.
+        kept: Versions that were replaced, deleted or given up, the latest first, and how each
+            comes back.
+        next: What to go on after for older rows and versions; None when there are none.
+    """
+
+    path: str
+    history: list[HistoryRow]
+    unavailable: list[str]
+    kept: list[Kept]
+    next: str | None
 
 
 @routes.add(
@@ -47,8 +107,7 @@ async def show(call: Call) -> Json[HistoryReply]:
     paging = Paging.read(Query.of(call), _DEFAULT, _MOST)
     path = call.path
     permissions.require(call, path, Op.READ, _unknown(path).message)
-    reply = await bridge.run(_show, call, paging, permissions.positions_of(call))
-    return answer(reply)
+    return answer(await bridge.run(_show, call, paging, permissions.positions_of(call)))
 
 
 def _unknown(path: TreePath) -> NotFoundError:

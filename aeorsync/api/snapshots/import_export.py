@@ -22,7 +22,7 @@ from aeorsync.api.bodies.sending import GeneratedBody, gather, streamed
 from aeorsync.api.operations.jobs import announce
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.snapshots.snapshots import find_whole
+from aeorsync.api.snapshots.snapshots import commit_alone, find_whole
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ATTACHMENT, ID, Call, Json, Parameter, Routes, answer
 from aeorsync.cluster.links.link import active_nodes
@@ -37,7 +37,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.runtime import bridge, randomness
-from aeorsync.storage.snapshots import restore, snapshots
+from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.restore import Restored
 from aeorsync.storage.store.disk_space import refused
 from aeorsync.storage.transfer import exporting
@@ -279,22 +279,17 @@ async def promote(call: Call) -> Json[HeadReply]:
     root = (Query.of(call).text("hash") or "").lower()
     if not root or not revision.is_root(root):
         raise BadRequestError("hash must be the root of a snapshot")
-    repository = call.node.repository
-    if root == repository.head.root.hex():
+    if root == call.node.repository.head.root.hex():
         return answer(HeadReply("promoted", root, None, 0))
     snapshot = await find_whole(call.node, root)
 
     def make_reply(restored: Restored) -> Json[HeadReply]:
-        name = None if restored.before is None else restored.before.name
         private: list[str] = [*restored.private]
-        return answer(HeadReply("promoted", root, name, restored.changed, private or UNSET))
+        return answer(
+            HeadReply("promoted", root, restored.before, restored.changed, private or UNSET)
+        )
 
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository, lambda draft: restore.restore_tree(repository, draft, snapshot), by
-        ),
-        make_reply,
-    )
+    return await commit_alone(call, partial(restore.restore_tree, snapshot=snapshot), make_reply)
 
 
 def sweep(folder: Path) -> None:

@@ -5,24 +5,23 @@ paths in question may make such a decision, and so may take it back. No snapshot
 what is replaced is kept like a version that was given up.
 """
 
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import kept_now
+from aeorsync.api.given_up import bring_here, bytes_not_here, have_here, kept_now
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
-from aeorsync.api.snapshots.replies import MomentReply, RestoredPathReply
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, answer
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.versions import Content, Kind, Version
-from aeorsync.errors import BadRequestError, UnavailableError
+from aeorsync.core.versions import Kind, Version
+from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, check
 from aeorsync.storage.commit.draft import Draft
@@ -36,7 +35,6 @@ from aeorsync.storage.snapshots.moment import (
     snapshots_around,
     without_private,
 )
-from aeorsync.storage.snapshots.snapshots import bytes_not_here, lacking
 from aeorsync.storage.tree.private_folders import private_root, refuse_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.answers import MomentChange
@@ -44,6 +42,63 @@ from aeorsync.wire.conflicts import Kept
 
 _MOST: Final = 1000
 """Paths that an answer lists."""
+
+
+class RestoredPathReply(msgspec.Struct, frozen=True):
+    """A path is what it was.
+
+    Attributes:
+        restored: True.
+        path: Which.
+        auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
+        size: Bytes of the file; 0 for a folder.
+        changed: Paths that are different now.
+        from_snapshot: Name of the snapshot it came from.
+        from_version: What was asked for as ``version``.
+        kept: What was replaced, where it is kept without a snapshot, and how each comes back.
+        private: Private folders that were different, and stay as they are; absent without any.
+    """
+
+    restored: bool
+    path: str
+    auto_snapshot: str | None
+    size: int
+    changed: int
+    from_snapshot: str | UnsetType = UNSET
+    from_version: str | UnsetType = UNSET
+    kept: list[Kept] = []
+    private: list[str] | UnsetType = UNSET
+
+
+class MomentReply(msgspec.Struct, frozen=True):
+    """What a path, and all below it, was at a moment, where that is different.
+
+    Attributes:
+        restored: Whether it is that again; false after a dry run.
+        path: Which.
+        at: The moment.
+        changed: How many paths are, or were, different.
+        changes: The first of them; with ``unknown`` at most 1000.
+        unknown: Paths that changed since, and of which no version from before is kept, or no node
+            that can be reached has its bytes: they stay as they are.
+        stays: How many these are in all.
+        next: The path that the other ones of both lists come after, for ``after``; null without
+            any.
+        before: The moment right before it was restored: ``at`` to undo that. Null after a dry run.
+        private: Private folders that were different, and stay as they are; absent without any.
+            What is different in one is only told by a dry run of a path in it.
+    """
+
+    restored: bool
+    path: str
+    at: int
+    changed: int
+    changes: list[MomentChange]
+    unknown: list[str]
+    before: int | None = None
+    stays: int = 0
+    next: str | None = None
+    private: list[str] | UnsetType = UNSET
 
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
@@ -67,7 +122,6 @@ async def bring_back(
         return None
     if version.kind == Kind.FILE:
         await have_here(node, lambda: [version.content])
-
     require = unless_changed(call)
 
     def operation(draft: Draft) -> list[Kept] | None:
@@ -91,30 +145,10 @@ async def bring_back(
     )
 
 
-async def have_here(node: Node, find: Callable[[], Iterable[Content]]) -> None:
-    """Fetch what ``find`` returns in a thread; refuse if no reachable node has all of it."""
-    if await bring_here(node, find):
-        raise bytes_not_here()
-
-
-async def bring_here(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
-    """Fetch those files that are not here; return those that no reachable node has."""
-    missing = await bridge.run(lambda: list(lacking(node.repository, find())))
-    if missing:
-        with suppress(UnavailableError):
-            await node.member.past.bring(missing)
-        missing = await bridge.run(lambda: list(lacking(node.repository, missing)))
-    return missing
-
-
 def _find(node: Node, path: TreePath, version_id: str) -> Version | None:
     with node.repository.view() as view:
-        lost = (
-            one.version
-            for one in overruled(node.repository, view, path)
-            if one.version.id == version_id
-        )
-        return find_past(view, path, version_id) or next(lost, None)
+        lost = {one.version.id: one.version for one in overruled(node.repository, view, path)}
+        return find_past(view, path, version_id) or lost.get(version_id)
 
 
 async def restore_at(
@@ -159,15 +193,13 @@ async def restore_at(
         before = draft.begin_ms() - 1
         return restore_moment(draft, path, when_ms, access, absent, around), before
 
-    def reply(done: Sequence[Then], before: int) -> Json[MomentReply]:
-        all_of_it = sorted([*done, *unknown], key=lambda one: to_key(one.path))
+    def reply(done: tuple[list[Then], int]) -> Json[MomentReply]:
+        restored, before = done
+        all_of_it = sorted([*restored, *unknown], key=lambda one: to_key(one.path))
         return tell(all_of_it, all_of_it, before)
 
     ready = await bridge.run(node.repository.run_apart, operation, call.intent)
-    return await call.commit(
-        lambda by: node.repository.commit(ready, by, alone=True),
-        lambda done: reply(*done),
-    )
+    return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
 
 
 def _reply(
@@ -191,7 +223,7 @@ def _reply(
         before=before,
         stays=len(found) - changed,
         next=page[-1].path if len(rest) > len(page) else None,
-        private=[*private] or msgspec.UNSET,
+        private=[*private] or UNSET,
     )
     return answer(reply)
 

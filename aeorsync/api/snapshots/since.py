@@ -19,6 +19,8 @@ from aeorsync.storage.snapshots.forks import ForkView
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.answers import Difference
 
+_Rows = Iterable[tuple[bytes, bytes | None, bytes | None]]
+"""Keys with their entries then and now."""
 routes = Routes()
 
 
@@ -47,7 +49,7 @@ class ChangesSinceReply(msgspec.Struct, frozen=True):
 async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """Tell what is different now from a snapshot."""
     paging = Paging.read(Query.of(call))
-    name = str(call.request.scope["path_params"]["id_or_name"])
+    name = call.request.path_params["id_or_name"]
     return answer(await bridge.run(_show, call.node, name, paging))
 
 
@@ -60,7 +62,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
 async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """Tell what was changed in a fork."""
     paging = Paging.read(Query.of(call))
-    name = str(call.request.scope["path_params"]["name"])
+    name = call.request.path_params["name"]
     return answer(await bridge.run(_show_fork, call.node, name, paging))
 
 
@@ -77,15 +79,12 @@ def _show_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
         return _page(view.changes(paging.key), paging)
 
 
-def _page(
-    rows: Iterable[tuple[bytes, bytes | None, bytes | None]], paging: Paging
-) -> ChangesSinceReply:
+def _page(rows: _Rows, paging: Paging) -> ChangesSinceReply:
     page, last = paging.cut(_changes(rows), lambda change: change.path)
     return ChangesSinceReply(page, last)
 
 
-def _changes(rows: Iterable[tuple[bytes, bytes | None, bytes | None]]) -> Iterator[ChangeSince]:
-    """Yield what is different, from keys with their entries then and now."""
+def _changes(rows: _Rows) -> Iterator[ChangeSince]:
     for key, old, new in rows:
         if is_system_key(key):
             continue
@@ -95,12 +94,11 @@ def _changes(rows: Iterable[tuple[bytes, bytes | None, bytes | None]]) -> Iterat
         seen = now or was
         if seen is not None:
             change = "deleted" if now is None else "added" if was is None else "modified"
-            kind, media_type = int(seen.kind), seen.media_type or None
             yield ChangeSince(
                 path=from_key(key),
                 change_type=change,
-                entry_type=kind,
-                content_type=media_type,
+                entry_type=int(seen.kind),
+                content_type=seen.media_type or None,
                 size=seen.content.size,
             )
 

@@ -8,32 +8,27 @@ One exception: a caller that may write at a path may restore a version that was 
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
+import msgspec
 from msgspec import UNSET, UnsetType
+from starlette.responses import Response
 
-from aeorsync.api.given_up import kept_now
+from aeorsync.api.given_up import have_here, kept_now
 from aeorsync.api.request import permissions, revision
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.snapshots.replies import (
-    DeletedSnapshotReply,
+from aeorsync.api.snapshots.restores import (
     MomentReply,
-    NameRequest,
-    RenamedSnapshotReply,
     RestoredPathReply,
-    RestoredTreeReply,
-    SnapshotReply,
-    SnapshotRequest,
-    SnapshotsReply,
-    SourceRequest,
-    WhichRequest,
+    bring_back,
+    restore_at,
+    unless_changed,
 )
-from aeorsync.api.snapshots.restores import bring_back, have_here, restore_at, unless_changed
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, answer
+from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT, TreePath
-from aeorsync.core.versions import Version
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -43,16 +38,140 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.restore import Restored
 from aeorsync.storage.snapshots.snapshots import Snapshot
-from aeorsync.wire.conflicts import Kept
 
 _IF_MATCH: Final = Parameter(
     "If-Match", {"type": "string"}, "Only if the path still has this ETag.", "header"
 )
 
+T = TypeVar("T")
+Reply = TypeVar("Reply", bound=Response)
+
 routes = Routes()
+
+
+class SnapshotRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A snapshot to make.
+
+    Attributes:
+        name: Its name.
+        metadata: Texts by name, 16 KiB in all.
+    """
+
+    name: str
+    metadata: dict[str, str] = {}
+
+
+class NameRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A new name."""
+
+    name: str
+
+
+class WhichRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A snapshot, by one of the two."""
+
+    id: str | None = None
+    name: str | None = None
+
+
+class SourceRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What to bring back, by one of the first four.
+
+    Attributes:
+        id: Of a snapshot.
+        snapshot: Name or id of a snapshot.
+        version: Id of a version, or root of a snapshot's tree.
+        at: A moment, in milliseconds since the Unix epoch; no snapshot is needed.
+        dry_run: Only tell what would change; with ``at``.
+        after: With ``dry_run``: only tell of what comes after this path.
+    """
+
+    id: str | None = None
+    snapshot: str | None = None
+    version: str | None = None
+    at: int | None = None
+    dry_run: bool = False
+    after: str | None = None
+
+
+class SnapshotReply(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A tree of the past.
+
+    Attributes:
+        id: Names it for ever.
+        name: For people.
+        root_hash: Of its tree.
+        created_at: When.
+        metadata: As given, and ``type``: ``manual`` or ``auto``.
+        node_id: Node that made it.
+        available: Whether it can be read on this node.
+        duplicate: It was there already, and nothing has changed since.
+    """
+
+    id: str
+    name: str
+    root_hash: str
+    created_at: int
+    metadata: dict[str, str]
+    node_id: int
+    available: bool
+    duplicate: bool = False
+
+
+class SnapshotsReply(ListReply, frozen=True):
+    """All snapshots, oldest first."""
+
+    items: list[SnapshotReply]
+
+
+class RenamedSnapshotReply(msgspec.Struct, frozen=True):
+    """A snapshot has another name."""
+
+    renamed: bool
+    source: str = msgspec.field(name="from")
+    to: str
+    id: str
+
+
+class DeletedSnapshotReply(msgspec.Struct, frozen=True):
+    """A snapshot is forgotten."""
+
+    deleted: bool
+    id: str
+    name: str
+
+
+class RestoredTreeReply(msgspec.Struct, frozen=True):
+    """All files are what they were.
+
+    Attributes:
+        restored: True.
+        id: Of the snapshot.
+        name: Of the snapshot.
+        auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
+        changed: Paths that are different now.
+        private: Private folders that were different, and stay as they are; absent without any.
+    """
+
+    restored: bool
+    id: str
+    name: str
+    auto_snapshot: str | None
+    changed: int
+    private: list[str] | UnsetType = UNSET
+
+
+async def commit_alone(
+    call: Call, operation: Callable[[Repository, Draft], T], reply: Callable[[T], Reply]
+) -> Reply:
+    """Run an operation that may make snapshots or forks, and answer; see `Call.commit`."""
+    repository = call.node.repository
+    on_draft = partial(operation, repository)
+    return await call.commit(lambda by: snapshots.commit(repository, on_draft, by), reply)
 
 
 @routes.add(
@@ -68,31 +187,24 @@ async def make_snapshot(call: Call) -> Json[SnapshotReply]:
     request = await call.body(SnapshotRequest)
     name = snapshots.check_name(request.name)
     snapshots.check_metadata(request.metadata)
-    repository = call.node.repository
 
     def make_reply(made: tuple[Snapshot, bool]) -> Json[SnapshotReply]:
         snapshot, is_known = made
         reply = _reply(snapshot, snapshot.root, is_here=True, is_duplicate=is_known)
         return answer(reply, 200 if is_known else 201)
 
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository,
-            lambda draft: snapshots.make_snapshot(repository, draft, name, request.metadata),
-            by,
-        ),
-        make_reply,
-    )
+    making = partial(snapshots.make_snapshot, name=name, metadata=request.metadata)
+    return await commit_alone(call, making, make_reply)
 
 
 @routes.add("GET", "/versions/snapshots", access=Access.USER, parameters=BY_NAME)
 async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     """List the snapshots, oldest first; none for a key that may not read the root."""
     permissions.require_login(call)
-    if not call.caller.access.may_know(ROOT):
-        return listed(call, SnapshotsReply([]), lambda one: one.id)
-    reply = await bridge.run(_list, call.node, permissions.positions_of(call))
-    return listed(call, reply, lambda one: one.id)
+    found = []
+    if call.caller.access.may_know(ROOT):
+        found = await bridge.run(_list, call.node, permissions.positions_of(call))
+    return listed(call, SnapshotsReply(found), lambda one: one.id)
 
 
 @routes.add(
@@ -104,13 +216,10 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
 )
 async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
     """Give a snapshot another name."""
-    text = _which(call)
     name = snapshots.check_name((await call.body(NameRequest)).name)
-    repository = call.node.repository
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository, lambda draft: snapshots.rename_snapshot(repository, draft, text, name), by
-        ),
+    return await commit_alone(
+        call,
+        partial(snapshots.rename_snapshot, text=call.request.path_params["id_or_name"], name=name),
         lambda was: answer(
             RenamedSnapshotReply(renamed=True, source=was.name, to=name, id=was.id)
         ),
@@ -125,12 +234,9 @@ async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
 )
 async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     """Forget a snapshot, on all nodes."""
-    text = _which(call)
-    repository = call.node.repository
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository, lambda draft: snapshots.delete_snapshot(repository, draft, text), by
-        ),
+    return await commit_alone(
+        call,
+        partial(snapshots.delete_snapshot, text=call.request.path_params["id_or_name"]),
         lambda was: answer(DeletedSnapshotReply(deleted=True, id=was.id, name=was.name)),
     )
 
@@ -146,19 +252,16 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Make all files what they were in a snapshot."""
     request = await call.body(WhichRequest)
-    text = _one_of(id=request.id, name=request.name)[1]
-    repository = call.node.repository
-    snapshot = await find_whole(call.node, text)
-    return await call.commit(
-        lambda by: snapshots.commit(
-            repository, lambda draft: restore.restore_tree(repository, draft, snapshot), by
-        ),
+    snapshot = await find_whole(call.node, _one_of(id=request.id, name=request.name)[1])
+    return await commit_alone(
+        call,
+        partial(restore.restore_tree, snapshot=snapshot),
         lambda restored: answer(
             RestoredTreeReply(
                 restored=True,
                 id=snapshot.id,
                 name=snapshot.name,
-                auto_snapshot=_name(restored),
+                auto_snapshot=restored.before,
                 changed=restored.changed,
                 private=[*restored.private] or UNSET,
             )
@@ -198,13 +301,13 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
         raise BadRequestError("name a path, or restore everything by POST /versions/restore")
     if word != "version":
         snapshot = await bridge.run(revision.find_snapshot, call.node, text)
-        return await _restore_from(call, path, snapshot.trees, snapshot=snapshot.name)
+        return await _restore_from(call, path, snapshot.trees, from_snapshot=snapshot.name)
     if revision.VERSION_ID.match(text):
         return await _restore_version(call, path, text)
     if not revision.is_root(text):
         raise BadRequestError("version must be the id of a version, or a hash")
     trees = await bridge.run(revision.find_root, call.node, text)
-    return await _restore_from(call, path, trees, version=text)
+    return await _restore_from(call, path, trees, from_version=text)
 
 
 def _one_of(**fields: str | None) -> tuple[str, str]:
@@ -220,95 +323,57 @@ def _one_of(**fields: str | None) -> tuple[str, str]:
 
 
 async def _restore_from(
-    call: Call,
-    path: TreePath,
-    trees: tuple[bytes, bytes],
-    snapshot: str | UnsetType = UNSET,
-    version: str | UnsetType = UNSET,
+    call: Call, path: TreePath, trees: tuple[bytes, bytes], **source: str
 ) -> Json[RestoredPathReply]:
-    repository = call.node.repository
-    await have_here(call.node, lambda: restore.contents_at(repository, path, trees))
-    make_reply = partial(
-        RestoredPathReply,
-        size=await bridge.run(_size, call.node, path, trees),
-        from_snapshot=snapshot,
-        from_version=version,
-    )
-    return await _restore(
-        call, path, lambda draft: restore.restore_path(repository, draft, path, trees), make_reply
-    )
+    await have_here(call.node, lambda: restore.contents_at(call.node.repository, path, trees))
+    size = await bridge.run(_size, call.node, path, trees)
+    restoring = partial(restore.restore_path, path=path, trees=trees)
+    return await _restore(call, restoring, size, **source)
 
 
 async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[RestoredPathReply]:
-    repository = call.node.repository
-    version, snapshot = await bridge.run(_find_version, call.node, path, version_id)
+    found = await bridge.run(snapshots.find_version, call.node.repository, path, version_id)
+    if found is None or found[0].deleted:
+        raise NotFoundError(f"{path} has no version {version_id} that could be brought back")
+    version, snapshot = found
     await have_here(call.node, lambda: [version.content])
-    make_reply = partial(
-        RestoredPathReply,
-        size=version.content.size,
-        from_snapshot=UNSET if snapshot is None else snapshot.name,
-        from_version=version_id,
-    )
-    return await _restore(
-        call,
-        path,
-        lambda draft: restore.restore_version(repository, draft, path, version),
-        make_reply,
-    )
+    restoring = partial(restore.restore_version, path=path, version=version)
+    name = UNSET if snapshot is None else snapshot.name
+    return await _restore(call, restoring, version.content.size, name, version_id)
 
 
 async def _restore(
     call: Call,
-    path: TreePath,
-    restore: Callable[[Draft], Restored],
-    make_reply: Callable[..., RestoredPathReply],
+    restoring: Callable[[Repository, Draft], Restored],
+    size: int,
+    from_snapshot: str | UnsetType = UNSET,
+    from_version: str | UnsetType = UNSET,
 ) -> Json[RestoredPathReply]:
-    """Restore a path in the writer thread, and answer.
+    path, require = call.path, unless_changed(call)
 
-    ``make_reply`` makes the answer from the fields that only the restore decides.
-    """
-    require = unless_changed(call)
-
-    def operation(draft: Draft) -> tuple[Restored, list[Kept]]:
+    def operation(repository: Repository, draft: Draft) -> RestoredPathReply:
         require(draft)
-        restored = restore(draft)
-        return restored, kept_now(draft, path, restored.replaced)
-
-    def reply(done: tuple[Restored, list[Kept]]) -> Json[RestoredPathReply]:
-        restored, kept = done
-        name, changed = _name(restored), restored.changed
-        return answer(
-            make_reply(
-                restored=True,
-                path=path,
-                auto_snapshot=name,
-                changed=changed,
-                kept=kept,
-                private=[*restored.private] or UNSET,
-            )
+        restored = restoring(repository, draft)
+        return RestoredPathReply(
+            restored=True,
+            path=path,
+            auto_snapshot=restored.before,
+            size=size,
+            changed=restored.changed,
+            from_snapshot=from_snapshot,
+            from_version=from_version,
+            kept=kept_now(draft, path, restored.replaced),
+            private=[*restored.private] or UNSET,
         )
 
-    return await call.commit(
-        lambda by: snapshots.commit(call.node.repository, operation, by), reply
-    )
+    return await commit_alone(call, operation, answer)
 
 
-def _which(call: Call) -> str:
-    text: str = call.request.scope["path_params"]["id_or_name"]
-    return text
-
-
-def _name(restored: Restored) -> str | None:
-    return None if restored.before is None else restored.before.name
-
-
-def _list(node: Node, positions: FeedPositions) -> SnapshotsReply:
-    return SnapshotsReply(
-        [
-            _reply(one, positions.root(one.root), is_here=node.repository.has_trees(one.trees))
-            for one in snapshots.snapshots(node.repository)
-        ]
-    )
+def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
+    return [
+        _reply(one, positions.root(one.root), is_here=node.repository.has_trees(one.trees))
+        for one in snapshots.snapshots(node.repository)
+    ]
 
 
 async def find_whole(node: Node, text: str) -> Snapshot:
@@ -323,13 +388,6 @@ def _size(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:
     with node.repository.view() as view:
         sight = view.at(*trees).sight(path)
     return 0 if sight is None else sight.winner.content.size
-
-
-def _find_version(node: Node, path: TreePath, version_id: str) -> tuple[Version, Snapshot | None]:
-    found = snapshots.find_version(node.repository, path, version_id)
-    if found is None or found[0].deleted:
-        raise NotFoundError(f"{path} has no version {version_id} that could be brought back")
-    return found
 
 
 def _reply(

@@ -99,10 +99,7 @@ class Collector:
         wall: WallClock,
         give_up: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """Begin without a run.
-
-        ``give_up`` closes those views of heads before a ``seq`` that can be done without.
-        """
+        """``give_up`` closes those views of heads before a ``seq`` that can be done without."""
         self._give_up = give_up
         self._repository = repository
         self._wall = wall
@@ -159,19 +156,13 @@ class Collector:
                 since = now_ms - DAY_MS
             if at_once:
                 before, garbage = before if is_limited else NEVER_MS, 0.0
-            terms = _Terms(
-                before,
-                garbage,
-                since,
-                replaced_since(self._repository, check),
-                released,
-                backup_days,
-            )
+            replaced = replaced_since(self._repository, check)
+            terms = _Terms(before, garbage, since, replaced, released, backup_days)
             run = _Run(self._repository, terms, self._is_stopped, progress, check, self._give_up)
             if dry_run:
                 return run.look()
-            kept = KeptSince(since, max(since, terms.replaced_since))
-            note_kept(self._repository, KeptSince(*(min(at, now_ms) for at in kept)))
+            kept = KeptSince(min(since, now_ms), min(max(since, replaced), now_ms))
+            note_kept(self._repository, kept)
             room.is_pressed = False
             found = run.collect()
             _COLLECTED.write(self._repository, self._wall.now_ms())
@@ -231,19 +222,18 @@ class _Run:
         self._held_back = self._store.objection()
         self._mark()
         if self._marking.damage:
-            return self._report((0, 0), 0, Compacted())
+            return self._report(Compacted())
         nodes = sum(len(names) for names in self._dead_nodes())
         chunks = size = 0
         for dead in self._dead_chunks():
             chunks, size = chunks + len(dead), size + sum(row.stored for row in dead)
-        packs = self._compact(dry_run=True)
-        return self._report((chunks, size), nodes, packs)
+        return self._report(self._compact(dry_run=True), chunks, size, nodes)
 
     def collect(self) -> Collected:
         """Mark, sweep and compact."""
         self._held_back = self._store.objection()
         if self._held_back is not None:
-            return self._report((0, 0), 0, Compacted())
+            return self._report(Compacted())
         self._mark()
         self._wait_for_old_readers()
         nodes = chunks = size = 0
@@ -261,7 +251,7 @@ class _Run:
         if not self.terms.garbage and UNREAD.all(self._store):
             self._held_back = self._held_back or _UNREAD
         self.repository.sweep(self._trim_feed).result()
-        return self._report((chunks, size), nodes, packs)
+        return self._report(packs, chunks, size, nodes)
 
     def _compact(self, *, dry_run: bool = False) -> Compacted:
         def goes_on() -> bool:
@@ -271,15 +261,17 @@ class _Run:
         garbage, days = self.terms.garbage, self.terms.backup_days
         return self._store.compact(garbage, goes_on, dry_run=dry_run, backup_days=days)
 
-    def _report(self, chunks: tuple[int, int], nodes: int, packs: Compacted) -> Collected:
+    def _report(
+        self, packs: Compacted, chunks: int = 0, size: int = 0, nodes: int = 0
+    ) -> Collected:
         with self.repository.view() as view:
             live_entries = view.count()
         return Collected(
             versions=self._marking.versions,
             live_entries=live_entries,
-            chunks=chunks[0],
+            chunks=chunks,
             nodes=nodes,
-            chunk_bytes=chunks[1],
+            chunk_bytes=size,
             freed_bytes=packs.freed_bytes,
             packs=packs.packs,
             held_back=self._held_back or self._marking.damage,
@@ -348,8 +340,7 @@ class _Run:
         while names := self._store.node_names(after, _STEP):
             self._check_stop()
             after = names[-1]
-            dead = self._dead_among(names)
-            if dead:
+            if dead := self._dead_among(names):
                 yield dead
 
     def _dead_among(self, names: list[bytes]) -> list[bytes]:

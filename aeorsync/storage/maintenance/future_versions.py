@@ -68,8 +68,7 @@ def _again(keys: list[bytes], node: int | None, draft: Draft) -> int:
         # In the order of their rank, so that the winner stays the winner.
         for version in sorted(versions, key=lambda version: version.rank):
             if _is_meant(version, draft.now_ms, node):
-                known = version.context
-                draft.write(from_key(key), state_of(version), known)
+                draft.write(from_key(key), state_of(version), version.context)
                 count += 1
     return count
 

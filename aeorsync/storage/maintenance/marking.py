@@ -27,8 +27,6 @@ from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 
 ALL: Final = KeepsAll()
-
-
 _BITS_EACH = 16
 _MIN_BITS = 1 << 16
 _words = struct.Struct(">4Q").unpack
@@ -103,7 +101,7 @@ class Marking:
             if name == EMPTY or name in self.nodes:
                 continue
             try:
-                node = self._node(name)
+                node = stored_node(self._store, name)
             except CorruptError as error:
                 if tolerant is None:
                     raise
@@ -116,12 +114,6 @@ class Marking:
             else:
                 for key, data in zip(node.keys, node.values, strict=True):
                     self._add_entry(key, data)
-
-    def _node(self, name: bytes) -> Node:
-        body = self._store.node(name)
-        if node_id(body) != name:
-            raise CorruptError(f"tree node {name.hex()} does not match its name")
-        return decode_node(body)
 
     def _add_entry(self, key: bytes, data: bytes) -> None:
         is_elsewhere = self._placement is not None and not self._placement.keeps(key)
@@ -176,6 +168,14 @@ class Marking:
                         raise
                 else:
                     waiting.append((depth - 1, below))
+
+
+def stored_node(store: Store, name: bytes) -> Node:
+    """Read a tree node past all caches. Raises `CorruptError` if it is missing or damaged."""
+    body = store.node(name)
+    if node_id(body) != name:
+        raise CorruptError(f"tree node {name.hex()} does not match its name")
+    return decode_node(body)
 
 
 class BloomFilter:

@@ -64,10 +64,7 @@ class Purging:
         wall: WallClock,
         forget_texts: Callable[[], None],
     ) -> None:
-        """Read what there is to do.
-
-        ``forget_texts`` removes the index of the search, which may have texts of purged files.
-        """
+        """``forget_texts`` removes the search's index, which may have texts of purged files."""
         self._repository = repository
         self._collector = collector
         self._wall = wall

@@ -46,7 +46,6 @@ class Released:
         self._is_fresh = is_fresh
 
     def __len__(self) -> int:
-        """Return how many there are."""
         return len(self._marks)
 
     def has(self, key: bytes, whole: bytes) -> bool:

@@ -32,8 +32,6 @@ from aeorsync.storage.tree.views import View
 
 BATCH: Final = 1000
 """Versions that one commit removes."""
-
-
 PART: Final = 4
 """Part of the disk that the bytes of replaced versions take at most: one of so many."""
 _FREE_PART: Final = 20

@@ -23,12 +23,12 @@ from dataclasses import dataclass, field
 import msgspec
 
 from aeorsync.core.chunks.manifest import pieces
-from aeorsync.core.hashing import content_hash, node_id
+from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.check import TreePosition, children, node_problem
-from aeorsync.core.tree.nodes import EMPTY, Node, decode_node
+from aeorsync.core.tree.nodes import EMPTY, Node
 from aeorsync.core.versions import (
     Content,
     Entry,
@@ -43,17 +43,17 @@ from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.runtime.redact import shown_key
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.content.files import FileReader, Peeking
+from aeorsync.storage.maintenance.marking import stored_node
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, KeptTree, kept_trees
+from aeorsync.storage.snapshots.snapshots import KeptTree, kept_trees
 from aeorsync.storage.store.base import BEFORE_ALL, Store
 from aeorsync.storage.store.compression import is_sound
+from aeorsync.storage.tree.snapshot_records import SNAPSHOTS
 from aeorsync.storage.tree.views import NodeCache, View
 
 _PAGE = 1000
 _PLACES = 100_000
 _PEEK = 16
-
-
 CURRENT = "current"
 DELETED = "deleted"
 MAX_FINDINGS = 10_000
@@ -162,14 +162,16 @@ class _Run:
     def look_at_trees(self) -> None:
         """Check every tree, and every file in it."""
         head = self._view.head
-        self._load_conflicts()
+        after = b""
+        while keys := self._store.conflicts(after, _PAGE):
+            after = keys[-1]
+            self._conflicts.update(keys)
         for key, data in self._walk(head.root, CURRENT):
             self._check(key, data, CURRENT)
         for key in sorted(self._conflicts):
             if self._current(key) is None:
-                self.found.add(
-                    "conflict", shown_key(key), "is listed as a conflict and is not there"
-                )
+                text = "is listed as a conflict and is not there"
+                self.found.add("conflict", shown_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
             self._check(key, data, DELETED, is_grave=True)
         self._was_hidden = self._hides_snapshots
@@ -209,9 +211,7 @@ class _Run:
         waiting = [TreePosition(root)]
         while waiting:
             place = waiting.pop()
-            if place.name in self._seen:
-                continue
-            if self._is_awaited(place.name):
+            if place.name in self._seen or self._is_awaited(place.name):
                 continue
             self._seen.add(place.name)
             node, problem = self._node(place.name)
@@ -239,10 +239,7 @@ class _Run:
         self.found.nodes += 1
         self._progress("trees", self.found.nodes, 0)
         try:
-            body = self._store.node(name)
-            if node_id(body) != name:
-                return None, f"tree node {name.hex()} does not match its name"
-            return decode_node(body), None
+            return stored_node(self._store, name), None
         except CorruptError as error:
             return None, error.message
 
@@ -353,12 +350,6 @@ class _Run:
         head = self._view.head
         if last is not None and last < head.seq:
             self.found.add("feed", None, f"it ends at {last} and the head at {head.seq}")
-
-    def _load_conflicts(self) -> None:
-        after = b""
-        while keys := self._store.conflicts(after, _PAGE):
-            after = keys[-1]
-            self._conflicts.update(keys)
 
     # The end
 

@@ -8,7 +8,7 @@ The records are files in the system namespace, so they replicate to every node b
 all files. `core.auth.refresh_tokens` says how sessions are renewed and end.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from uuid import UUID
 
@@ -22,7 +22,6 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, fold
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import randomness
-from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.json_records import Edit, Register, Shape
@@ -39,19 +38,12 @@ DAY_MS = 86_400_000
 KEPT_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
 
-Change = Callable[[KeyRecord], KeyRecord]
-
-
 USER_SHAPE = Shape("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
 USERS = USER_SHAPE.path
-
-UserChange = Callable[[UserRecord], UserRecord]
-
-
 SESSION_SHAPE = Shape(
     "refresh", LoginSession.from_json, refresh_tokens.join_records, refresh_tokens.MAX_RECORD
 )
-SESSION_KEPT_MS = 86_400_000
+SESSION_KEPT_MS = DAY_MS
 """How long an expired login session is kept, since the clocks of nodes differ."""
 
 
@@ -59,16 +51,12 @@ class Accounts:
     """The API keys in the present tree, and those of this node's identity file."""
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
-        """Prepare access to the records.
-
-        ``given`` are those of the identity file, valid on this node only.
-        """
+        """``given`` are the keys of the identity file, valid on this node only."""
         self._keys = Register(repository, SHAPE)
         self._given = given
         self.users = Users(repository)
         self.chains = LoginSessions(repository)  # the login sessions that were begun with keys
-        # Those keys that are public links.
-        self.public_links = PublicLinks(repository, self._keys, KEYS)
+        self.public_links = PublicLinks(self._keys)  # those keys that are public links
 
     def save(self, record: KeyRecord) -> "Future[None]":
         """Write a key record; it replicates to all nodes."""
@@ -103,8 +91,7 @@ class Accounts:
         if record.user_id == ROOT:
             return api_keys.access_of(record)
         user = self.users.get(record.user_id)
-        is_active = user is not None and user.is_active
-        return api_keys.access_of(record, user.limits) if user and is_active else None
+        return api_keys.access_of(record, user.limits) if user and user.is_active else None
 
     def family(self, record: KeyRecord) -> UUID:
         """Return the id of the key that root has given out, and that this one was made from."""
@@ -139,7 +126,7 @@ class Accounts:
             delegation.require_light_with(record, maker_record)
 
         def operation(keys: Edit[KeyRecord]) -> KeyRecord:
-            user = self.users.edit(keys.draft).get(record.user_id)
+            user = self.users.records.edit(keys.draft).get(str(record.user_id))
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
             made = delegation.inherit(record, self._maker(keys, maker))
@@ -151,7 +138,9 @@ class Accounts:
 
         return self._keys.commit(operation, by)
 
-    def change(self, key_id: UUID, change: Change, by: Intent = OURS) -> "Future[KeyRecord]":
+    def change(
+        self, key_id: UUID, change: Callable[[KeyRecord], KeyRecord], by: Intent = OURS
+    ) -> "Future[KeyRecord]":
         """Replace the record of a key by what ``change`` makes of the current one.
 
         Raises `ConflictError` if the key is in the identity file of this node. The future raises
@@ -182,7 +171,7 @@ class Accounts:
             self._require_stored(key_id)
 
         def operation(keys: Edit[KeyRecord]) -> set[UUID]:
-            known = _records(keys) if with_made else []
+            known = keys.all() if with_made else []
             made = [one for key_id in key_ids for one in delegation.descendants(known, key_id)]
             return self._revoke(keys, [*key_ids, *sorted(made)])
 
@@ -195,7 +184,10 @@ class Accounts:
         """
 
         def operation(keys: Edit[KeyRecord]) -> None:
-            self.users.edit(keys.draft).remove(user_id)
+            found = self.users.records.edit(keys.draft)
+            if found.get(str(user_id)) is None:
+                raise no_user()
+            found.remove(str(user_id))
             self._revoke(keys, _of_user(keys, user_id))
 
         return self._keys.commit(operation, by)
@@ -223,29 +215,37 @@ class Accounts:
 
         The future has the numbers of deleted login sessions and keys.
         """
-        over = self.chains.over(now_ms)
+        over = [name for name, chain in self.chains.records.all() if _is_over(chain, now_ms)]
         useless = [name for name, record in self._keys.all() if not record.usable(now_ms)]
 
         def operation(keys: Edit[KeyRecord]) -> tuple[int, int]:
             idle = [name for name in useless if _is_idle(keys, name, now_ms)]
             if idle:
-                idle = sorted(set(idle) - _between(_records(keys), set(idle)))
+                idle = sorted(set(idle) - _between(keys.all(), set(idle)))
             for name in idle:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
-            return self.chains.edit(keys.draft).sweep(over, now_ms), len(idle)
+            chains = self.chains.records.edit(keys.draft)
+            ended = [name for name in over if _is_over(chains.get(name), now_ms)]
+            for name in ended:
+                chains.remove(name)
+            return len(ended), len(idle)
 
         return self._keys.commit(operation)
 
     def _revoke(self, keys: Edit[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
         revoked = set()
-        chains = self.chains.edit(keys.draft)
+        chains = self.chains.records.edit(keys.draft)
         for key_id in key_ids:
             old = keys.get(str(key_id))
             if old is not None and not old.is_revoked:
                 keys.put(str(key_id), msgspec.structs.replace(old, is_revoked=True))
                 revoked.add(key_id)
-            chains.remove_all(key_id)
+            for name in chains.names(key_id.hex[:16]):
+                chain = chains.get(name)
+                # The ids of two keys may have the same first half.
+                if chain is None or chain.key_id == key_id:
+                    chains.remove(name)
         return revoked
 
     def _maker(self, keys: Edit[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
@@ -279,12 +279,8 @@ class Accounts:
         return next((record for record in self._given if record.key_id == key_id), None)
 
 
-def _records(keys: Edit[KeyRecord]) -> list[KeyRecord]:
-    return [record for record in map(keys.get, keys.names()) if record is not None]
-
-
 def _of_user(keys: Edit[KeyRecord], user_id: UUID) -> list[UUID]:
-    return [record.key_id for record in _records(keys) if record.user_id == user_id]
+    return [record.key_id for record in keys.all() if record.user_id == user_id]
 
 
 def _is_idle(keys: Edit[KeyRecord], name: str, now_ms: int) -> bool:
@@ -320,10 +316,7 @@ def no_key() -> NotFoundError:
 
 
 def new_key(record: KeyRecord) -> tuple[str, KeyRecord]:
-    """Make a key.
-
-    Its id and digest are set here. Returns its text, which is stored nowhere, and its record.
-    """
+    """Give a record an id and a digest; return the key's text, stored nowhere, and the record."""
     key_id = randomness.uuid()
     text = api_keys.make(key_id, randomness.token_bytes(32))
     digest = api_keys.digest(text).hex()
@@ -347,17 +340,16 @@ class Users:
     """The users of the cluster. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        """Prepare access to the records in a repository."""
-        self._users = Register(repository, USER_SHAPE)
+        self.records = Register(repository, USER_SHAPE)
 
     def get(self, user_id: UUID) -> UserRecord | None:
         """Return the record of a user, active or not; None when there is none, as for root."""
-        record = self._users.get(str(user_id))
+        record = self.records.get(str(user_id))
         return record if record is not None and record.user_id == user_id else None
 
     def all(self) -> list[UserRecord]:
         """Return all users, oldest first."""
-        found = [record for name, record in self._users.all() if name == str(record.user_id)]
+        found = [record for name, record in self.records.all() if name == str(record.user_id)]
         return sorted(found, key=lambda record: (record.created_at, record.user_id))
 
     def add(self, record: UserRecord, by: Intent = OURS) -> "Future[UserRecord]":
@@ -368,13 +360,15 @@ class Users:
             found.put(str(record.user_id), record)
             return record
 
-        return self._users.commit(operation, by)
+        return self.records.commit(operation, by)
 
-    def change(self, user_id: UUID, change: UserChange, by: Intent = OURS) -> "Future[UserRecord]":
+    def change(
+        self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = OURS
+    ) -> "Future[UserRecord]":
         """Replace the record of a user by what ``change`` makes of the current one.
 
-        The future raises `ConflictError` if another user has the name. The future raises
-        `NotFoundError` if there is no such user.
+        The future raises `ConflictError` if another user has the name, and `NotFoundError` if
+        there is no such user.
         """
 
         def operation(found: Edit[UserRecord]) -> UserRecord:
@@ -387,28 +381,7 @@ class Users:
             found.put(str(user_id), new)
             return new
 
-        return self._users.commit(operation, by)
-
-    def edit(self, draft: Draft) -> "UsersEdit":
-        """Return the users in a draft, to be changed; only the writer thread may call this."""
-        return UsersEdit(self._users.edit(draft))
-
-
-class UsersEdit:
-    """The users in one draft."""
-
-    def __init__(self, found: Edit[UserRecord]) -> None:
-        self._found = found
-
-    def get(self, user_id: UUID) -> UserRecord | None:
-        """Return the record of a user, or None."""
-        return self._found.get(str(user_id))
-
-    def remove(self, user_id: UUID) -> None:
-        """Delete a user for ever. Raises `NotFoundError` if there is no such user."""
-        if self.get(user_id) is None:
-            raise no_user()
-        self._found.remove(str(user_id))
+        return self.records.commit(operation, by)
 
 
 def no_user() -> NotFoundError:
@@ -417,11 +390,8 @@ def no_user() -> NotFoundError:
 
 
 def _require_free_name(found: Edit[UserRecord], wanted: UserRecord) -> None:
-    for name in found.names():
-        other = found.get(name)
-        if other is None or other.user_id == wanted.user_id:
-            continue
-        if fold(other.username) == fold(wanted.username):
+    for other in found.all():
+        if other.user_id != wanted.user_id and fold(other.username) == fold(wanted.username):
             raise ConflictError(f"there is a user {other.username} already; nothing was changed")
 
 
@@ -429,12 +399,11 @@ class LoginSessions:
     """The login sessions of the cluster. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        """Prepare access to the records in a repository."""
-        self._chains = Register(repository, SESSION_SHAPE)
+        self.records = Register(repository, SESSION_SHAPE)
 
     def get(self, token: RefreshToken) -> LoginSession | None:
         """Return the login session that a token names, or None; the token may be invalid."""
-        return self._chains.get(token.name)
+        return self.records.get(token.name)
 
     def begin(
         self, key_id: UUID, until_ms: int, *, in_browser: bool = False
@@ -446,14 +415,14 @@ class LoginSessions:
         token = refresh_tokens.first(key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE))
 
         def operation(chains: Edit[LoginSession]) -> RefreshToken:
-            LoginSessionsEdit(chains).make_room(key_id, in_browser=in_browser)
+            _make_room(chains, key_id, in_browser=in_browser)
             session = refresh_tokens.begin(token, key_id, chains.draft.now_ms, until_ms)
             if in_browser:
                 session = msgspec.structs.replace(session, in_browser=True)
             chains.put(token.name, session)
             return token
 
-        return self._chains.commit(operation)
+        return self.records.commit(operation)
 
     def rotate(
         self, token: RefreshToken, following: RefreshToken, until_ms: int
@@ -479,7 +448,7 @@ class LoginSessions:
                 chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
             return None
 
-        return self._chains.commit(operation)
+        return self.records.commit(operation)
 
     def renew(self, token: RefreshToken, until_ms: int) -> "Future[None]":
         """Prolong a login session that a browser uses, if that is due.
@@ -494,7 +463,7 @@ class LoginSessions:
                 renewed = refresh_tokens.begin(token, chain.key_id, now, until_ms)
                 chains.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
 
-        return self._chains.commit(operation)
+        return self.records.commit(operation)
 
     def end(self, token: RefreshToken) -> "Future[None]":
         """Revoke the login session of a valid token, for ever and on all nodes."""
@@ -504,68 +473,36 @@ class LoginSessions:
             if chain is not None:
                 chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
 
-        return self._chains.commit(operation)
+        return self.records.commit(operation)
 
     def is_revoked(self, key_id: UUID, mark: str) -> bool:
         """Whether the login session of a key with this mark was revoked.
 
         False for an unknown session, since its record may not have arrived on this node yet.
         """
-        found = self._chains.all(key_id.hex[:16])
+        found = self.records.all(key_id.hex[:16])
         return any(chain.is_revoked for name, chain in found if refresh_tokens.mark(name) == mark)
 
-    def over(self, now_ms: int) -> list[str]:
-        """Return the names of the login sessions that expired more than `SESSION_KEPT_MS` ago."""
-        return [name for name, chain in self._chains.all() if _is_over(chain, now_ms)]
 
-    def edit(self, draft: Draft) -> "LoginSessionsEdit":
-        """Return the login sessions in a draft; only the writer thread may call this."""
-        return LoginSessionsEdit(self._chains.edit(draft))
+def _make_room(chains: Edit[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
+    """Delete the login sessions of a key refreshed longest ago, to make room for a new one.
 
-
-class LoginSessionsEdit:
-    """The login sessions in one draft."""
-
-    def __init__(self, chains: Edit[LoginSession]) -> None:
-        self._chains = chains
-
-    def make_room(self, key_id: UUID, *, in_browser: bool) -> None:
-        """Delete the login sessions of a key refreshed longest ago, to make room for a new one.
-
-        Sessions in browsers are counted apart, so that no program signs a person out by logging in
-        often. So are revoked ones: otherwise many logins would delete the record that a session
-        was revoked, and its tokens would be accepted again.
-        """
-        live: list[tuple[int, str]] = []
-        revoked: list[tuple[int, str]] = []
-        for name in self._chains.names(key_id.hex[:16]):
-            chain = self._chains.get(name)
-            if chain is not None and chain.is_revoked:
-                revoked.append((chain.rotated_at, name))
-            elif chain is None or bool(chain.in_browser) is in_browser:
-                live.append((0 if chain is None else chain.rotated_at, name))
-        for group in (live, revoked):
-            for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_CHAINS)]:
-                self._chains.remove(name)
-
-    def remove_all(self, key_id: UUID) -> None:
-        """Delete all login sessions of a key."""
-        for name in self._chains.names(key_id.hex[:16]):
-            chain = self._chains.get(name)
-            # The ids of two keys may have the same first half.
-            if chain is None or chain.key_id == key_id:
-                self._chains.remove(name)
-
-    def sweep(self, names: Iterable[str], now_ms: int) -> int:
-        """Delete those sessions that expired more than `SESSION_KEPT_MS` ago; return how many."""
-        gone = 0
-        for name in names:
-            chain = self._chains.get(name)
-            if chain is not None and _is_over(chain, now_ms):
-                self._chains.remove(name)
-                gone += 1
-        return gone
+    Sessions in browsers are counted apart, so that no program signs a person out by logging in
+    often. So are revoked ones: otherwise many logins would delete the record that a session
+    was revoked, and its tokens would be accepted again.
+    """
+    live: list[tuple[int, str]] = []
+    revoked: list[tuple[int, str]] = []
+    for name in chains.names(key_id.hex[:16]):
+        chain = chains.get(name)
+        if chain is not None and chain.is_revoked:
+            revoked.append((chain.rotated_at, name))
+        elif chain is None or bool(chain.in_browser) is in_browser:
+            live.append((0 if chain is None else chain.rotated_at, name))
+    for group in (live, revoked):
+        for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_CHAINS)]:
+            chains.remove(name)
 
 
-def _is_over(chain: LoginSession, now_ms: int) -> bool:
-    return now_ms - chain.expires_at > SESSION_KEPT_MS
+def _is_over(chain: LoginSession | None, now_ms: int) -> bool:
+    return chain is not None and now_ms - chain.expires_at > SESSION_KEPT_MS

@@ -67,7 +67,6 @@ class ExposedKeys:
     """The exposed keys of one node. Blocking; one thread at a time calls `step`."""
 
     def __init__(self, repository: PlainRepository, accounts: Accounts, key: SigningKey) -> None:
-        """Look at nothing yet."""
         self._repository = repository
         self._accounts = accounts
         self._cluster = key.fingerprint

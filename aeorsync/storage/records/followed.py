@@ -1,4 +1,4 @@
-"""Reads small records, keeps what those of a folder say, and reads them again after a change."""
+"""Reads and writes small records, and keeps what those of a folder say until one changes."""
 
 from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypeVar
@@ -6,6 +6,9 @@ from typing import Final, Generic, TypeVar
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
+from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.base import Change
@@ -85,3 +88,15 @@ def read_record(
         return parse(b"".join(reader.read(content)))
     except AeorError:
         return None
+
+
+def put_record(repository: PlainRepository, draft: Draft, path: TreePath, json: bytes) -> None:
+    """Write a record over all its versions."""
+    put_file(draft, path, FileState(repository.store_small(json), "application/json"))
+
+
+def delete_record(draft: Draft, path: TreePath) -> None:
+    """Delete all versions of a record or of a change in a fork, if it is there."""
+    sight = draft.live(path)
+    if sight is not None:
+        draft.write(path, state_of(sight.winner, deleted=True, base=b""))

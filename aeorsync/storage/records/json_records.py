@@ -18,11 +18,10 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, from_key, join, name, to_key
 from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import BadRequestError
-from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.plain_repository import PlainRepository
+from aeorsync.storage.records.followed import delete_record, put_record
 
 T = TypeVar("T")
 _SUFFIX = ".json"
@@ -62,60 +61,59 @@ class Register(Generic[R]):
     """The records of one folder. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository, shape: Shape[R]) -> None:
-        """Prepare access to the records in a repository."""
-        self._repository = repository
-        self._shape = shape
+        self.repository = repository
+        self.shape = shape
 
     def get(self, record: str) -> R | None:
         """Return a record by name; None when it does not exist or cannot be read."""
-        with self._repository.view() as view:
-            entry = view.live_entry(self._shape.at(record))
-        return None if entry is None else self._joined(entry)
+        with self.repository.view() as view:
+            entry = view.live_entry(self.shape.at(record))
+        return self.joined(entry)
 
     def all(self, start: str = "") -> Iterator[tuple[str, R]]:
         """Yield the names and records whose names begin with ``start``, in order."""
-        prefix = to_key(self._shape.path) + b"\0" + start.encode()
-        with self._repository.view() as view:
+        prefix = to_key(self.shape.path) + b"\0" + start.encode()
+        with self.repository.view() as view:
             items = list(view.live_items(prefix, prefix + b"\xff"))
         for key, data in items:
             path = from_key(key)
-            is_record = path == self._shape.at(name(path).removesuffix(_SUFFIX))
-            record = self._joined(decode_entry(data)) if is_record else None
+            own = name(path).removesuffix(_SUFFIX)
+            record = self.joined(decode_entry(data)) if path == self.shape.at(own) else None
             if record is not None:
-                yield name(path).removesuffix(_SUFFIX), record
+                yield own, record
 
     def is_empty(self) -> bool:
         """Whether there are no records at all."""
-        with self._repository.view() as view:
-            return not view.has_inside(to_key(self._shape.path))
+        with self.repository.view() as view:
+            return not view.has_inside(to_key(self.shape.path))
 
     def commit(self, operation: Callable[["Edit[R]"], T], by: Intent = OURS) -> "Future[T]":
         """Change records in one commit; the future is done when that is durable.
 
         The operation must have no other effect, since the writer may run it again on a newer head.
         """
-        return self._repository.commit(lambda draft: operation(self.edit(draft)), by)
+        return self.repository.commit(lambda draft: operation(self.edit(draft)), by)
 
     def edit(self, draft: Draft) -> "Edit[R]":
         """Return the records in a draft, to be changed; only the writer thread may call this."""
-        return Edit(self._repository, self._shape, draft, self._joined)
+        return Edit(self, draft)
 
-    def _joined(self, entry: Entry) -> R | None:
-        sight = visible_versions(entry)
-        # All versions count, not only the visible ones.
-        others = [version for version in entry.versions if version is not sight.winner]
-        if any(version.deleted for version in entry.versions):
+    def joined(self, entry: Entry | None) -> R | None:
+        """Return the one record of all versions, not only of the visible ones."""
+        if entry is None or any(version.deleted for version in entry.versions):
             return None
-        versions = [self._read(v.content) for v in (sight.winner, *others)]
+        winner = visible_versions(entry).winner
+        others = [version for version in entry.versions if version is not winner]
+        versions = [self._read(v.content) for v in (winner, *others)]
         known = [record for record in versions if record is not None]
         # An unreadable version may have taken a permission away, so the record is not used.
-        return self._shape.join(known) if len(known) == len(versions) else None
+        return self.shape.join(known) if len(known) == len(versions) else None
 
     def _read(self, content: Content) -> R | None:
-        if content.size > self._shape.limit:
+        if content.size > self.shape.limit:
             return None
         try:
-            return self._shape.read(b"".join(self._repository.read(content)))
+            return self.shape.read(b"".join(self.repository.read(content)))
         except BadRequestError:
             return None
 
@@ -124,38 +122,33 @@ class Register(Generic[R]):
 class Edit(Generic[R]):
     """The records in one draft."""
 
-    _repository: PlainRepository
-    _shape: Shape[R]
+    _register: Register[R]
     draft: Draft
-    _joined: Callable[[Entry], R | None]
 
     def get(self, record: str) -> R | None:
         """Return a record by name; see `Register.get`."""
-        entry = self.draft.entry(to_key(self._shape.at(record)))
-        return (
-            self._joined(entry) if entry is not None and visible_versions(entry).is_live else None
-        )
+        return self._register.joined(self.draft.entry(to_key(self._register.shape.at(record))))
 
     def names(self, start: str = "") -> list[str]:
         """Return all names of records that begin with ``start``, in order."""
-        paths = map(from_key, self.draft.inside(self._shape.path))
+        paths = map(from_key, self.draft.inside(self._register.shape.path))
         names = (name(path).removesuffix(_SUFFIX) for path in paths)
         return [one for one in names if one.startswith(start)]
 
+    def all(self, start: str = "") -> list[R]:
+        """Return those of their records that can be read."""
+        return [record for record in map(self.get, self.names(start)) if record is not None]
+
     def changed_at(self, record: str) -> int:
         """Return when a record was last changed; milliseconds since the Unix epoch."""
-        sight = self.draft.live(self._shape.at(record))
+        sight = self.draft.live(self._register.shape.at(record))
         return 0 if sight is None else sight.winner.updated
 
     def put(self, record: str, state: R) -> None:
         """Write a record."""
-        content = self._repository.store_small(state.to_json())
-        path = self._shape.at(record)
-        put_file(self.draft, path, FileState(content, "application/json"))
+        register = self._register
+        put_record(register.repository, self.draft, register.shape.at(record), state.to_json())
 
     def remove(self, record: str) -> None:
         """Delete a record with all its versions."""
-        path = self._shape.at(record)
-        sight = self.draft.live(path)
-        if sight is not None:
-            self.draft.write(path, state_of(sight.winner, deleted=True, base=b""))
+        delete_record(self.draft, self._register.shape.at(record))

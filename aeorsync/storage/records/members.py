@@ -19,7 +19,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, join, name, to_key
 from aeorsync.core.replication.knowledge import Ack, is_vector
-from aeorsync.core.versions import Content, Version
+from aeorsync.core.versions import Version
 from aeorsync.errors import UNREADABLE
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
@@ -66,7 +66,6 @@ class Members:
     """The members and acknowledgements in the present tree. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        """Prepare access to the records in a repository."""
         self._repository = repository
 
     def all(self) -> dict[int, Membership]:
@@ -83,9 +82,9 @@ class Members:
         fresh = [(_path(node), self._store(_Record(node))) for node in node_ids]
 
         def operation(draft: Draft) -> None:
-            for path, content in fresh:
+            for path, state in fresh:
                 if draft.entry(to_key(path)) is None:
-                    put_file(draft, path, FileState(content, "application/json"))
+                    put_file(draft, path, state)
 
         self._repository.commit(operation).result()
         if not self._left().isdisjoint(node_ids):
@@ -115,12 +114,8 @@ class Members:
 
     def remove(self, node_id: int, by: Intent = OURS) -> None:
         """Remove a node for ever; durable on return."""
-        content = self._store(_Record(node_id, removed=True))
-
-        def operation(draft: Draft) -> None:
-            put_file(draft, _path(node_id), FileState(content, "application/json"))
-
-        self._repository.commit(operation, by).result()
+        state = self._store(_Record(node_id, removed=True))
+        self._repository.commit(lambda draft: put_file(draft, _path(node_id), state), by).result()
 
     def acks(self, view: View) -> dict[int, Ack]:
         """Return the acknowledgement of each node in a view, by node id."""
@@ -130,35 +125,28 @@ class Members:
     def acknowledge(self, ack: Ack) -> None:
         """Publish what this node knows to all members; durable on return."""
         content = self._repository.store_small(msgspec.msgpack.encode(ack))
-        path = join(ACKS, str(ack.node_id))
+        path, state = join(ACKS, str(ack.node_id)), FileState(content, "application/msgpack")
+        self._repository.commit(lambda draft: put_file(draft, path, state)).result()
 
-        def operation(draft: Draft) -> None:
-            put_file(draft, path, FileState(content, "application/msgpack"))
-
-        self._repository.commit(operation).result()
-
-    def _store(self, record: _Record) -> Content:
-        return self._repository.store_small(msgspec.json.encode(record))
+    def _store(self, record: _Record) -> FileState:
+        content = self._repository.store_small(msgspec.json.encode(record))
+        return FileState(content, "application/json")
 
     def _membership(self, child: Child) -> Membership | None:
         # A peer may write any file to this folder; only names like ours are records.
         if child.entry is None or not _NAME.match(name(child.path)):
             return None
-        removals = [v for v in child.entry.versions if self._is_removal(v, child)]
-        winner = visible_versions(child.entry).winner
-        return Membership(
-            node_id=_id(child),
-            joined_at=winner.created,
-            removed_at=min((v.updated for v in removals), default=None),
-        )
+        node_id = int(name(child.path).removesuffix(".json"))
+        removals = [v.updated for v in child.entry.versions if self._is_removal(v, node_id)]
+        joined_at = visible_versions(child.entry).winner.created
+        return Membership(node_id, joined_at, min(removals, default=None))
 
-    def _is_removal(self, version: Version, child: Child) -> bool:
+    def _is_removal(self, version: Version, node_id: int) -> bool:
         """Whether a version of a record says that its node was removed.
 
         There are only two possible contents, so mostly the hash tells. Reading the bytes could
         fail on a damaged chunk, which could not be fetched: without the members, no peer is known.
         """
-        node_id = _id(child)
         if version.content.hash in _hashes(node_id):
             return version.content.hash == _hashes(node_id)[1]
         data = read_record(self._repository, version.content, bytes)
@@ -178,10 +166,6 @@ class Members:
             return None
         is_good = str(ack.node_id) == name(child.path) and is_vector(ack.vector)
         return ack if is_good else None
-
-
-def _id(child: Child) -> int:
-    return int(name(child.path).removesuffix(".json"))
 
 
 @lru_cache(1024)

@@ -115,18 +115,18 @@ class NodeFactsBook:
         )
         self._known: _Known | None = None
         self._reached: set[str] = set()
-        self.own: NodeFacts | None = None  # the facts about this node; None if it says none
+        self.own = own  # the facts about this node; None if it says none
         self.is_told = own is None  # whether the other nodes can know them
-        if own is not None:
-            if before := self.all().get(self._node_id):
-                own = msgspec.structs.replace(
-                    own,
-                    addresses=_addresses((*own.addresses, *before.addresses)),
-                    topology=_resumed(own.topology, before.topology),
-                    linked=before.linked,
-                    limited=before.limited,
-                )
-            self.own = own
+        if own is not None and (before := self._told.now().facts.get(self._node_id)):
+            # Who has once joined a mesh need not do so again.
+            has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
+            self.own = msgspec.structs.replace(
+                own,
+                addresses=_addresses((*own.addresses, *before.addresses)),
+                topology=before.topology if has_joined else own.topology,
+                linked=before.linked,
+                limited=before.limited,
+            )
 
     def amend(self, **changes: object) -> None:
         """Change facts about this node, if it says any; `tell` makes them known."""
@@ -205,11 +205,6 @@ def _names(facts: Mapping[int, NodeFacts], here: AbstractSet[int]) -> Mapping[in
     # Who is gone keeps its name, and leaves it to others as well.
     gone = {one: fact.name for one, fact in facts.items() if one not in here}
     return gone | told_apart((one, fact.name) for one, fact in facts.items() if one in here)
-
-
-def _resumed(said: Topology, before: Topology) -> Topology:
-    """Return what a node starts with: who has once joined a mesh need not do so again."""
-    return before if (said, before) == (Topology.JOINING, Topology.MESH) else said
 
 
 def _addresses(texts: Iterable[str]) -> tuple[str, ...]:

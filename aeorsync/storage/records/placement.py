@@ -49,12 +49,7 @@ class Share(NamedTuple):
 class Placement:
     """Which nodes hold which files. Blocking; safe from any thread."""
 
-    def __init__(
-        self,
-        repository: PlainRepository,
-        policies: Policies,
-    ) -> None:
-        """Follow the records of a repository."""
+    def __init__(self, repository: PlainRepository, policies: Policies) -> None:
         self._repository = repository
         self._node_id = repository.head.node
         self._policies = policies
@@ -84,7 +79,7 @@ class Placement:
         if share is None:
             return True
         known = self._now()
-        holders = known.map(share.copies, share.zones).holders(share.partition)
+        holders = known.map((share.copies, share.zones)).holders(share.partition)
         is_ours = self._node_id in holders or self._node_id not in known.bound
         if not is_ours:
             self._part(known)
@@ -104,7 +99,7 @@ class Placement:
     @property
     def is_leaving(self) -> bool:
         """Whether this node is about to leave the cluster."""
-        return self._node_id in self._now().leaving
+        return self._node_id in self.leaving
 
     def is_limited_at(self, key: bytes) -> bool:
         """See `Keeping`."""
@@ -176,7 +171,7 @@ class Placement:
         share = self.share(to_key(path))
         if share is None:
             return None
-        return self._now().map(share.copies, share.zones).holders(share.partition) or None
+        return self._now().map((share.copies, share.zones)).holders(share.partition) or None
 
     def all_holders(self) -> set[tuple[int, ...]]:
         """Return all that `holders` can return for any path, but None."""
@@ -189,7 +184,7 @@ class Placement:
         if not self.is_limited:
             return ""
         known, rules = self._now(), self.rules()
-        maps = [known.map(*rule).digest for rule in rules.values() if rule != EVERYWHERE]
+        maps = [known.map(rule).digest for rule in rules.values() if rule != EVERYWHERE]
         return content_hash(repr((rules, maps)).encode()).hex()[:_DIGITS]
 
     def rules(self) -> dict[TreePath, Rule]:
@@ -210,7 +205,7 @@ class Placement:
     def map(self, rule: Rule, without: AbstractSet[int] = _NOBODY) -> PlacementMap:
         """Return who holds what under a rule, or would if some nodes were not there."""
         known = self._now()
-        return known.made(rule, without) if without else known.map(*rule)
+        return known.made(rule, without) if without else known.map(rule)
 
     def _now(self) -> "_Known":
         facts, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
@@ -247,12 +242,11 @@ class _Known:
         """Return whether they were made of these."""
         return self._facts is facts and self._failed is failed and self._roles is roles
 
-    def map(self, copies: int | None, zones: tuple[str, ...]) -> PlacementMap:
-        """Return who holds what where people have said this."""
-        found = self._maps.get((copies, zones))
-        if found is None:
-            found = self._maps[copies, zones] = self.made((copies, zones), _NOBODY)
-        return found
+    def map(self, rule: Rule) -> PlacementMap:
+        """Return who holds what under a rule."""
+        if rule not in self._maps:
+            self._maps[rule] = self.made(rule, _NOBODY)
+        return self._maps[rule]
 
     def made(self, rule: Rule, without: AbstractSet[int]) -> PlacementMap:
         """Make the map of a rule, as if some more nodes were not there."""

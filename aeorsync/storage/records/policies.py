@@ -33,12 +33,15 @@ from aeorsync.core.policies import (
 from aeorsync.core.write_rights import check
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import FollowedRecords, read_record
+from aeorsync.storage.records.followed import (
+    FollowedRecords,
+    delete_record,
+    put_record,
+    read_record,
+)
 
 POLICIES: Final = join(SYSTEM, "policies")
 MAX_POLICIES: Final = 100
@@ -64,7 +67,6 @@ class Policies:
     """The policies of all folders. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        """Read the policies from a repository, and follow its changes."""
         self._repository = repository
         self._last: dict[str, Policy] = {}
         # Names of records that could not be read, as of the last look.
@@ -102,9 +104,9 @@ class Policies:
     ) -> "Future[Policy]":
         """Change what a folder says; fields that are not in ``said`` stay.
 
-        The future raises `BadRequestError` if links could not be told who may write where. The
-        future raises `ConflictError` if too many folders have a policy, or nobody here knows what
-        this one says by now; nothing was changed.
+        The future raises `BadRequestError` if links could not be told who may write where, and
+        `ConflictError` if too many folders have a policy, or nobody here knows what this one says
+        by now; nothing was changed.
         """
 
         def operation(draft: Draft) -> Policy:
@@ -120,8 +122,7 @@ class Policies:
                 )
             new = msgspec.structs.replace(old or Policy(folder=folder), **said)
             check(PolicyTable([*self.table.all.values(), new]))
-            content = self._repository.store_small(_encode(new))
-            put_file(draft, path, FileState(content, "application/json"))
+            self._put(draft, new)
             return new
 
         return self._repository.commit(operation, by)
@@ -133,22 +134,23 @@ class Policies:
         """
 
         def operation(draft: Draft) -> None:
-            path = _path(folder)
-            sight = draft.live(path)
-            if sight is None:
+            if draft.live(_path(folder)) is None:
                 raise NotFoundError(f"{folder} has no policy of its own")
-            draft.write(path, state_of(sight.winner, deleted=True, base=b""))
+            delete_record(draft, _path(folder))
 
         return self._repository.commit(operation, by)
 
     def add_writer(self, draft: Draft, node_id: int, like: int) -> None:
         """Let a node change files wherever another one is named that may."""
-        for folder, policy in self.table.all.items():
+        for policy in self.table.all.values():
             if like in (policy.writers or ()):
                 writers = tuple(sorted({*(policy.writers or ()), node_id}))
-                new = msgspec.structs.replace(policy, writers=writers)
-                content = self._repository.store_small(_encode(new))
-                put_file(draft, _path(folder), FileState(content, "application/json"))
+                self._put(draft, msgspec.structs.replace(policy, writers=writers))
+
+    def _put(self, draft: Draft, policy: Policy) -> None:
+        said = msgspec.structs.asdict(policy)
+        record = _Record(to_glob(said.pop("folder")), **said)
+        put_record(self._repository, draft, _path(policy.folder), msgspec.json.encode(record))
 
     def _read_all(self) -> PolicyTable:
         found: dict[str, Policy] = {}
@@ -175,20 +177,6 @@ class Policies:
 def _path(folder: TreePath) -> TreePath:
     digits = content_hash(folder.encode()).hex()[:_DIGITS]
     return join(POLICIES, f"{digits}.json")
-
-
-def _encode(policy: Policy) -> bytes:
-    return msgspec.json.encode(
-        _Record(
-            to_glob(policy.folder),
-            policy.consistency,
-            policy.conflicts,
-            policy.writers,
-            policy.copies,
-            policy.zones,
-            policy.keep_versions,
-        )
-    )
 
 
 def parse_policy(data: bytes) -> Policy:

@@ -22,7 +22,6 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.json_records import Edit, Register, Shape
 
@@ -63,13 +62,8 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
 
 def _join(versions: Sequence[LinkUse]) -> LinkUse:
     """Return the largest numbers: a copy of a database goes on counting where that was."""
-    return LinkUse(
-        downloads=max(one.downloads for one in versions),
-        handed_in=max(one.handed_in for one in versions),
-        size=max(one.size for one in versions),
-        folders=max(one.folders for one in versions),
-        last_used_at=max(one.last_used_at for one in versions),
-    )
+    fields = LinkUse.__struct_fields__
+    return LinkUse(**{field: max(getattr(one, field) for one in versions) for field in fields})
 
 
 _USES: Final = Shape("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
@@ -78,18 +72,14 @@ _USES: Final = Shape("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
 class PublicLinks:
     """The public links among the keys. Blocking; safe from any thread."""
 
-    def __init__(
-        self, repository: PlainRepository, keys: Register[KeyRecord], folder: TreePath
-    ) -> None:
-        """Prepare access to the records."""
-        self._repository = repository
+    def __init__(self, keys: Register[KeyRecord]) -> None:
+        self._repository = keys.repository
         self._keys = keys
-        self._folder = folder
-        self._uses = Register(repository, _USES)
+        self._uses = Register(keys.repository, _USES)
 
     @cached_property
     def _known(self) -> FollowedRecords[Mapping[str, KeyRecord]]:
-        return FollowedRecords(self._repository, self._folder, self._read, {})
+        return FollowedRecords(self._repository, self._keys.shape.path, self._read, {})
 
     def _read(self) -> Mapping[str, KeyRecord]:
         records = (record for _, record in self._keys.all())
@@ -180,10 +170,8 @@ class PublicLinks:
         by it.
         """
         link, uses = record.public_link, self._uses.edit(draft)
-        names = uses.names(f"{record.key_id}-")
-        whole = sum((one for one in map(uses.get, names) if one is not None), use)
         if link is not None:
-            require_room(link, whole)
+            require_room(link, sum(uses.all(f"{record.key_id}-"), use))
         name = f"{record.key_id}-{node_id}"
         uses.put(name, (uses.get(name) or LinkUse()) + use)
 
@@ -195,8 +183,7 @@ class PublicLinks:
         """Remove the use of keys that are removed."""
         if not names:
             return
-        uses: Edit[LinkUse] = self._uses.edit(draft)
-        gone = set(names)
+        uses, gone = self._uses.edit(draft), set(names)
         for name in uses.names():
             if name.rpartition("-")[0] in gone:
                 uses.remove(name)

@@ -32,22 +32,13 @@ revocation does not reach a node that is shut out."""
 _FILE: Final = re.compile(r"([0-9A-F]{2,40})\.json\Z")
 
 
-class _Record(msgspec.Struct, frozen=True):
-    """The stored record; its name says the same."""
-
-    serial: str
-
-
 class Revocations:
     """The revoked certificates. Blocking, but only `add` and what follows a change take long."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        """Read the records in a repository, and follow its changes."""
         self._repository = repository
         self._shown: dict[int, int] = {}
-        self._known: FollowedRecords[Mapping[int, int]] = FollowedRecords(
-            repository, REVOCATIONS, self._read, {}
-        )
+        self._known = FollowedRecords[Mapping[int, int]](repository, REVOCATIONS, self._read, {})
 
     def all(self) -> Mapping[int, int]:
         """Return when each certificate was revoked, by serial; ms since the Unix epoch."""
@@ -57,7 +48,7 @@ class Revocations:
         """Revoke certificates; durable on return. Revoking one again changes nothing."""
         fresh = []
         for serial in dict.fromkeys(serials):
-            record = msgspec.json.encode(_Record(print_serial(serial)))
+            record = msgspec.json.encode({"serial": print_serial(serial)})
             state = FileState(self._repository.store_small(record), "application/json")
             fresh.append((join(REVOCATIONS, f"{print_serial(serial)}.json"), state))
 

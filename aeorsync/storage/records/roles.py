@@ -19,12 +19,14 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError
-from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.followed import FollowedRecords, read_record
-from aeorsync.storage.tree.views import Child
+from aeorsync.storage.records.followed import (
+    FollowedRecords,
+    put_record,
+    read_record,
+)
 
 ROLES: Final = join(SYSTEM, "roles")
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})(\.given)?\.json\Z", re.ASCII)
@@ -65,7 +67,6 @@ class Roles:
     """The roles of all nodes. Blocking; safe from any thread."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        """Read the roles from a repository, and follow its changes."""
         self._repository = repository
         self._node_id = repository.head.node
         self._given = NOTHING_SAID
@@ -146,35 +147,31 @@ class Roles:
         self._repository.commit(operation).result()
 
     def _at(self, draft: Draft, path: TreePath) -> Said:
-        sight = draft.live(path)
-        return (None if sight is None else self._read(sight)) or NOTHING_SAID
+        return self._read(draft.live(path)) or NOTHING_SAID
 
     def _put(self, draft: Draft, path: TreePath, said: Said) -> None:
-        content = self._repository.store_small(msgspec.json.encode(said))
-        put_file(draft, path, FileState(content, "application/json"))
+        put_record(self._repository, draft, path, msgspec.json.encode(said))
 
     def _read_all(self) -> Mapping[int, Role]:
         said: dict[int, Said] = {}
         given: dict[int, Said] = {}
         with self._repository.view() as view:
             for child in view.children(ROLES, system=True):
-                self._add(child, said, given)
+                file = _FILE.match(name(child.path))
+                if file and (read := self._read(child.sight)):
+                    (given if file[2] else said)[int(file[1])] = read
         given[self._node_id] = self._given  # also before its record is written
         nodes = sorted(said.keys() | given.keys())
         roles = {node: _role(said.get(node), given.get(node)) for node in nodes}
         return {node: role for node, role in roles.items() if role != PLAIN}
 
-    def _add(self, child: Child, said: dict[int, Said], given: dict[int, Said]) -> None:
-        file = _FILE.match(name(child.path))
-        read = None if file is None or child.sight is None else self._read(child.sight)
-        if file is not None and read is not None:
-            (given if file[2] else said)[int(file[1])] = read
-
-    def _read(self, sight: Visible) -> Said | None:
-        """Return what a record says; None if it cannot be read.
+    def _read(self, sight: Visible | None) -> Said | None:
+        """Return what a record says; None if it is missing or cannot be read.
 
         There are few possible contents, so mostly the hash tells, also where the bytes are lost.
         """
+        if sight is None:
+            return None
         content = sight.winner.content
         return _BY_HASH.get(content.hash) or read_record(self._repository, content, parse_role)
 

@@ -41,7 +41,6 @@ _EVERY: Final = 10_000
 _BATCH: Final = 2000
 _VERSION: Final = 1
 MAX_TEXT: Final = 500
-_STOPPED: Final = "the node stopped"
 _BUSY_S: Final = 0.25
 """Seconds to wait for another process that has locked the file; then the row is dropped."""
 _BROKEN: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
@@ -164,17 +163,12 @@ class SyncHistory:
         error: str | None = None,
     ) -> None:
         """Record how a cycle ended."""
-        text = None if error is None else error[:MAX_TEXT]
-        change = (now_ms, files, skipped, bytes, status, text, row)
-
-        def work(db: sqlite3.Connection) -> None:
-            db.execute(
-                "UPDATE cycles SET duration = max(0, ? - started_at), files = ?, skipped = ?,"
-                " bytes = ?, status = ?, error = ? WHERE id = ?",
-                change,
-            )
-
-        self._attempt(work, None)
+        query = (
+            "UPDATE cycles SET duration = max(0, ? - started_at), files = ?, skipped = ?,"
+            " bytes = ?, status = ?, error = ? WHERE id = ?"
+        )
+        change = (now_ms, files, skipped, bytes, status, error and error[:MAX_TEXT], row)
+        self._attempt(lambda db: db.execute(query, change), None)
 
     def add(self, cycles: Iterable[CycleRow]) -> None:
         """Record cycles that have ended, all in one transaction; their ids are made anew."""
@@ -208,11 +202,8 @@ class SyncHistory:
         where = f"WHERE {' AND '.join(filters)} " if filters else ""
         # The query is made only of our own column names and question marks.
         query = f"SELECT {_COLUMNS} FROM cycles {where}ORDER BY id DESC LIMIT ?"  # noqa: S608
-
-        def work(db: sqlite3.Connection) -> list[CycleRow]:
-            return [CycleRow(*row) for row in db.execute(query, (*filters.values(), limit))]
-
-        return self._attempt(work, [])
+        values = (*filters.values(), limit)
+        return self._attempt(lambda db: [CycleRow(*row) for row in db.execute(query, values)], [])
 
     def sums(self) -> dict[tuple[int, str], CycleSums]:
         """Return the sums by node id of the peer and direction."""
@@ -254,10 +245,8 @@ class SyncHistory:
             _log.warning("ledger: a record of a cycle was lost, nothing else", reason=str(error))
 
     def _open(self) -> sqlite3.Connection:
-        if self._path is None:
-            return _connect(MEMORY)
         try:
-            return _connect(self._path)
+            return _connect(self._path or MEMORY)
         except sqlite3.Error as error:
             if getattr(error, "sqlite_errorcode", 0) & 0xFF in _PASSING:
                 return _in_memory(error)
@@ -307,12 +296,11 @@ def _prepare(db: sqlite3.Connection) -> None:
     if version == 0:
         db.executescript(_SCHEMA)
     elif version != _VERSION:
-        text = f"it is of version {version}, this is {_VERSION}"
-        raise sqlite3.DatabaseError(text)
+        raise sqlite3.DatabaseError(f"it is of version {version}, this is {_VERSION}")
     with db:
         db.execute(
-            "UPDATE cycles SET status = 'failed', error = ? WHERE status = 'running'",
-            (_STOPPED,),
+            "UPDATE cycles SET status = 'failed', error = 'the node stopped'"
+            " WHERE status = 'running'"
         )
 
 

@@ -12,6 +12,7 @@ The last `MAX_ENDED` tasks that ended are kept.
 from typing import Any, Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.schedule import check_schedule
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
@@ -85,14 +86,8 @@ class TaskBook:
         for task in sorted(found, key=lambda task: (task.created_at, task.id)):
             self._tasks[task.id] = task
             if task.status == "running":
-                self.save(
-                    msgspec.structs.replace(
-                        task,
-                        status="interrupted",
-                        completed_at=now_ms,
-                        error="the node stopped meanwhile; start the task again",
-                    )
-                )
+                text = "the node stopped meanwhile; start the task again"
+                self.save(replace(task, status="interrupted", completed_at=now_ms, error=text))
 
     def all(self) -> list[Task]:
         """Return all tasks, latest first."""
@@ -118,19 +113,16 @@ class TaskBook:
             id=str(randomness.uuid()), task_type=task_type, args=args, created_at=now_ms, cron=cron
         )
         self.save(task)
-        self._forget()
+        ended = [one for one in self._tasks if not self._tasks[one].is_open]
+        for task_id in ended[:-MAX_ENDED]:
+            _TASKS.at(task_id).remove(self._repository)
+            del self._tasks[task_id]
         return task
 
     def save(self, task: Task) -> None:
         """Write the state of a task; durable on return."""
         _TASKS.at(task.id).write(self._repository, task)
         self._tasks[task.id] = task
-
-    def _forget(self) -> None:
-        ended = [task for task in self._tasks.values() if not task.is_open]
-        for task in ended[: max(0, len(ended) - MAX_ENDED)]:
-            _TASKS.at(task.id).remove(self._repository)
-            del self._tasks[task.id]
 
 
 class CronBook:
@@ -172,10 +164,7 @@ class CronBook:
         self._save(item)
 
     def change(self, item: CronItem) -> None:
-        """Replace the item with the same id; durable on return.
-
-        Raises `NotFoundError` if there is no such item.
-        """
+        """Replace the item with the same id; durable on return. Raises as `get` does."""
         self.get(item.id)
         self._save(item)
 

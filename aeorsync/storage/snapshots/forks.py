@@ -36,11 +36,11 @@ from aeorsync.core.versions import (
     encode_entry,
 )
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.runtime import randomness
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import Tombstone
 from aeorsync.storage.commit.path_state import State, state_of
+from aeorsync.storage.records.followed import delete_record
 from aeorsync.storage.tree.private_folders import spared
 from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View, below
@@ -48,11 +48,6 @@ from aeorsync.storage.tree.views import View, below
 GONE = "\0gone"
 """Content type of a deletion in a fork; no header can spell it."""
 _NOTHING = Content(content_hash(b""), 0)
-
-
-def new_fork_id() -> str:
-    """Return a random id; it is short, since every path of the fork contains it."""
-    return randomness.token_hex(8)
 
 
 class ForkView(View):
@@ -220,7 +215,7 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
         if path not in left and _promote_one(draft, base, path, entry)
     ]
     for path in entries.keys() - left if private else ():
-        delete_if_live(draft, _path(fork, path))
+        delete_record(draft, _path(fork, path))
     sights = [sight for path in changed if (sight := draft.live(path)) is not None]
     return Promoted(len(changed), sum(1 for sight in sights if sight.losers), private)
 
@@ -228,8 +223,8 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
 def discard(draft: Draft, fork: Fork) -> None:
     """Delete all changes of a fork, and its record."""
     for key in reversed(draft.inside(fork.folder)):
-        delete_if_live(draft, from_key(key))
-    delete_if_live(draft, fork.path)
+        delete_record(draft, from_key(key))
+    delete_record(draft, fork.path)
 
 
 def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool:
@@ -256,13 +251,6 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
         draft.write(path, state_of(version, base=edited), context)
     draft.may_collide(path)
     return True
-
-
-def delete_if_live(draft: Draft, path: TreePath) -> None:
-    """Delete all versions of a record, or of a change in a fork."""
-    sight = draft.live(path)
-    if sight is not None:
-        draft.write(path, state_of(sight.winner, deleted=True, base=b""))
 
 
 def _gone(state: State) -> State:

@@ -6,7 +6,7 @@ from typing import TypeAlias
 
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.versions import Entry, Kind, Version, decode_entry
+from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.storage.commit.given_up import PastVersion
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.repository import Repository
@@ -40,18 +40,16 @@ class History:
 
 def history(repository: Repository, path: TreePath) -> History:
     """Return the history of a path. Blocking; O(snapshots)."""
-    key = to_key(path)
     points: list[_Point] = []
     unseen = []
     with repository.view() as view:
         for snapshot in read_snapshots(view, repository.read):
             if repository.has_trees(snapshot.trees):
-                data = view.at(*snapshot.trees).live_data(key)
-                entry = None if data is None else decode_entry(data)
+                entry = view.at(*snapshot.trees).live_entry(path)
                 points.append((snapshot, snapshot.created_at, entry))
             else:
                 unseen.append(snapshot)
-        last = view.entry(key)
+        last = view.entry(to_key(path))
         when = 0 if last is None else visible_versions(last).winner.updated
         points.append((None, when, view.live_entry(path)))
         head = view.head.root

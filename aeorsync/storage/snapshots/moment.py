@@ -18,7 +18,7 @@ If nothing was at a path then, but it has been moved since, it is what it was at
 What a restore replaces is kept: it can be undone like any other change.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -48,8 +48,6 @@ _MOVES: Final = 8
 """How often something may have been moved since a moment."""
 _SAMPLE: Final = 100
 """Files of a folder that are looked for at its old place."""
-
-
 NEAR_MS: Final = 3_600_000
 """Most time between the two halves of a move: a large folder takes a while."""
 _MOST: Final = 1000
@@ -73,12 +71,8 @@ def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
         found = read_snapshots(view, repository.read)
     after = [one for one in found if one.created_at >= when_ms]
     before = found[: len(found) - len(after)]
-    return [*_first_here(repository, reversed(before)), *_first_here(repository, after)]
-
-
-def _first_here(repository: Repository, snapshots: Iterable[Snapshot]) -> list[Snapshot]:
-    """Return the first snapshot that is all here, if any."""
-    return list(islice((one for one in snapshots if repository.has_trees(one.trees)), 1))
+    here = ((s for s in side if repository.has_trees(s.trees)) for side in (before[::-1], after))
+    return [first for side in here for first in islice(side, 1)]
 
 
 def differences(
@@ -279,18 +273,23 @@ def _find_moved(view: View, look: _Look, deleted: Mapping[bytes, Version], when_
             look.states[key] = _State(key, None, None)
             look.firsts[key] = PastVersion(deleted[key], deleted[key].updated, "deleted", came)
     unsure = {key: look.firsts[key] for key, one in look.states.items() if not one.is_known}
-    deletions = deletions_of(view, {one.version.content.hash for one in unsure.values()})
+    deletions = _deletions_of(view, unsure.values())
     for key, first in unsure.items():
         if any(origins(key, first, deletions)):
             look.states[key] = look.states[key]._replace(is_known=True)
 
 
 def _origin(view: View, path: TreePath, look: _Look) -> TreePath | None:
-    """Return where something was before it came to a path; None if it was nowhere."""
+    """Return where a folder or file was before it came to a path; None if it was nowhere."""
     some = dict(islice(look.firsts.items(), _SAMPLE))
-    deletions = deletions_of(view, {one.version.content.hash for one in some.values()})
-    found = origin_of(to_key(path), some, deletions)
-    return None if found is None else from_key(found)
+    deletions = _deletions_of(view, some.values())
+    for key, first in some.items():
+        inside = key[len(to_key(path)) :]
+        for origin in origins(key, first, deletions):
+            before = origin[: len(origin) - len(inside)]
+            if origin.endswith(inside) and before != to_key(path):
+                return from_key(before)
+    return None
 
 
 def _moved(
@@ -368,9 +367,9 @@ Deletions: TypeAlias = Mapping[bytes, list[Deletion]]
 """The deletions of some contents, by their hash."""
 
 
-def deletions_of(view: View, hashes: Collection[bytes]) -> Deletions:
+def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
     """Return where some contents were deleted. Blocking; reads all tombstones of files."""
-    found: dict[bytes, list[Deletion]] = {name: [] for name in hashes}
+    found: dict[bytes, list[Deletion]] = {one.version.content.hash: [] for one in versions}
     for key, data in view.tombstones(ROOT) if found else ():
         last = visible_versions(decode_entry(data)).winner
         places = found.get(last.content.hash)
@@ -382,10 +381,8 @@ def deletions_of(view: View, hashes: Collection[bytes]) -> Deletions:
 def arrivals(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
     """Return when the server moved some deleted files to where they were deleted.
 
-    Blocking; reads all tombstones of files.
-
     ``deleted`` has the last version of each, a deletion, by its key. The result has milliseconds
-    since the Unix epoch; nothing for those that it did not move.
+    since the Unix epoch; nothing for those that it did not move. Reads all tombstones of files.
     """
     came = {
         (incarnation, dots.count(n) + 1): key
@@ -423,20 +420,3 @@ def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[by
         return one.key.rpartition(b"\0")[2] != name, abs(one.when_ms - first.written)
 
     yield from (one.key for one in sorted(near, key=rank))
-
-
-def origin_of(
-    folder: bytes, firsts: Mapping[bytes, PastVersion], deletions: Deletions
-) -> bytes | None:
-    """Return the key that a folder or file had before it was moved; None if it was not.
-
-    ``firsts`` has the first version of files in it, or of itself, by their keys now; ``deletions``
-    are where their contents were deleted.
-    """
-    for key, first in firsts.items():
-        inside = key[len(folder) :]
-        for origin in origins(key, first, deletions):
-            before = origin[: len(origin) - len(inside)]
-            if origin.endswith(inside) and before != folder:
-                return before
-    return None

@@ -103,8 +103,7 @@ def _copies(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
 
 def has_traces(view: View, record: Snapshot | Fork, path: TreePath, seen: Knowledge) -> bool:
     """Whether the trees of a snapshot or fork hold a version of a path that a vector covers."""
-    past = view.at(*record.trees)
-    return any(has_any(trace, seen) for trace in traces_in(past, path))
+    return any(has_any(trace, seen) for trace in traces_in(view.at(*record.trees), path))
 
 
 def take_out(
@@ -132,11 +131,9 @@ def take_out(
 def _rest(key: bytes, entry: Entry, seen: Knowledge) -> bytes | None:
     """Return what stays of an entry in its tree; None for nothing."""
     stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen)))
-    is_whole = stays == entry
-    if not stays.versions:
+    if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
         return None
-    is_live = visible_versions(stays).is_live
-    return encode_entry(stays) if is_whole or is_live == visible_versions(entry).is_live else None
+    return encode_entry(stays)
 
 
 def name_of(record: Snapshot | Fork) -> str:

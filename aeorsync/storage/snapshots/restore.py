@@ -37,8 +37,8 @@ class Restored:
     """What a restore did."""
 
     changed: int
-    # Snapshot of the state before; None when nothing changed or snapshots are off.
-    before: Snapshot | None = None
+    # Name of the snapshot of the state before; None when nothing changed or snapshots are off.
+    before: str | None = None
     replaced: Sequence[Version] = ()  # replaced versions that are kept without a snapshot
     private: Sequence[TreePath] = ()  # private folders that were different, and stay as they are
 
@@ -167,7 +167,9 @@ def _carry_out(
     folder: TreePath = ROOT,
     by: Snapshot | None = None,
 ) -> Restored:
-    steps = [(key, data) for key, data in plan if _states(draft.entry(key)) != _parse(data)[1]]
+    steps = [
+        (key, data) for key, data in plan if _states(draft.entry(key)) != _states(_entry(data))
+    ]
     left, private = spared(draft.view, {from_key(key): _is_folder(data) for key, data in steps})
     steps = [(key, data) for key, data in steps if from_key(key) not in left]
     if not steps:
@@ -176,16 +178,15 @@ def _carry_out(
     if _is_one_file(plan) and not has_writes(repository, draft):
         replaced = _set_aside(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
     else:
-        before = auto_snapshot(repository, draft, "restore", by)
+        before = auto_snapshot(repository, draft, "restore", by).name
     if folder != ROOT:
         make_folder(draft, folder)
     for key, data in steps:
         entry = draft.entry(key)
         context = entry.context if entry is not None else ()
-        then, _ = _parse(data)
-        if then is not None:
+        if data is not None:
             # All get the same context, so that versions in conflict are in conflict again.
-            for version in _sorted(then):
+            for version in _sorted(decode_entry(data)):
                 draft.write(from_key(key), state_of(version, base=b""), context)
             draft.may_collide(from_key(key))
         elif entry is not None:
@@ -201,15 +202,11 @@ def _is_folder(data: bytes | None) -> bool:
 def _is_one_file(plan: _Plan) -> bool:
     """Whether the plan restores one file or symlink, at a path short enough for `past.keep`."""
     (key, data), *others = plan
-    then = None if others else _parse(data)[0]
-    winner = None if then is None else visible_versions(then).winner
-    is_file = winner is not None and winner.kind != Kind.DIRECTORY
-    return is_file and len(key) < past.LONGEST_KEY
+    return not others and data is not None and not _is_folder(data) and len(key) < past.LONGEST_KEY
 
 
-def _parse(data: bytes | None) -> tuple[Entry | None, list[State]]:
-    entry = None if data is None else decode_entry(data)
-    return entry, _states(entry)
+def _entry(data: bytes | None) -> Entry | None:
+    return None if data is None else decode_entry(data)
 
 
 def _states(entry: Entry | None) -> list[State]:

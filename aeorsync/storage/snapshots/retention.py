@@ -15,9 +15,9 @@ from aeorsync.core.merge import Visible
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, AeorError, DeniedError
-from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
+from aeorsync.storage.records.followed import put_record
 from aeorsync.storage.repository import Repository
 
 RECORD: Final = join(SYSTEM, "lifecycle.json")
@@ -80,8 +80,7 @@ def write_lifecycle(
 
     def operation(draft: Draft) -> Lifecycle:
         rules = change(_read(repository, draft.live(RECORD)))
-        content = repository.store_small(msgspec.json.encode(rules))
-        put_file(draft, RECORD, FileState(content, "application/json"))
+        put_record(repository, draft, RECORD, msgspec.json.encode(rules))
         return rules
 
     return repository.commit(operation, by)

@@ -4,13 +4,12 @@ Functions that take a draft run in the writer thread and need a commit of their 
 below): they record the state of ``draft.view`` as the present tree.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
-from itertools import islice
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -19,19 +18,18 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.schedule import months_before
 from aeorsync.core.tree.merkle import Edited
 from aeorsync.core.tree.nodes import EMPTY
-from aeorsync.core.versions import Content, Version, decode_entry
+from aeorsync.core.versions import Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.runtime import randomness
-from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import find_past
+from aeorsync.storage.records.followed import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
-from aeorsync.storage.snapshots.forks import Promoted, new_fork_id
+from aeorsync.storage.snapshots.forks import Promoted
 from aeorsync.storage.snapshots.retention import check_writes, lifecycle
 from aeorsync.storage.tree.snapshot_records import (
-    FORKS,
     SNAPSHOTS,
     Fork,
     Snapshot,
@@ -41,14 +39,7 @@ from aeorsync.storage.tree.snapshot_records import (
 )
 from aeorsync.storage.tree.views import is_system_key
 
-__all__ = (
-    "FORKS",
-    "SNAPSHOTS",
-    "Fork",
-    "Snapshot",
-    "forks",
-    "snapshots",
-)
+__all__ = ("SNAPSHOTS", "Fork", "Snapshot")
 
 T = TypeVar("T")
 Record = TypeVar("Record", Snapshot, Fork)
@@ -57,9 +48,6 @@ MAX_NAME = 255
 """Most bytes of a name."""
 MAX_METADATA = 16 * 1024
 """Most bytes of all keys and values in a snapshot's metadata."""
-_BATCH = 200
-
-
 DELETE_MS: Final = 60_000
 """Shortest time between two snapshots that are made before deletions."""
 
@@ -138,17 +126,7 @@ def make_snapshot(
         if is_present(repository, draft, known):
             return known, True
         raise ConflictError(f"there is a snapshot {name} already")
-    head = draft.view.head
-    snapshot = Snapshot(
-        id=randomness.token_hex(16),
-        name=name,
-        root=head.root.hex(),
-        graves=head.graves.hex(),
-        created_at=draft.now_ms,
-        metadata=metadata,
-        node=draft.node,
-    )
-    return _keep(repository, draft, snapshot), False
+    return _keep(repository, draft, name=name, metadata=metadata), False
 
 
 def auto_snapshot(
@@ -165,19 +143,7 @@ def auto_snapshot(
     before = f"pre-{reason} " if reason else ""
     name = f"auto-{before}{when.removesuffix('+00:00')}"
     restored = None if by is None else (by.name, by.root)
-    head = draft.view.head
-    snapshot = Snapshot(
-        id=randomness.token_hex(16),
-        name=name,
-        root=head.root.hex(),
-        graves=head.graves.hex(),
-        created_at=draft.now_ms,
-        kind="auto",
-        node=draft.node,
-        reason=reason,
-        restored=restored,
-    )
-    return _keep(repository, draft, snapshot)
+    return _keep(repository, draft, name=name, kind="auto", reason=reason, restored=restored)
 
 
 def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) -> Snapshot:
@@ -195,23 +161,22 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
 
 def change_trees(
     repository: Repository, draft: Draft, record: Snapshot | Fork, live: Edited, dead: Edited
-) -> bool:
-    """Give a snapshot or fork other trees; return False if it has changed meanwhile."""
+) -> None:
+    """Give a snapshot or fork other trees, unless it has changed meanwhile."""
     known = read_snapshots(draft.view, repository.read), read_forks(draft.view, repository.read)
     if not any(record in records for records in known):
-        return False
+        return
     # In this commit, so that no garbage collection comes between the nodes and what needs them.
     repository.keep_everything()
     repository.trees.put({**live.made, **dead.made})
     root, graves = live.root.hex(), dead.root.hex()
     _save(repository, draft, msgspec.structs.replace(record, root=root, graves=graves))
-    return True
 
 
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
     """Delete a snapshot on all nodes; garbage collection removes the files that only it had."""
     chosen = choose(read_snapshots(draft.view, repository.read), text, "snapshot")
-    forking.delete_if_live(draft, chosen.path)
+    delete_record(draft, chosen.path)
     return chosen
 
 
@@ -229,7 +194,7 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
         root, graves, based_on = snapshot.root, snapshot.graves, snapshot.name
     repository.keep_everything()
     fork = Fork(
-        id=new_fork_id(),
+        id=randomness.token_hex(8),  # short, since every path of the fork contains it
         name=name,
         root=root,
         graves=graves,
@@ -278,28 +243,6 @@ def not_here(what: str) -> UnavailableError:
     return UnavailableError(text)
 
 
-def bytes_not_here() -> UnavailableError:
-    """Return the error for a file that cannot come back, since no node that answers has it."""
-    return not_here("the content of a file that was to come back")
-
-
-def check_here(repository: Repository, contents: Iterable[Content]) -> None:
-    """Check that all chunks of some files are on this node.
-
-    Raises `UnavailableError` if some are missing.
-    """
-    if next(lacking(repository, contents), None) is not None:
-        raise bytes_not_here()
-
-
-def lacking(repository: Repository, contents: Iterable[Content]) -> Iterator[Content]:
-    """Yield those of some files that are not all on this node; the others stay for a day."""
-    rest = iter(contents)
-    while batch := list(islice(rest, _BATCH)):
-        if repository.touch(batch)[0]:
-            yield from (content for content in batch if repository.lacking([content])[0])
-
-
 def find_version(
     repository: Repository, path: TreePath, version_id: str
 ) -> tuple[Version, Snapshot | None] | None:
@@ -308,9 +251,8 @@ def find_version(
     Returns the version, and the latest snapshot that has it if the present tree has not; None when
     there is no such version.
     """
-    key = to_key(path)
     with repository.view() as view:
-        entry = view.entry(key)
+        entry = view.entry(to_key(path))
         version = None if entry is None else entry.version(version_id)
         if version is None or version.deleted:
             version = find_past(view, path, version_id) or version
@@ -318,8 +260,8 @@ def find_version(
             return version, None
         for snapshot in reversed(read_snapshots(view, repository.read)):
             if repository.has_trees(snapshot.trees):
-                data = view.at(*snapshot.trees).live_data(key)
-                version = None if data is None else decode_entry(data).version(version_id)
+                entry = view.at(*snapshot.trees).live_entry(path)
+                version = None if entry is None else entry.version(version_id)
                 if version is not None:
                     return version, snapshot
     return None
@@ -348,7 +290,16 @@ def is_present(repository: Repository, draft: Draft, snapshot: Snapshot) -> bool
     return all(is_system_key(key) for key, _, _ in changed)
 
 
-def _keep(repository: Repository, draft: Draft, snapshot: Snapshot) -> Snapshot:
+def _keep(repository: Repository, draft: Draft, **fields: Any) -> Snapshot:  # noqa: ANN401
+    """Write a snapshot of the present tree, which has these other fields."""
+    snapshot = Snapshot(
+        id=randomness.token_hex(16),
+        root=draft.view.head.root.hex(),
+        graves=draft.view.head.graves.hex(),
+        created_at=draft.now_ms,
+        node=draft.node,
+        **fields,
+    )
     # Before the commit, since the snapshot also needs the tree nodes that this commit replaces.
     repository.keep_everything()
     _save(repository, draft, snapshot)
@@ -356,8 +307,7 @@ def _keep(repository: Repository, draft: Draft, snapshot: Snapshot) -> Snapshot:
 
 
 def _save(repository: Repository, draft: Draft, record: Snapshot | Fork) -> None:
-    content = repository.store_small(msgspec.json.encode(record))
-    put_file(draft, record.path, FileState(content, "application/json"))
+    put_record(repository, draft, record.path, msgspec.json.encode(record))
 
 
 def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:

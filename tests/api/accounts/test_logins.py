@@ -231,7 +231,7 @@ def test_a_key_has_no_endless_number_of_chains_but_a_revoked_one_is_not_forgotte
     oldest = used(call, oldest)
     call.here.wait(60_000)
     told = log_in(call, text, include_refresh=True).json()
-    assert len(list(call.here.node.accounts.chains._chains.all(record.key_id.hex[:16]))) == 3
+    assert len(list(call.here.node.accounts.chains.records.all(record.key_id.hex[:16]))) == 3
     # Those that were used last stay.
     assert {use(call, token).status_code for token in (oldest, third)} == {200}
 
@@ -257,6 +257,6 @@ def test_a_cleanup_forgets_what_is_over_and_tells_it(call: Browser, key: str) ->
     assert cleaned() == (1, 0)
     call.here.wait(60 * DAY_MS)
     assert cleaned() == (1, 1)
-    assert (accounts.by_id(record.key_id), list(accounts.chains._chains.all())) == (None, [])
+    assert (accounts.by_id(record.key_id), list(accounts.chains.records.all())) == (None, [])
     assert (use(call, kept).status_code, log_in(call, gone).status_code) == (401, 401)
     assert log_in(call, key).status_code == 200

@@ -124,8 +124,7 @@ def test_a_tree_that_never_was_here_is_said_to_be_missing_until_it_came(
     # Bytes that are not here are unavailable, not broken.
     with pytest.raises(UnavailableError):
         get(PastRevision(node, kept.trees), "/0/0")
-    with pytest.raises(UnavailableError):
-        snapshots.check_here(node, restore.contents_of_tree(node, kept.trees[0]))
+    assert node.lacking([*restore.contents_of_tree(node, kept.trees[0])])[0]
     node.receive(other.stored_chunks(list(held(other))))
     node.recheck_trees().result(30)
     assert node.has_trees(kept.trees)
