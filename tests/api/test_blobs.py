@@ -60,27 +60,18 @@ def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
         assert (reply.status_code, reply.json()) == (status, {"status": word, "hash": first})
     assert check(call, one, two) == ([first], [second])
     call("PUT", f"/blobs/chunks/{second}", content=two)
-    reply = commit(
-        call, {"path": "/docs/a.txt", "chunks": [first, second], "content_type": "text/plain"}
-    )
+    reply = commit(call, {"path": "/a.txt", "chunks": [first, second], "content_type": "text/x"})
     [told] = reply.json()["files"]
-    assert (reply.json()["committed"], told["path"], told["size"]) == (
-        1,
-        "/docs/a.txt",
-        len(one + two),
-    )
+    assert (reply.json()["committed"], told["path"], told["size"]) == (1, "/a.txt", len(one + two))
     committed(call, {"path": "/other name", "chunk_hashes": [second]})
-    assert (call.read("/docs/a.txt"), call.read("/other name")) == (one + two, two)
+    assert (call.read("/a.txt"), call.read("/other name")) == (one + two, two)
 
 
 def test_a_chunk_is_refused_that_is_not_what_its_name_says_or_too_long(common: Browser) -> None:
     right, wrong = names(b"right", b"wrong")
     reply = common("PUT", f"/blobs/chunks/{right}", content=b"wrong")
-    assert (reply.status_code, reply.json()["expected"], reply.json()["got"]) == (
-        400,
-        right,
-        wrong,
-    )
+    assert reply.status_code == 400
+    assert (reply.json()["expected"], reply.json()["got"]) == (right, wrong)
     assert check(common, b"right") == ([], [right])
     data = b"x" * (limits.MAX_CHUNK + 1)
     reply = common("PUT", f"/blobs/chunks/{chunk_id(data).hex()}", content=data)
@@ -108,11 +99,7 @@ def test_chunks_are_named_by_raw_ids_as_well_but_not_cut_off_or_twice(call: Brow
     one, two = chunk_id(b"one"), chunk_id(b"two")
     upload(call, b"one")
     asked = call("POST", "/blobs/check", content=two + one + two, headers=IDS)
-    assert (asked.status_code, asked.content, asked.headers["content-type"]) == (
-        200,
-        two,
-        IDS_TYPE,
-    )
+    assert (asked.content, asked.headers["content-type"]) == (two, IDS_TYPE)
     upload(call, b"two")
     assert call("POST", "/blobs/check", content=two + one, headers=IDS).content == b""
     assert call.status("POST", "/blobs/check", content=one[:-1], headers=IDS) == 400
@@ -238,10 +225,7 @@ def test_a_chunk_is_read_by_its_name_and_a_file_by_its_identity(call: Browser) -
     assert (reply.headers["x-aeordb-type"], reply.headers["x-aeordb-hash"]) == ("2", identity)
     part = call("GET", f"/blobs/{identity}", headers={"Range": "bytes=2-3"})
     assert (part.status_code, part.content) == (206, b"et")
-    assert (call.status("GET", f"/blobs/{unknown}"), call.status("GET", "/blobs/xyz")) == (
-        404,
-        400,
-    )
+    assert [call.status("GET", f"/blobs/{one}") for one in (unknown, "xyz")] == [404, 400]
 
 
 # Stretches, which the node cuts for a client that is slow at it

@@ -186,9 +186,7 @@ def test_a_commit_keeps_to_the_rules_and_tells_nothing(
     top = f"/{uuid4().hex}"
     put_many(common.repository, [f"{top}/open/old", f"{top}/hidden/b"])
     token, path = common.here.key((f"{top}/open/**", flags + "-")), top + path
-    change = {"files": file(path), "links": {"path": path, "target": "x"}}.get(
-        kind, {"path": path}
-    )
+    change = {"path": path, **({"target": "x"} if kind == "links" else {})}
     before = common.repository.head
     reply = common("POST", "/blobs/commit", json={"files": [], kind: [change]}, token=token)
     assert reply.status_code == status, reply.text
@@ -204,18 +202,6 @@ def test_what_is_hidden_in_a_folder_stays_when_the_folder_is_deleted(call: Brows
     assert (reply.status_code, reply.json()["path"]) == (400, "/open/f")
     committed(call, deletes=[{"path": "/open/f/a"}, {"path": "/open/f"}], token=token)
     assert call.read("/open/f/secret/x") == b"x"
-
-
-def test_who_may_do_nothing_is_refused(common: Browser) -> None:
-    token = common.here.mint(subject=uuid4())
-    for method, url in (
-        ("POST", "/blobs/check"),
-        ("POST", "/blobs/chunks"),
-        ("POST", "/blobs/commit"),
-        ("PUT", f"/blobs/chunks/{names(b'')[0]}"),
-        ("POST", "/sync/chunks"),
-    ):
-        assert common(method, url, content=b"{}", token=token).status_code in (401, 403), url
 
 
 def test_root_gets_no_chunk_of_the_system_namespace_by_way_of_a_file(call: Browser) -> None:

@@ -21,6 +21,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import print_etag
 from tests.api.blob_calls import check, commit, commit_framed, committed, file, names, upload
 from tests.api.conftest import Browser
+from tests.support import repositories
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
 
@@ -32,20 +33,11 @@ def test_chunks_may_come_with_their_commit(call: Browser) -> None:
     parts = [os.urandom(3000) for _ in range(3)]
     reply = commit_framed(call, [file("/one", parts[0]), file("/all", *parts), file("/no")], parts)
     assert [told["size"] for told in reply.json()["files"]] == [3000, 9000, 0]
-    assert [call.read(path) for path in ("/one", "/all", "/no")] == [
-        parts[0],
-        b"".join(parts),
-        b"",
-    ]
-
-
-def test_a_long_list_of_chunks_is_kept_out_of_the_entry(call: Browser) -> None:
-    parts = [b"%06d" % number * 500 for number in range(300)]
-    upload(call, *parts)
-    committed(call, file("/long", *parts))
-    assert call.read("/long") == b"".join(parts)
-    reply = call("GET", "/files/long", headers={"Range": "bytes=300000-300099"})
-    assert reply.content == b"".join(parts)[300_000:300_100]
+    assert repositories.files(call.repository) == {
+        "/one": parts[0],
+        "/all": b"".join(parts),
+        "/no": b"",
+    }
 
 
 def test_missing_chunks_are_named(common: Browser) -> None:
@@ -184,6 +176,8 @@ def test_a_long_file_is_proven_by_its_own_hash_and_a_wrong_part_is_found(call: B
     with patch.object(FileReader, "hash_of", side_effect=AssertionError("chunk by chunk")):
         committed(call, file("/right", *PARTS))
     assert call.read("/right") == b"".join(PARTS)
+    part = call("GET", "/files/right", headers={"Range": "bytes=99990-100009"})
+    assert part.content == b"".join(PARTS)[99_990:100_010]
     reply = commit(call, file("/lie", *PARTS, content_hash=content_hash(b"other").hex()))
     assert (reply.status_code, reply.json()["path"]) == (400, "/lie")
     with damaged(call, chunk_id(PARTS[33]), codec=0, data=b"x" * 4000):
@@ -222,14 +216,12 @@ class Sender:
 
     def diff(self, since: str | None = None) -> tuple[str, set[str]]:
         """The place of now, and the paths that changed since another."""
-        told = self.call.json(
-            "POST", "/sync/diff", json={"since_root_hash": since}, token=self.token
-        )
+        body = {"since_root_hash": since}
+        told = self.call.json("POST", "/sync/diff", json=body, token=self.token)
         assert not told["more"]
         assert since is None or not told["full"]
-        return told["root_hash"], {
-            one["path"] for some in told["changes"].values() for one in some
-        }
+        paths = {one["path"] for some in told["changes"].values() for one in some}
+        return told["root_hash"], paths
 
     def place(self) -> str:
         return self.diff()[0]

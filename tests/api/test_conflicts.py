@@ -155,9 +155,7 @@ def test_without_a_word_the_winner_stays_as_when_one_dismisses(call: Browser) ->
     for body in (b"", b" ", b"{}", b'{"pick": null}'):
         conflict(call, path := f"/{len(body)}")
         told = call.json("POST", f"/sync/conflicts{path}", content=body)
-        assert (told["resolved"], told["pick"], call.read(path)) == (True, "winner", b"winner"), (
-            body
-        )
+        assert (told["resolved"], told["pick"], call.read(path)) == (True, "winner", b"winner")
     conflict(call)
     told = call.json("POST", "/sync/dismiss/a")
     assert (told["dismissed"], told["path"], call.read("/a")) == (True, "/a", b"winner")
@@ -286,20 +284,20 @@ def test_of_many_just_the_one_is_given_up_and_the_last_settles_the_conflict(call
 
 
 # Many at once
+def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
+    return [(one["path"], one["resolved"]) for one in items]
+
+
 def test_many_are_settled_at_once_by_name_or_by_folder_each_for_itself(call: Browser) -> None:
     conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
     put(call.repository, "/fine", b"1")
     items = settle(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
-    resolved = [(one["path"], one["resolved"]) for one in items]
-    assert resolved == [("/a", True), ("/b", True), ("/fine", False), ("/none", False)]
+    assert resolved(items) == [("/a", True), ("/b", True), ("/fine", False), ("/none", False)]
     assert (items[2]["code"], items[2]["error"]) == ("NOT_FOUND", "no conflict at /fine")
     assert call.read("/a") == call.read("/b") == b"loser"
 
     items = settle(call, "", prefix="/d", pick="both").json()["items"]
-    assert [(one["path"], one["resolved"]) for one in items] == [
-        ("/d/a.txt", True),
-        ("/d/e/b.txt", True),
-    ]
+    assert resolved(items) == [("/d/a.txt", True), ("/d/e/b.txt", True)]
     copies = [copy["path"] for one in items for copy in one["copies"]]
     assert [path.partition(" (conflict ")[0] for path in copies] == ["/d/a", "/d/e/b"]
     assert {call.read(path) for path in copies} == {b"loser"}
@@ -312,10 +310,7 @@ def test_who_may_not_update_a_path_settles_nothing_there_and_learns_nothing(call
     conflict(call, "/open/a", "/readonly/b", "/hidden/c")
     token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
     items = settle(call, "", token, prefix="/", pick="winner").json()["items"]
-    assert {one["path"]: one["resolved"] for one in items} == {
-        "/open/a": True,
-        "/readonly/b": False,
-    }
+    assert resolved(items) == [("/open/a", True), ("/readonly/b", False)]
     paths = ["/hidden/c", "/hidden/none"]
     items = settle(call, "", token, paths=paths, pick="winner").json()["items"]
     assert [one["error"] for one in items] == [f"no conflict at {path}" for path in paths]
@@ -358,9 +353,7 @@ def test_whoever_may_resolve_may_undo_and_nobody_else(call: Browser) -> None:
     missing = settle(call, "/d/b", undo=settled)
     assert (denied.status_code, missing.status_code) == (404, 404)
     assert denied.json()["error"] == missing.json()["error"].replace("/d/b", "/d/a")
-    assert (
-        settle(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).status_code == 200
-    )
+    settle(call, "/d/a", call.here.key(("/d/a", "-ru-----")), undo=settled).raise_for_status()
     assert conflicts(call) == ["/d/a"]
 
 
@@ -373,9 +366,7 @@ def test_who_read_what_settled_a_conflict_is_not_told_that_it_is_still_there(
     seen = call("HEAD", "/files/a").headers["last-modified"]
     settle(call, undo=settled)
     assert call.read("/a", headers={"If-Modified-Since": seen}) == b"winner"
-    assert (
-        call.status("PUT", "/files/a", content=b"x", headers={"If-Unmodified-Since": seen}) == 412
-    )
+    assert call.status("PUT", "/files/a", headers={"If-Unmodified-Since": seen}) == 412
 
 
 def test_many_are_undone_each_for_itself_and_none_over_what_was_written_since(
@@ -414,10 +405,8 @@ def test_a_diff_tells_the_losers_with_all_that_it_takes_to_keep_them(call: Brows
     winner = only(call)
     second, first = winner["losers"]
     for told, text in ((winner, b"third"), (second, b"second"), (first, b"first")):
-        assert (told["content_hash"], told["chunk_hashes"]) == (
-            content_hash(text).hex(),
-            names(text),
-        )
+        assert told["content_hash"] == content_hash(text).hex()
+        assert told["chunk_hashes"] == names(text)
     assert (second["kind"], second["size"], second["node_id"]) == ("file", 6, 7)
     assert diff(call)["chunk_hashes_needed"] == names(b"third")
     by_id = {version["id"]: version["etag"] for version in show(call)["versions"]}

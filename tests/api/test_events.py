@@ -291,16 +291,8 @@ async def test_who_was_away_or_cannot_keep_up_is_told_all_in_pages(
 async def test_a_place_that_is_not_in_the_feed_means_to_list_again(there: Served) -> None:
     write(there, "/q/a")
     epoch = f"{there.repository.epoch:x}"
-    places = [
-        f"99999-{epoch}",
-        "1-123",
-        "1",
-        "x",
-        "-1",
-        "1.5",
-        f"{'9' * 30}-{epoch}",
-        f"٣-{epoch}",
-    ]
+    ours = [f"{row}-{epoch}" for row in (99999, "9" * 30, "٣")]
+    places = [*ours, "1-123", "1", "x", "-1", "1.5"]
     for at, place in enumerate(places):
         query = f"events={CREATED}&path_prefix=/q&last_event_id={place}"
         async with there.listen(f"{EVENTS}?{query}") as stream:
@@ -360,11 +352,8 @@ async def test_past_events_are_chosen_as_those_to_come(there: Served) -> None:
     write(there, "/d/a", "/e/a", "/d/b", "/e/b")
     delete(there, "/d/a")
     async with there.listen(f"{EVENTS}?last=9&path_prefix=/d") as stream:
-        assert await told(stream, 3) == [
-            (CREATED, ["/d"]),
-            (CREATED, ["/d/b"]),
-            (DELETED, ["/d/a"]),
-        ]
+        past = [(CREATED, ["/d"]), (CREATED, ["/d/b"]), (DELETED, ["/d/a"])]
+        assert await told(stream, 3) == past
     async with there.listen(f"{EVENTS}?last=1&events={CREATED}") as stream:
         assert await told(stream, 1) == [(CREATED, ["/e/b"])]
     async with there.listen(f"{EVENTS}?last=9", key_of_a_user(there, "/e/**")) as stream:
@@ -431,9 +420,8 @@ async def test_a_stream_ends_with_its_right(
 ) -> None:
     monkeypatch.setattr(sse, "CHECK_S", 0.02)
     node, user = there.here.node, there.here.make_user(rules=(KeyRule("**", "-r--l---"),))
-    text, record = there.here.make_key(
-        **{} if what == "key revoked" else {"user_id": user.user_id}
-    )
+    whose = {} if what == "key revoked" else {"user_id": user.user_id}
+    text, record = there.here.make_key(**whose)
     async with there.listen(EVENTS, text) as stream:
         await stream.event()
         await asyncio.sleep(0.1)
@@ -441,9 +429,8 @@ async def test_a_stream_ends_with_its_right(
         if what == "key revoked":
             node.accounts.save(replace(record, is_revoked=True)).result(30)
         else:
-            node.accounts.users.change(
-                user.user_id, lambda _: replace(user, is_active=False)
-            ).result(30)
+            inactive = replace(user, is_active=False)
+            node.accounts.users.change(user.user_id, lambda _: inactive).result(30)
         assert [event.kind for event in await stream.rest() if event.kind] == []
     await until(lambda: not node.bus.listeners)
 
@@ -612,18 +599,13 @@ async def test_cycles_are_told_as_events_that_move_no_mark(there: Served) -> Non
         node.sync_stats.tell("syncs_completed", SyncCompleted(2, "pull", 5, 1))
         event = await everything.of("syncs_completed")
         counts = {"operations_applied": 5, "conflicts_detected": 1}
-        assert (event.id, event.data["payload"]) == (
-            seq,
-            {"peer_node_id": 2, "direction": "pull", **counts},
-        )
+        assert event.data["payload"] == {"peer_node_id": 2, "direction": "pull", **counts}
+        assert event.id == seq
         # Those who did not want it, or cannot, hear of the write next.
         put(repository, "/a", b"2")
         assert [(await one.event()).kind for one in streams] == ["entries_created"] * 3 + ["root"]
     # Who comes back later is not told of what is past.
     async with there.listen("/system/events", **{"Last-Event-ID": event.mark}) as again:
-        assert [(await again.event()).kind for _ in range(2)] == [
-            "server_ready",
-            "entries_created",
-        ]
+        assert [(await again.event()).kind for _ in range(2)] == ["server_ready", CREATED]
         put(repository, "/a", b"3")
         assert (await again.event()).kind == "entries_created"

@@ -64,9 +64,8 @@ async def test_files_and_errors_come_through_as_they_are(both: Pair) -> None:
     assert part.headers["content-range"] == f"bytes 256-511/{len(data)}"
     head = await client.head(url)
     assert (head.status_code, head.headers["content-length"]) == (200, str(len(data)))
-    assert (
-        await client.get(url, headers={"If-None-Match": got.headers["etag"]})
-    ).status_code == 304
+    again = await client.get(url, headers={"If-None-Match": got.headers["etag"]})
+    assert again.status_code == 304
     missing = await client.get("/files/none")
     assert (missing.status_code, missing.json()["code"]) == (404, "NOT_FOUND")
 
@@ -113,10 +112,8 @@ async def test_the_caretaker_learns_where_a_request_came_from_and_nobody_else_ca
     both: Pair,
 ) -> None:
     node, afar = both.caretaker.here.node, client_of(both.other.here.app, "192.0.2.7")
-    afar.base_url, bearer = (
-        "https://files.example",
-        {"Authorization": f"Bearer {both.other.here.token}"},
-    )
+    afar.base_url = "https://files.example"
+    bearer = {"Authorization": f"Bearer {both.other.here.token}"}
     assert (await afar.get("/sync/conflicts", headers=bearer)).status_code == 200
     assert node.called == {"files.example"}
     made = await afar.post("/console/links", headers=bearer)
@@ -148,7 +145,9 @@ async def test_only_the_caretaker_answers_what_needs_links_or_a_code(both: Pair)
     assert (got.label, told.json()["state"]) == ("laptop", "used")
 
 
-async def test_a_caretaker_that_is_gone_is_said_clearly(both: Pair) -> None:
+async def test_a_caretaker_that_is_gone_is_said_clearly(
+    both: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def refusal() -> Any:
         stream = await both.client.get("/system/events")
         # A page would never ask again after a refusal.
@@ -157,6 +156,7 @@ async def test_a_caretaker_that_is_gone_is_said_clearly(both: Pair) -> None:
         assert (reply.status_code, reply.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
         return reply.json()["error"]
 
+    monkeypatch.setattr("aeorsync.api.forwarding._SILENCE_S", 0)
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
         both.other.here.node.caretaker.address = f"http://127.0.0.1:{deaf.getsockname()[1]}"

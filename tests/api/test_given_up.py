@@ -1,6 +1,5 @@
 """A settled conflict can be taken back, whichever way it was settled."""
 
-import shlex
 from collections.abc import Callable
 from contextlib import closing
 
@@ -64,23 +63,16 @@ def test_what_was_given_up_is_in_the_history_and_comes_back(call: Browser, way: 
     told = restore(call, kept(call)[given]).json()
     assert (told["changed"], call.read("/a")) == (1, given)
     # What was shown meanwhile is not lost by that either.
-    assert way == "delete" or before in {
-        call.read(f"/a?version={one['version']}") for one in told["kept"]
-    }
+    replaced = {call.read(f"/a?version={one['version']}") for one in told["kept"]}
+    assert way == "delete" or before in replaced
 
 
 def test_the_answer_names_the_command_that_takes_it_back(call: Browser) -> None:
     conflict(call, "/with a blank")
     loser = show(call, "/with a blank")["versions"][1]["id"]
     [told] = settle(call, "/with a blank").json()["kept"]
-    assert told["version"] == loser
-    assert shlex.split(told["restore"]) == [
-        "aeorsync",
-        "restore",
-        "/with a blank",
-        "--version",
-        loser,
-    ]
+    command = f"aeorsync restore '/with a blank' --version {loser}"
+    assert (told["version"], told["restore"]) == (loser, command)
 
 
 def test_editing_one_side_of_a_conflict_gives_nothing_up(call: Browser) -> None:

@@ -32,11 +32,8 @@ def test_a_link_is_made_listed_and_ended(call: Browser, share: Make) -> None:
 
 def test_what_a_public_link_cannot_do_is_refused(call: Browser) -> None:
     put(call, "/a")
-    for fields in (
-        {"paths": ["/a", "/b"]},
-        {"paths": []},
-        {"paths": ["/a"], "permissions": "crud"},
-    ):
+    writing = {"paths": ["/a"], "permissions": "crud"}
+    for fields in ({"paths": ["/a", "/b"]}, {"paths": []}, writing):
         assert make(call, **fields).status_code == 400, fields
 
 

@@ -59,12 +59,8 @@ def test_a_folder_is_shown_and_then_made_what_it_was_at_a_moment(
     looked = call.json("POST", url, json={**body, "dry_run": True})
     assert (looked["restored"], looked["changed"], looked["unknown"]) == (False, 4, [])
     told = {one["path"]: one["change"] for one in looked["changes"]}
-    assert told == {
-        "/d/a.txt": "older",
-        "/d/c.txt": "back",
-        "/d/new": "gone",
-        "/d/new/e.txt": "gone",
-    }
+    new = dict.fromkeys(("/d/new", "/d/new/e.txt"), "gone")
+    assert told == {"/d/a.txt": "older", "/d/c.txt": "back", **new}
     assert files(call.repository) == now
     done = call.json("POST", url, json=body)
     assert {**done, "restored": False, "before": None} == looked

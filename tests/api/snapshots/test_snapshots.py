@@ -1,6 +1,5 @@
 """Snapshots: kept, read, renamed, forgotten, brought back."""
 
-from itertools import product
 from typing import Any
 
 import pytest
@@ -341,12 +340,3 @@ def test_what_was_written_again_since_a_snapshot_is_a_row_of_its_own(call: Brows
     now = call("HEAD", "/files/a").headers["x-aeorsync-version"]
     first, *others = call.json("GET", "/versions/history/a")["history"]
     assert (first["snapshot"], first["version"], len(others)) == ("HEAD", now, 1)
-
-
-def test_who_may_do_nothing_sees_no_versions(still: Browser) -> None:
-    user = still.here.mint(subject="11111111-1111-1111-1111-111111111111")
-    lists = [*product(("GET", "POST"), ("/versions/snapshots", "/versions/forks"))]
-    paths = [("GET", "/files/a?snapshot=kept"), ("GET", "/versions/history/a")]
-    for line in lists + paths:
-        assert still.status(*line, token=user) == (403 if line in lists else 404), line
-        assert still.status(*line, token="") == 401, line

@@ -440,11 +440,8 @@ def test_writers_and_readers_meet_no_failure_while_collections_run(
     node: Repository, clock: FakeClock
 ) -> None:
     node.policies.change("/", {"keep_versions": 0}).result(30)  # else nothing is garbage
-    bodies, stop, found = (
-        [noise(3000, seed) for seed in range(12)],
-        threading.Event(),
-        set[bytes](),
-    )
+    bodies = [noise(3000, seed) for seed in range(12)]
+    stop, found = threading.Event(), set[bytes]()
 
     def write(who: int) -> None:
         done = 0

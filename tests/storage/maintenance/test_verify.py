@@ -129,10 +129,8 @@ def test_a_sector_that_cannot_be_read_does_not_end_a_repair(folder: Path) -> Non
             raise OSError(errno.EIO, "Input/output error")
         return pread(handle, size, at)
 
-    (bad,), pread = (
-        sql(folder, "SELECT at - 1 FROM chunks WHERE id = ?", chunk_id(SEVEN)),
-        os.pread,
-    )
+    (bad,) = sql(folder, "SELECT at - 1 FROM chunks WHERE id = ?", chunk_id(SEVEN))
+    pread = os.pread
     damage(folder, chunk_id(SEVEN))
     with patch.object(os, "pread", read):
         assert paths(looked(folder, repair=True)) == ["/d3/f7"]

@@ -64,11 +64,8 @@ def test_what_is_no_record_is_not_shown(node: Repository, file: str, data: bytes
 
 def test_of_a_record_only_what_this_version_knows_counts(node: Repository) -> None:
     many = ", ".join(f'"http://a:{port}"' for port in range(1, 20))
-    write(
-        node,
-        "6.json",
-        b'{"name": "b", "topology": "ring", "addresses": ["x", %b]}' % many.encode(),
-    )
+    record = b'{"name": "b", "topology": "ring", "addresses": ["x", %b]}' % many.encode()
+    write(node, "6.json", record)
     facts = NodeFactsBook(node).all()[6]
     assert facts.topology is Topology.EXPLICIT
     assert len(facts.addresses) == MAX_ADDRESSES
