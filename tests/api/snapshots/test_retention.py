@@ -37,8 +37,9 @@ def test_at_first_snapshots_stay_for_ever_and_rules_change_only_as_far_as_said(
 
 
 async def test_rules_that_are_changed_at_once_all_hold(call: Browser) -> None:
-    goes = threading.Event()
-    call.repository.commit(lambda _: goes.wait(20))
+    runs, goes = threading.Event(), threading.Event()
+    call.repository.commit(lambda _: runs.set() or goes.wait(20))
+    await until(runs.is_set)
     changes = {"snapshot_before_delete": True, "snapshot_writes_enabled": False}
     both = asyncio.gather(
         *(call.client.put("/system/lifecycle", json=dict([one])) for one in changes.items())
