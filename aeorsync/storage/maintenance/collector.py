@@ -248,6 +248,7 @@ class _Run:
             self.repository.sweep(self._drop_replaced).result()
         self.progress("compacting", 0, 0)
         packs = self._compact()
+        self._held_back = self._held_back or packs.held_back
         if not self.terms.garbage and UNREAD.all(self._store):
             self._held_back = self._held_back or _UNREAD
         self.repository.sweep(self._trim_feed).result()

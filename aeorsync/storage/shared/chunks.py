@@ -409,6 +409,8 @@ class Packing:
                 self._move(group, 0)
         except FullError as error:
             log.warning("the rest is moved when there is room", reason=error.message, hint=_HINT)
+            if self._postgres.rows(_USE, (garbage,)):
+                done = replace(done, held_back="the rest is rewritten once there is room for that")
         return done if self._days else self._remove_old(done)
 
     def _small(self) -> Iterator[list[StoredChunk]]:

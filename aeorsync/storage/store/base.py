@@ -136,6 +136,7 @@ class Compacted:
     moved_bytes: int = 0  # bytes of chunks still in use that were copied to another pack
     freed_bytes: int = 0  # bytes given back to the file system
     damaged: tuple[bytes, ...] = ()  # chunks that were found damaged on the way, and quarantined
+    held_back: str | None = None  # why garbage stays in packs that were to be rewritten
 
 
 class OpenFile(Protocol):

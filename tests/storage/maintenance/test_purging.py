@@ -25,6 +25,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.purge import survey
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
+from aeorsync.storage.store.base import Compacted
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
@@ -336,6 +337,16 @@ def test_a_node_that_stops_before_its_packs_are_rewritten_has_not_done_its_part(
         any(purging.carry_out() for _ in range(4))
     assert carry_out(here, clock)
     assert traces_on_disk(tmp_path, SECRET, OLDER) == []
+
+
+def test_a_node_without_room_to_rewrite_its_packs_has_not_done_its_part(
+    here: Repository, clock: FakeClock
+) -> None:
+    purge(here)
+    full = patch.object(here.store, "compact", return_value=Compacted(held_back="no room"))
+    with full, pytest.raises(UnavailableError, match="no room"):
+        carry_out(here, clock)
+    assert left(here) == [{here.head.node: "no room"}]
 
 
 def test_what_a_rewritten_snapshot_shares_with_the_present_stays(

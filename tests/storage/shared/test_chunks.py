@@ -71,9 +71,10 @@ def test_a_full_bucket_gets_room_at_once_if_no_backup_of_the_database_is_needed(
     assert compact(store, dry_run=True, backup_days=0).freed_bytes > 25 * SIZE
     with patch.object(Calls, "put", side_effect=FullError("the bucket is full")):
         assert (compact(store).freed_bytes, len(place.objects())) == (0, 2)
-        assert compact(store, backup_days=0).freed_bytes > 15 * SIZE
-        assert len(place.objects()) == 1
-    compact(store, backup_days=0)
+        done = compact(store, backup_days=0)
+        assert (done.freed_bytes > 15 * SIZE, len(place.objects())) == (True, 1)
+        assert done.held_back, "or a purge would count as done"
+    assert not compact(store, backup_days=0).held_back
     assert (len(place.objects()), has_all(store, *SECOND[:3])) == (1, True)
 
 
