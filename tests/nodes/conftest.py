@@ -93,6 +93,11 @@ def put_back(node: NodeProcess, copy: Path, part: str = "") -> None:
     node.start()
 
 
+def absence(node: NodeProcess) -> dict[str, Any]:
+    """What a node that was away asks a person; nothing once that is settled."""
+    return node.get("/sync/status")["absence"] or {}
+
+
 def pull_twice(*nodes: NodeProcess) -> None:
     """Let each pull from all others: what has not come by then is kept back."""
     for node in nodes * 2:

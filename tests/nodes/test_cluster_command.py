@@ -52,7 +52,7 @@ def test_a_running_node_joins_or_is_brought_into_a_cluster(
     with NodeProcess(tmp_path / "a") as a, NodeProcess(tmp_path / "c") as c:
         monkeypatch.setenv("AEORSYNC_URL", a.url)
         monkeypatch.setenv("AEORSYNC_KEY", a.key or "")
-        here = ("--url", c.url, "--key", c.key or "")
+        here = c.asking
         run("cluster", "join", a.url, *here, code=3, AEORSYNC_JOIN_TOKEN="")
         run("cluster", "join", a.url, *here, "--join-token", "wrong", code=1)
         run("cluster", "push", "config", c.url.partition("://")[2], "--join-token", c.key or "")
@@ -79,12 +79,12 @@ def test_a_running_node_joins_a_cluster_with_certificates_of_its_own(
 ) -> None:
     with NodeProcess(tmp_path / "a", "--tls", "auto") as a, NodeProcess(tmp_path / "b") as b:
         join = ("cluster", "join", a.url, "--join-token", a.key or "")
-        here = ("--url", b.url, "--key", b.key or "")
+        here = b.asking
         refused = run(*join, *here, code=10).stderr.decode()
         assert f"--fingerprint {a.fingerprint}" in refused
         assert "nothing was changed" in refused
         run(*join, *here, "--fingerprint", a.fingerprint or "")
-        assert b"2 nodes" in run("cluster", "status", "--url", b.url, "--key", b.key or "").stdout
+        assert b"2 nodes" in run("cluster", "status", *b.asking).stdout
         assert b"say which one" in run("cluster", "join", b.url, *here, code=2).stderr
 
 

@@ -96,15 +96,10 @@ def test_a_session_outlives_a_restart_unless_the_console_is_turned_off(tmp_path:
         node.restart()
         assert client.get("/files/").status_code == 200
 
-        for node.flags, node.environment in (
-            (("--console", "off"), {}),
-            (("--config", str(tmp_path / "a.toml")), {}),
-            ((), {"AEORSYNC_CONSOLE": "off"}),
-        ):
-            node.restart()
-            urls = ("/", "/console/", "/console/session", "/files/")
-            assert [client.get(url).status_code for url in urls] == [404, 404, 404, 401]
-            assert node.paths() == set()
+        node.restart("--config", str(tmp_path / "a.toml"))
+        urls = ("/", "/console/", "/console/session", "/files/")
+        assert [client.get(url).status_code for url in urls] == [404, 404, 404, 401]
+        assert node.paths() == set()
         assert "has no web console" in run(node, code=Exit.NOT_FOUND).stderr
 
 

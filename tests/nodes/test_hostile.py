@@ -183,13 +183,16 @@ def test_what_is_no_whole_number_is_refused(client: httpx.Client) -> None:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_a_forged_token_or_a_key_that_is_nearly_right_opens_nothing(node: NodeProcess) -> None:
+def test_a_forged_token_or_a_key_that_is_nearly_right_opens_nothing(
+    node: NodeProcess, client: httpx.Client
+) -> None:
+    del client.headers["Authorization"]
     now, key = int(time.time()), str(node.key)
     foreign = mint(SigningKey(b"x" * 32), ROOT, issued=now, expires=now + 300)
     for token in (foreign, key[:-1], key.upper(), f"{key}0"):
         for request in ("GET /files/f", "PUT /files/n", "GET /sync/status", "POST /sync/diff"):
             assert status(node, token, request) == 401, (token, request)
-        assert httpx.get(f"{node.url}/files/f?token={token}", verify=node.trust).status_code == 401
+        assert client.get(f"/files/f?token={token}").status_code == 401
 
 
 def status(node: NodeProcess, token: str, request: str) -> int:

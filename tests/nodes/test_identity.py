@@ -10,7 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, Note
 from tests.nodes.conftest import Run, aeorsync, refused_start, told
-from tests.support.nodes import NodeProcess, await_links, pair, service, settle, wait_until
+from tests.support.nodes import NO_TLS, NodeProcess, await_links, pair, service, settle, wait_until
 
 
 def refused(data: Path, *flags: str) -> str:
@@ -62,7 +62,7 @@ def test_a_service_starts_once_its_volumes_are_there(tmp_path: Path, late: str) 
 
 def _is_ready(url: str) -> bool:
     try:
-        return httpx.get(f"{url}/system/ready", trust_env=False).is_success
+        return httpx.get(f"{url}/system/ready", trust_env=False, verify=NO_TLS).is_success
     except httpx.TransportError:
         return False
 

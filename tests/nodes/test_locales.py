@@ -43,15 +43,14 @@ def person(node: NodeProcess, tmp_path: Path) -> Iterator[FolderProcess]:
 def test_a_run_in_another_locale_changes_nothing(
     person: FolderProcess, western: dict[str, str]
 ) -> None:
-    before = look(person.root).tree
+    before, usual = look(person.root).tree, person.environment
     for other in (western, {"LC_ALL": "C"}, {"LC_ALL": "POSIX", "PYTHONCOERCECLOCALE": "0"}):
-        usual = dict(person.environment)
-        person.environment |= other
+        person.environment = usual | other
         done = person.once()
         assert (done.returncode, done.stderr) == (0, "")
         assert done.stdout.startswith("nothing to do")
-        person.environment = usual
-        assert person.once().stdout.startswith("nothing to do")
+    person.environment = usual
+    assert person.once().stdout.startswith("nothing to do")
     assert look(person.root).tree == before
 
 

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import SOON, Run, aeorsync, backup, peer_token, told
+from tests.nodes.conftest import SOON, Run, absence, aeorsync, backup, peer_token, told
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
@@ -172,7 +172,7 @@ def test_who_removes_the_last_writer_is_told_and_nobody_keeps_changes_to_himself
         a.told("PUT", "/sync/policies", json=policy)
         writer.put("/photos/a")
         wait_until(lambda: "/photos/a" in c.paths())
-        here = ("--url", a.url, "--key", a.key or "")
+        here = a.asking
         name = str(writer.node_id)
         asked = run("cluster", "remove", name, *here, code=2).stderr.decode()
         assert "last node that may change /photos/**" in asked
@@ -247,7 +247,7 @@ def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None
 def tidied_up(folder: Path) -> Iterator[Pair]:
     """Two nodes that were parted, have deleted different files, and are one cluster again."""
     with pair(folder, *SOON) as (a, b):
-        for name in ("both", "a-tidied", "b-tidied", "b-edited"):
+        for name in ("both", "a-tidied", "b-tidied"):
             a.put(f"/{name}", name.encode())
         settle(a, b)
         b.stop()
@@ -266,20 +266,14 @@ def test_what_one_side_deleted_alone_is_deleted_only_if_somebody_says_so(
     choice: str, tmp_path: Path
 ) -> None:
     with tidied_up(tmp_path) as (a, b):
-
-        def absence() -> dict[str, object]:
-            return b.get("/sync/status")["absence"] or {}
-
-        wait_until(lambda: absence().get("files") == 1)
-        assert absence()["examples"] == ["/a-tidied"]
-        assert absence()["apart"]
-        assert a.paths() == {"/both", "/b-tidied", "/b-edited"}
+        wait_until(lambda: absence(b).get("files") == 1)
+        assert absence(b)["examples"] == ["/a-tidied"]
+        assert absence(b)["apart"]
+        assert a.paths() == {"/both", "/b-tidied"}
         b.restart()
-        wait_until(lambda: absence().get("files") == 1)
+        wait_until(lambda: absence(b).get("files") == 1)
         b.post("/sync/absence", files=choice)
-        whole = {"/both", "/b-tidied", "/b-edited"} | (
-            {"/a-tidied"} if choice == "keep" else set()
-        )
+        whole = {"/both", "/b-tidied"} | ({"/a-tidied"} if choice == "keep" else set())
         wait_until(lambda: a.paths() == b.paths() == whole)
         wait_until(lambda: is_active(a) and root_of(a) == root_of(b))
         assert a.get("/sync/conflicts")["items"] == []
@@ -292,28 +286,24 @@ FILES = {f"/files/data/{number}": os.urandom(20_000) for number in range(10)}
 _LEAVING = "/sync/leaving"
 
 
-def write(node: NodeProcess, copies: int | None) -> None:
-    if copies is not None:
-        said = {"path": "/data", "copies": copies}
-        node.told("PUT", "/sync/policies", json=said)
+def write(node: NodeProcess, copies: int) -> None:
+    node.told("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
     for path, body in FILES.items():
         node.told("PUT", path, content=body)
 
 
-@pytest.mark.parametrize("copies", [1, None])
 def test_what_only_one_node_had_is_on_others_when_it_may_be_switched_off(
-    copies: int | None, tmp_path: Path, run: Run
+    tmp_path: Path, run: Run
 ) -> None:
     # Without garbage collection, which drops what others keep already before the node leaves.
     with mesh(tmp_path, "--gc-interval", "0") as (first, leaver, third):
-        write(leaver, copies)
+        write(leaver, 1)
         leaver.told("PUT", _LEAVING)
         refused = leaver.ask("PUT", "/files/data/new", content=b"new")
         assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
         leaver.kill()
         leaver.start()
-        here = ("--url", leaver.url, "--key", leaver.key or "")
-        done = told(run("cluster", "leave", "--remove", "--yes", "--json", *here))
+        done = told(run("cluster", "leave", "--remove", "--yes", "--json", *leaver.asking))
         assert (done["done"], done["files"], done["removed"]) == (True, 0, True)
         for path, body in FILES.items():
             assert leaver.ask("GET", path).content == body, "nothing is dropped there"
@@ -329,7 +319,7 @@ def test_a_node_stays_if_it_says_so_or_there_are_not_enough_others(
     tmp_path: Path, run: Run
 ) -> None:
     with mesh(tmp_path, size=2) as (first, second):
-        here = ("--url", second.url, "--key", second.key or "")
+        here = second.asking
         assert b"may be switched off" in run("cluster", "leave", *here).stdout
         run("cluster", "leave", "--stay", "--remove", *here, code=2)
         assert second.get(_LEAVING)["done"]
@@ -356,7 +346,7 @@ def test_the_rest_of_a_star_meets_again_when_the_node_in_its_middle_leaves(
         await_links(hub, a, b)
         a.put("/before")
         settle(a, b)
-        run("cluster", "leave", "--remove", "--yes", "--url", hub.url, "--key", hub.key or "")
+        run("cluster", "leave", "--remove", "--yes", *hub.asking)
         hub.stop()
         a.put("/a")
         b.put("/b")

@@ -20,11 +20,6 @@ def say(node: NodeProcess, path: str, **said: Any) -> None:
     node.told("PUT", "/sync/policies", json={"path": path, **said})
 
 
-def role(node: NodeProcess, of: NodeProcess, **said: bool | None) -> None:
-    """Say what a node is there for."""
-    node.told("PATCH", f"/sync/members/{of.node_id}", json=said)
-
-
 def knows(node: NodeProcess, path: str) -> bool:
     """Whether a node has heard that a folder has a policy."""
     return path in {item["path"] for item in node.get("/sync/policies")["items"]}
@@ -60,43 +55,29 @@ def test_only_writers_change_a_folder_and_who_becomes_one_brings_what_it_has(
         assert a.paths() == b.paths()
 
 
-def test_a_replica_gives_nothing_until_it_is_none(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):
-        role(b, b, replica_only=True)
-        b.put("/mine")
-        a.put("/theirs")
-        wait_until(lambda: b.read("/theirs"))
-        pull_twice(a, b)
-        assert a.paths() == {"/theirs"}
-        role(b, b, replica_only=None)
-        wait_until(lambda: a.read("/mine"))
-
-
-@pytest.mark.parametrize("is_replica", [True, False])
-def test_a_folder_carries_nothing_from_a_node_that_may_not_give_it(
-    tmp_path: Path, *, is_replica: bool
-) -> None:
+def test_a_replica_gives_nothing_until_it_is_none_and_no_folder_carries_it(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         for name in ("keep", "gone", "edited"):
             a.put(f"/n/{name}")
         wait_until(lambda: b.paths() == a.paths())
-        if is_replica:
-            role(b, b, replica_only=True)
-        else:
-            say(a, "/n", writers=[a.node_id])
-            wait_until(lambda: knows(b, "/n/**"))
+        b.told("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": True})
         folder = Synced(tmp_path / "folder", b, "/n", Options())
         folder.sync()
         b.delete("/n/gone")
         b.put("/n/edited", b"by b")
         b.put("/n/new", b"by b")
         assert folder.sync().failures == ()
+        a.put("/theirs")
+        wait_until(lambda: b.read("/theirs"))
+        pull_twice(a, b)
         folder.node = a
         for _ in range(2):
             left = {(one.path, one.why) for one in folder.sync().failures}
             assert left == {(name, Why.UNHEARD) for name in ("gone", "edited", "new")}
-        assert a.paths() == {"/n/keep", "/n/gone", "/n/edited"}
+        assert a.paths() == {"/n/keep", "/n/gone", "/n/edited", "/theirs"}
         assert folder.names == ["edited", "keep", "new"]
+        b.told("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": None})
+        wait_until(lambda: a.read("/n/new"))
 
 
 def test_what_a_new_node_cannot_have_since_its_only_writer_is_gone_is_said_with_what_to_do(
@@ -110,13 +91,13 @@ def test_what_a_new_node_cannot_have_since_its_only_writer_is_gone_is_said_with_
         say(nas, "/photos", writers=[nas.node_id])
         wait_until(lambda: old.read("/photos/one") and knows(old, "/photos/**"))
         nas.stop()
-        here = ("--url", old.url, "--key", old.key or "")
+        here = old.asking
         run("cluster", "remove", "nas", "--yes", *here)
         with old.admit(tmp_path / "new", "--name", "new") as new:
             old.put("/notes")
             wait_until(lambda: new.read("/notes"))
             assert not new.read("/photos/one")
-            there = ("--url", new.url, "--key", new.key or "")
+            there = new.asking
             text = run("cluster", "status", *there).stdout.decode()
             assert "in step" not in text
             assert "/photos/**: nodes that came later lack files, which were last on nas" in text

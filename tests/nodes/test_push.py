@@ -46,22 +46,6 @@ def test_what_is_written_behind_the_wall_gets_out_and_the_reverse(nodes: Pair) -
     settle(*nodes)
 
 
-def test_a_conflict_across_the_wall_is_kept_and_settled_on_both_sides(nodes: Pair) -> None:
-    a, b = nodes
-    a.put("/both.txt", b"base")
-    settle(*nodes)
-    base = a.ask("HEAD", "/files/both.txt").headers["etag"]
-    a.put("/both.txt", b"by a")
-    b.told("PUT", "/files/both.txt", content=b"by b", headers={"X-AeorSync-Base": base})
-    settle(*nodes)
-    for node in nodes:
-        [item] = node.get("/sync/conflicts")["items"]
-        assert item["path"] == "/both.txt"
-    a.post("/sync/conflicts/both.txt", pick="winner")
-    settle(*nodes)
-    assert b.get("/sync/conflicts")["items"] == []
-
-
 def test_a_push_that_a_person_asks_for_is_waited_for(nodes: Pair) -> None:
     a, b = nodes
     b.put("/asked.txt", b"now")

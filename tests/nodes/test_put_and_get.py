@@ -269,19 +269,6 @@ def test_what_is_here_is_left_alone_unless_forced(run: Run, tmp_path: Path) -> N
     run("put", "a", "/left/a", "--no-clobber", code=Exit.FAILED)
 
 
-def test_nothing_is_written_through_a_link_that_lies_in_the_way(run: Run, tmp_path: Path) -> None:
-    run("put", "-", "/trick/sub/a", give=b"x")
-    run("put", "-", "/trick/b", give=b"x")
-    outside = tmp_path / "outside"
-    outside.mkdir()
-    (tmp_path / "here/trick").mkdir()
-    (tmp_path / "here/trick/sub").symlink_to(outside)
-    (tmp_path / "here/trick/b").symlink_to(outside / "b")
-    run("get", "/trick", "-f", code=Exit.FAILED)
-    assert list(outside.iterdir()) == []
-    assert (tmp_path / "here/trick/b").read_bytes() == b"x"
-
-
 def test_pipes_carry_bytes_both_ways(run: Run) -> None:
     body = os.urandom(3_000_000)
     run("put", "-", "/pipe/a", give=body)

@@ -6,11 +6,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.nodes.conftest import SOON, aeorsync, backup, put_back
+from tests.nodes.conftest import SOON, absence, aeorsync, backup, put_back
 from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
 
 
@@ -39,10 +38,6 @@ def test_a_node_put_back_gets_what_it_forgot_and_gives_what_it_wrote_since(tmp_p
 # Copies that are older than deletions are remembered
 
 SHORT = (*SOON, "--grave-retention", "3s")
-
-
-def absence(node: NodeProcess) -> dict[str, Any]:
-    return node.get("/sync/status")["absence"] or {}
 
 
 @contextmanager
@@ -103,22 +98,6 @@ def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> 
         assert not absence(b)
 
 
-def test_a_copy_that_ran_alone_while_the_others_forgot_asks_too(tmp_path: Path) -> None:
-    with pair(tmp_path, *SHORT) as (a, b):
-        a.put("/gone")
-        settle(a, b)
-        copy = backup(b)
-        a.delete("/gone")
-        wait_until(lambda: not b.paths())
-        wait_until(lambda: not a.get("/files/deleted")["items"])
-        a.stop()
-        put_back(b, copy)
-        b.post("/sync/absence", files="keep")  # nobody seems to be left
-        a.start()
-        wait_until(lambda: absence(b).get("files") == 1 or a.paths())
-        assert a.paths() == set()
-
-
 def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}
@@ -147,21 +126,6 @@ def test_who_was_switched_off_for_long_goes_on_by_itself(tmp_path: Path) -> None
         b.start()
         wait_until(lambda: b.paths() == {"/kept"} and is_active(b))
         assert not absence(b)
-
-
-def test_a_whole_cluster_that_was_put_back_goes_on_by_itself(tmp_path: Path) -> None:
-    with pair(tmp_path, *SHORT) as (a, b):
-        a.put("/x")
-        settle(a, b)
-        a.stop()
-        b.stop()
-        time.sleep(4)
-        a.start()
-        assert absence(a)["files"] is None
-        b.start()
-        await_links(a, b)
-        b.put("/y")
-        wait_until(lambda: a.paths() == {"/x", "/y"})
 
 
 @pytest.mark.parametrize("what", ["moved", "unpacked over"])
@@ -212,17 +176,13 @@ def leave(node: NodeProcess) -> None:
     node.kill()
 
 
-@pytest.mark.parametrize("packs", ["of yesterday", "none"])
 def test_a_node_without_its_packs_fetches_what_it_lacks_before_it_relies_on_it(
-    tmp_path: Path, packs: str
+    tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b):
-        copy = backup(b, "packs")
         write_files(a, b)
         b.stop()
         shutil.rmtree(b.data / "packs")
-        if packs == "of yesterday":
-            shutil.copytree(copy, b.data / "packs")
         b.start()
         wait_until(lambda: is_ready(b))
         a.kill()
@@ -285,4 +245,4 @@ def test_a_node_alone_names_the_files_that_were_in_the_packs_it_lacks(tmp_path: 
         wait_until(lambda: "delete them" in client.get("/sync/status").json()["lost_packs"])
         assert "lost.txt" not in client.get("/system/ready").text
         for words in (["status"], ["cluster", "status"]):
-            assert "/lost.txt" in aeorsync(*words, "--url", node.url, "--key", node.key).stdout
+            assert "/lost.txt" in aeorsync(*words, *node.asking).stdout

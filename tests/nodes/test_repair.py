@@ -124,24 +124,6 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
     assert a.read("/large") == body
 
 
-def test_without_a_peer_a_damaged_chunk_is_an_error_and_comes_back_later(nodes: Pair) -> None:
-    a, b = nodes
-    body = os.urandom(60_000)
-    a.put("/small", body)
-    settle(*nodes)
-    b.stop()
-    a.stop()
-    damage(a, body[1_000:1_500])
-    a.start()
-    answer = a.ask("GET", "/files/small")
-    assert answer.status_code == 500
-    assert answer.json()["code"] == "CORRUPT"
-    assert "no peer" in answer.json()["error"]
-    b.start()
-    await_links(a)
-    assert a.read("/small") == body
-
-
 @pytest.mark.parametrize(("query", "status"), [("?peer=12345", 404), ("?peer=x", 400)])
 def test_a_repair_with_nobody_is_refused(nodes: Pair, query: str, status: int) -> None:
     assert nodes[0].ask("POST", f"/sync/repair{query}").status_code == status

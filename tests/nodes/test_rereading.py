@@ -15,7 +15,7 @@ import pytest
 from aeorsync.remote.trust import load_trust
 from tests.nodes.conftest import start_command
 from tests.support.certificates import Authority
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes import NO_TLS, NodeProcess, wait_until
 from tests.support.ports import free_port
 
 ORIGIN = "https://app.example"
@@ -123,7 +123,7 @@ def test_a_closed_terminal_does_not_end_a_node(tmp_path: Path, closed: str) -> N
 
     def answers() -> bool:
         try:
-            return httpx.get(url, trust_env=False, verify=False).status_code == 200  # noqa: S501
+            return httpx.get(url, trust_env=False, verify=NO_TLS).status_code == 200
         except httpx.HTTPError:
             return False
 

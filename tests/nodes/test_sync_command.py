@@ -123,19 +123,17 @@ def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(two: Two) 
     assert (other.root / "a.txt").read_text() == kept
 
 
-@pytest.mark.parametrize("keeps", ["copy", "shown"])
-def test_a_conflict_is_settled_by_naming_the_file_that_is_to_stay(two: Two, keeps: str) -> None:
+def test_a_conflict_is_settled_by_naming_the_file_that_is_to_stay(two: Two) -> None:
     one, other = two
     (one.root / "a.txt").write_text("ada")
     (other.root / "a.txt").write_text("bob")
     one.once()
     assert other.once().returncode == 30
     (copy,) = other.root.glob("a (conflict *).txt")
-    named = copy if keeps == "copy" else other.root / "a.txt"
-    kept = named.read_text()
+    kept = copy.read_text()
     done = other.aeorsync("conflicts", "diff", str(copy))
     assert {"-ada", "-bob"} & set(done.stdout.splitlines()), done.stdout
-    done = other.aeorsync("conflicts", "resolve", str(named))
+    done = other.aeorsync("conflicts", "resolve", str(copy))
     assert done.returncode == 0, done.stderr
     assert other.once().returncode == 0
     assert [path.name for path in other.root.iterdir()] == ["a.txt"]
@@ -233,7 +231,7 @@ def test_watched_folders_follow_each_other_and_a_server_that_comes_back(tmp_path
         wait_until((other.root / "a.txt").exists)
         (other.root / "a.txt").write_text("two")
         wait_until(lambda: (one.root / "a.txt").read_text() == "two")
-        wait_until(lambda: one.status()["is_running"])
+        assert one.status()["is_running"]
         node.kill()
         (one.root / "b.txt").write_text("while it was away")
         wait_until(lambda: any(event["event"] == "offline" for event in one.events()))

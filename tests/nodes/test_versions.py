@@ -42,87 +42,85 @@ def test_a_snapshot_and_a_fork_survive_a_kill(tmp_path: Path) -> None:
         assert node.read(f"/d/0/0?snapshot={auto}") == b"new 0"
 
 
-def test_what_is_kept_on_one_node_is_kept_on_the_other(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):
-        a.put("/x", b"1")
-        a.put("/y", b"gone later")
-        settle(a, b)
-        made = a.post("/versions/snapshots", name="s")
-        wait_until(lambda: b.get("/versions/snapshots")["items"] == [made])
-        b.put("/x", b"2")
-        b.delete("/y")
-        assert b.read("/x?snapshot=s") == b"1"
-        assert b.read(f"/y?version={made['root_hash']}") == b"gone later"
-        settle(a, b)
-        assert a.read("/x") == b"2"
-        b.post("/versions/restore", name="s")
-        wait_until(lambda: a.read("/y") == b"gone later")
-        assert a.read("/x") == b"1"
-        assert a.get("/sync/conflicts")["items"] == []
-        b.told("DELETE", "/versions/snapshots/s")
-        wait_until(lambda: a.read("/x?snapshot=s") is None)
-        settle(a, b)
+def test_what_is_kept_on_one_node_is_kept_on_the_other(nodes: Pair) -> None:
+    a, b = nodes
+    a.put("/x", b"1")
+    a.put("/y", b"gone later")
+    settle(a, b)
+    made = a.post("/versions/snapshots", name="s")
+    wait_until(lambda: b.get("/versions/snapshots")["items"] == [made])
+    b.put("/x", b"2")
+    b.delete("/y")
+    assert b.read("/x?snapshot=s") == b"1"
+    assert b.read(f"/y?version={made['root_hash']}") == b"gone later"
+    settle(a, b)
+    assert a.read("/x") == b"2"
+    b.post("/versions/restore", name="s")
+    wait_until(lambda: a.read("/y") == b"gone later")
+    assert a.read("/x") == b"1"
+    assert a.get("/sync/conflicts")["items"] == []
+    b.told("DELETE", "/versions/snapshots/s")
+    wait_until(lambda: a.read("/x?snapshot=s") is None)
+    settle(a, b)
 
 
-def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):
-        for name in ("x", "y", "z"):
-            a.put(f"/{name}", b"before")
-        settle(a, b)
-        a.post("/versions/forks", name="f")
-        wait_until(lambda: b.get("/versions/forks")["items"])
-        settle(a, b)
-        assert b.get("/versions/forks")["items"][0]["available"] is True
-        a.put("/x?fork=f", b"by a")
-        b.put("/y?fork=f", b"by b")
-        b.delete("/z?fork=f")
-        settle(a, b)
-        for node in (a, b):
-            assert node.read("/x?fork=f") == b"by a"
-            assert node.read("/y?fork=f") == b"by b"
-            assert node.read("/z?fork=f") is None
-            assert node.read("/x") == b"before"
-            assert node.get("/sync/conflicts")["items"] == []
-        a.put("/y", b"meanwhile")
-        promoted = a.post("/versions/forks/f/promote")
-        assert (promoted["changed"], promoted["conflicts"]) == (3, 1)
-        settle(a, b)
-        assert b.get("/versions/forks")["items"] == []
-        assert b.read("/x") == b"by a"
-        assert b.read("/z") is None
-        (conflict,) = b.get("/sync/conflicts")["items"]
-        found = {b.ask("GET", version["href"]).content for version in conflict["versions"]}
-        assert (conflict["path"], found) == ("/y", {b"by b", b"meanwhile"})
+def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair) -> None:
+    a, b = nodes
+    for name in ("x", "y", "z"):
+        a.put(f"/{name}", b"before")
+    settle(a, b)
+    a.post("/versions/forks", name="f")
+    wait_until(lambda: b.get("/versions/forks")["items"])
+    settle(a, b)
+    assert b.get("/versions/forks")["items"][0]["available"] is True
+    a.put("/x?fork=f", b"by a")
+    b.put("/y?fork=f", b"by b")
+    b.delete("/z?fork=f")
+    settle(a, b)
+    for node in (a, b):
+        assert node.read("/x?fork=f") == b"by a"
+        assert node.read("/y?fork=f") == b"by b"
+        assert node.read("/z?fork=f") is None
+        assert node.read("/x") == b"before"
+        assert node.get("/sync/conflicts")["items"] == []
+    a.put("/y", b"meanwhile")
+    promoted = a.post("/versions/forks/f/promote")
+    assert (promoted["changed"], promoted["conflicts"]) == (3, 1)
+    settle(a, b)
+    assert b.get("/versions/forks")["items"] == []
+    assert b.read("/x") == b"by a"
+    assert b.read("/z") is None
+    (conflict,) = b.get("/sync/conflicts")["items"]
+    found = {b.ask("GET", version["href"]).content for version in conflict["versions"]}
+    assert (conflict["path"], found) == ("/y", {b"by b", b"meanwhile"})
 
 
 def test_what_was_written_into_a_fork_while_it_was_promoted_elsewhere_is_not_lost(
-    tmp_path: Path,
+    nodes: Pair,
 ) -> None:
-    with pair(tmp_path) as (a, b):
-        a.put("/x", b"before")
-        settle(a, b)
-        a.post("/versions/forks", name="f")
-        a.put("/x?fork=f", b"forked")
-        wait_until(lambda: b.get("/versions/forks")["items"])
-        settle(a, b)
-        a.kill()
-        b.put("/late?fork=f", b"late")
-        b.kill()
-        a.start()
-        a.post("/versions/forks/f/promote")
-        b.start()
-        settle(a, b)
-        for node in (a, b):
-            assert node.read("/x") == b"forked"
-            assert node.read("/late") is None
-            assert node.read("/late?fork=f") == b"late"
+    a, b = nodes
+    a.put("/x", b"before")
+    settle(a, b)
+    a.post("/versions/forks", name="f")
+    a.put("/x?fork=f", b"forked")
+    wait_until(lambda: b.get("/versions/forks")["items"])
+    settle(a, b)
+    a.kill()
+    b.put("/late?fork=f", b"late")
+    b.kill()
+    a.start()
+    a.post("/versions/forks/f/promote")
+    b.start()
+    settle(a, b)
+    for node in (a, b):
+        assert node.read("/x") == b"forked"
+        assert node.read("/late") is None
+        assert node.read("/late?fork=f") == b"late"
 
 
 def said(node: NodeProcess, *words: str) -> str:
     """What a person sees who runs a command on a terminal of 80 columns."""
-    return aeorsync(
-        *words, "--url", node.url, "--key", node.key, COLUMNS="80", NO_COLOR="1"
-    ).stdout
+    return aeorsync(*words, *node.asking, COLUMNS="80", NO_COLOR="1").stdout
 
 
 def test_a_conflict_settled_while_a_node_was_down_is_taken_back_there(tmp_path: Path) -> None:

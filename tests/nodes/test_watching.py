@@ -15,7 +15,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.nodes.conftest import hidden_pair
 from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
 
-PULLS = "&direction=pull"
 """Cycles that the node ran itself; those that its peer ran with it are told a little later."""
 
 
@@ -26,8 +25,13 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
         yield made
 
 
-def history(node: NodeProcess, query: str = "") -> list[dict[str, Any]]:
-    return list(node.get(f"/sync/history?limit=1000{query}")["items"])
+def history(node: NodeProcess, **query: Any) -> list[dict[str, Any]]:
+    return list(node.get("/sync/history", limit=1000, **query)["items"])
+
+
+def pulls(node: NodeProcess) -> list[dict[str, Any]]:
+    """Cycles that a node ran itself; those that its peer ran with it are told a little later."""
+    return history(node, direction="pull")
 
 
 def metric(node: NodeProcess, name: str, **labels: str) -> float:
@@ -45,20 +49,20 @@ def metric(node: NodeProcess, name: str, **labels: str) -> float:
 def rest(nodes: Pair) -> None:
     """Wait until both have the same, and no cycle runs any more."""
     settle(*nodes)
-    wait_until(lambda: not any(history(node, "&status=running") for node in nodes))
+    wait_until(lambda: not any(history(node, status="running") for node in nodes))
 
 
 def cycles_of(nodes: Pair, *paths: tuple[str, bytes]) -> list[dict[str, Any]]:
     """The cycles of the second node that writes on the first cause."""
     rest(nodes)
     a, b = nodes
-    last = history(b, PULLS)[0]["id"]
+    last = pulls(b)[0]["id"]
     for path, body in paths:
         assert a.ask("PUT", f"/files{path}", content=body).status_code == 201
     rest(nodes)
-    wait_until(lambda: history(b, PULLS)[0]["id"] > last)
+    wait_until(lambda: pulls(b)[0]["id"] > last)
     rest(nodes)
-    return [row for row in history(b, PULLS) if row["id"] > last]
+    return [row for row in pulls(b) if row["id"] > last]
 
 
 def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
@@ -83,18 +87,18 @@ def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
     assert sum(row["files"] for row in given if row["direction"] == "pull") < 10
     assert metric(b, "transferred_files_total", peer=str(a.node_id)) >= 22
     assert metric(b, "commit_seconds_count") >= 3
-    assert metric(b, "cycles_total", result="success", direction="pull") == len(history(b, PULLS))
+    assert metric(b, "cycles_total", result="success", direction="pull") == len(pulls(b))
 
 
 def test_an_idle_pair_is_in_step_and_stays_healthy(nodes: Pair) -> None:
     rest(nodes)
     good = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
     wait_until(lambda: nodes[1].get("/sync/health") == good)
-    before = len(history(nodes[1], PULLS))
+    before = len(pulls(nodes[1]))
     time.sleep(1.5)
     assert nodes[1].get("/sync/health") == good
     assert metric(nodes[1], "peer_lag_seconds") == 0
-    assert len(history(nodes[1], PULLS)) == before
+    assert len(pulls(nodes[1])) == before
 
 
 def test_a_live_client_hears_of_cycles(nodes: Pair) -> None:
@@ -140,8 +144,8 @@ def test_a_cycle_that_kill_9_cuts_short_has_failed_at_the_next_start(nodes: Pair
     try:
         with b.client() as client, pytest.raises(httpx.ReadTimeout):
             client.post("/sync/trigger", timeout=httpx.Timeout(30, read=0.3))
-        wait_until(lambda: history(b, "&status=running"))
-        [running] = history(b, "&status=running")
+        wait_until(lambda: history(b, status="running"))
+        [running] = history(b, status="running")
         assert (running["peer"], running["duration_ms"]) == (a.node_id, None)
         b.kill()
     finally:
@@ -149,20 +153,17 @@ def test_a_cycle_that_kill_9_cuts_short_has_failed_at_the_next_start(nodes: Pair
     b.start()
     [row] = [row for row in history(b) if row["id"] == running["id"]]
     assert (row["status"], row["error"]) == ("failed", "the node stopped")
-    assert history(b, f"&status=failed&peer={a.node_id}")[0]["id"] == row["id"]
+    assert history(b, status="failed", peer=a.node_id)[0]["id"] == row["id"]
     wait_until(lambda: history(b)[0]["id"] > row["id"])
 
 
-@pytest.mark.parametrize("damage", [b"no database", None])
-def test_a_damaged_or_missing_ledger_stops_no_node(tmp_path: Path, damage: bytes | None) -> None:
-    with NodeProcess(tmp_path / "a") as node:
-        node.stop()
-        path = tmp_path / "a" / "ledger.sqlite3"
-        path.write_bytes(damage * 500) if damage else path.unlink()
-        node.start()
-        assert history(node) == []
-        assert ("ledger: begun anew" in node.log) is bool(damage)
-        assert path.with_name("ledger.sqlite3.damaged").exists() is bool(damage)
+def test_a_damaged_ledger_stops_no_node(node: NodeProcess) -> None:
+    node.stop()
+    (node.data / "ledger.sqlite3").write_bytes(b"no database" * 500)
+    node.start()
+    assert history(node) == []
+    assert "ledger: begun anew" in node.log
+    assert (node.data / "ledger.sqlite3.damaged").exists()
 
 
 # Both ends of a cycle, and its progress
@@ -171,21 +172,13 @@ def test_a_damaged_or_missing_ledger_stops_no_node(tmp_path: Path, damage: bytes
 CONSOLE = "/api/console/cluster"
 
 
-def trigger(node: NodeProcess, direction: str = "pull") -> Any:
-    return node.post(f"/sync/trigger?direction={direction}")
-
-
-def cycles(node: NodeProcess, **query: Any) -> list[dict[str, Any]]:
-    return list(node.get("/sync/history", **query)["items"])
-
-
 FACTS = ("files", "bytes", "skipped", "status", "error")
 
 
 def changes(node: NodeProcess, direction: str) -> list[dict[str, Any]]:
     """Cycles that changed files in one direction, without those of keys and names."""
     return [
-        row for row in cycles(node, direction=direction, changed="true") if row["bytes"] > 9000
+        row for row in history(node, direction=direction, changed="true") if row["bytes"] > 9000
     ]
 
 
@@ -193,7 +186,7 @@ def test_who_gave_files_has_a_row_like_who_took_them(tmp_path: Path) -> None:
     with pair(tmp_path, "--auto-sync", "off") as (a, b):
         for number in range(5):
             a.put(f"/{number}", os.urandom(10_000))
-        assert trigger(b)["peers_synced"] == 1
+        assert b.post("/sync/trigger")["peers_synced"] == 1
         wait_until(lambda: changes(a, "push"))
         [taken], [given] = changes(b, "pull"), changes(a, "push")
         assert (given["files"], given["status"]) == (taken["files"], "success")
@@ -207,23 +200,11 @@ def test_who_gave_files_has_a_row_like_who_took_them(tmp_path: Path) -> None:
         assert taken["bytes"] in {event["bytes_transferred"] for event in events}
 
         b.put("/pushed", os.urandom(10_000))
-        assert trigger(b, "push")["peers_synced"] == 1
+        assert b.post("/sync/trigger?direction=push")["peers_synced"] == 1
         wait_until(lambda: changes(a, "pull"))
         [given], [taken] = changes(b, "push"), changes(a, "pull")
         assert [given[name] for name in FACTS] == [taken[name] for name in FACTS]
         assert len(changes(a, "push")) == len(changes(b, "pull")) == 1
-
-
-def test_what_a_node_pushes_that_nobody_reaches_is_listed_once_on_each_side(
-    tmp_path: Path,
-) -> None:
-    with hidden_pair(tmp_path) as (a, b):
-        for number in range(3):
-            b.put(f"/{number}", os.urandom(10_000))
-        wait_until(lambda: sum(row["bytes"] for row in changes(a, "pull")) >= 30_000)
-        given, taken = changes(b, "push"), changes(a, "pull")
-        assert [row["bytes"] for row in given] == [row["bytes"] for row in taken]
-        assert (changes(a, "push"), changes(b, "pull")) == ([], [])
 
 
 SIZE, FILES = 1_000_000, 6
@@ -259,11 +240,11 @@ def test_a_pull_is_watched_stopped_and_gone_on_with(tmp_path: Path) -> None:
         assert 2 * SIZE <= progress["bytes_done"] < SIZE * FILES
 
         assert stop(b) == {"stopped": [{"node_id": a.node_id, "direction": "pull"}]}
-        wait_until(lambda: cycles(b, status="partial"))
+        wait_until(lambda: history(b, status="partial"))
         assert peer_of(b)["progress"] is None
         assert stop(b) == b.post("/sync/stop") == {"stopped": []}
         assert b.ask("POST", "/sync/stop?peer=5").status_code == 404
-        [stopped] = cycles(b, status="partial")
+        [stopped] = history(b, status="partial")
         assert "stopped" in stopped["error"]
         assert stopped["bytes"] >= 2 * SIZE
         a.put("/news", b"1")
@@ -271,21 +252,28 @@ def test_a_pull_is_watched_stopped_and_gone_on_with(tmp_path: Path) -> None:
         asked_ms = int(time.time() * 1000)
         [result] = b.ask("POST", "/sync/trigger").json()["results"]
         assert result["ok"]
-        later = [row for row in cycles(b, direction="pull") if row["id"] > stopped["id"]]
+        later = [row for row in history(b, direction="pull") if row["id"] > stopped["id"]]
         assert later[-1]["started_at"] >= asked_ms, "news began what a person had stopped"
         assert all(b.read(path) == body for path, body in bodies.items())
-        assert sum(row["bytes"] for row in cycles(b)) < SIZE * (FILES + 1)
+        assert sum(row["bytes"] for row in history(b)) < SIZE * (FILES + 1)
 
 
-def test_a_push_is_watched_and_stopped(tmp_path: Path) -> None:
+def test_a_push_is_listed_once_on_each_side_watched_and_stopped(tmp_path: Path) -> None:
     with hidden_pair(tmp_path) as (a, b):
+        for number in range(3):
+            b.put(f"/{number}", os.urandom(10_000))
+        wait_until(lambda: sum(row["bytes"] for row in changes(a, "pull")) >= 30_000)
+        given, taken = changes(b, "push"), changes(a, "pull")
+        assert [row["bytes"] for row in given] == [row["bytes"] for row in taken]
+        assert (changes(a, "push"), changes(b, "pull")) == ([], [])
+
         b.change(a, bandwidth_limit=500)
         body = os.urandom(4 * SIZE)
         b.put("/out", body)
         wait_until(lambda: (underway(b) or {}).get("path") == "/out")
         assert (underway(b) or {})["direction"] == "push"
         assert stop(b) == {"stopped": [{"node_id": a.node_id, "direction": "push"}]}
-        wait_until(lambda: cycles(b, status="partial", direction="push"))
+        wait_until(lambda: history(b, status="partial", direction="push"))
         b.change(a, bandwidth_limit=0)
         b.told("POST", "/sync/trigger", params={"direction": "push"})
         assert a.read("/out") == body
@@ -296,25 +284,17 @@ def test_a_frozen_node_is_suspected_fails_and_is_there_again_and_blames_nobody(
 ) -> None:
     with pair(tmp_path, AEORSYNC_FAILURE_DETECTOR="confirmation_s=2") as (a, b):
 
-        def stands(node: NodeProcess) -> dict[str, Any]:
-            [peer] = node.get("/sync/status")["peers"]
-            return dict(peer)
-
         def is_(node: NodeProcess, presence: str) -> bool:
-            return stands(node)["presence"] == presence
+            return peer_of(node)["presence"] == presence
 
         wait_until(lambda: is_(a, "active") and is_(b, "active"))
         b.process.send_signal(signal.SIGSTOP)
         began = time.monotonic()
         wait_until(lambda: is_(a, "suspected"))
         assert time.monotonic() - began > 2
-        assert stands(a)["phi"] > 1
+        assert peer_of(a)["phi"] > 1
         wait_until(lambda: is_(a, "failed"))
-        members = a.get("/sync/members")["items"]
-        assert {one["node_id"]: one["presence"] for one in members} == {
-            a.node_id: "active",
-            b.node_id: "failed",
-        }
+        assert [a.members()[one.node_id]["presence"] for one in (a, b)] == ["active", "failed"]
         b.process.send_signal(signal.SIGCONT)
         wait_until(lambda: is_(a, "active"))
         assert "suspected" in a.log

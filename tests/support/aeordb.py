@@ -27,6 +27,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
+from tests.support.nodes import NO_TLS
+
 CUT = 262_144
 MAX_HASHES = 10_000
 MAX_BODY = 1 << 20
@@ -174,7 +176,7 @@ class AeorDB:
 
     def join(self, url: str, token: str, advertise: str) -> None:
         """``--join URL --join-token TOKEN``, as its command line does at start."""
-        with httpx.Client(timeout=30, trust_env=False) as client:
+        with httpx.Client(timeout=30, trust_env=False, verify=NO_TLS) as client:
             if token.startswith("aeor_k_"):
                 answer = client.post(f"{url}/auth/token", json={"api_key": token})
                 token = answer.raise_for_status().json()["token"]
@@ -209,7 +211,7 @@ class AeorDB:
         body: dict[str, str] = {"current_root_hash": self.head}
         if peer.cursor is not None:
             body["since_root_hash"] = peer.cursor
-        with httpx.Client(timeout=None, trust_env=False, headers=headers) as client:  # noqa: S113
+        with httpx.Client(timeout=None, trust_env=False, verify=NO_TLS, headers=headers) as client:  # noqa: S113
             answer = client.post(f"{peer.address}/sync/diff", json=body).raise_for_status().json()
             changes = answer.get("changes", {})
             names = (f"{kind}_{how}" for kind in ("files", "symlinks") for how in _HOW)

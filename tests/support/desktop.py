@@ -25,6 +25,8 @@ from typing import Any, Self
 import httpx
 from blake3 import blake3
 
+from tests.support.nodes import NO_TLS
+
 HEALTH_S = 10.0
 TOTAL_S = 30.0
 RECONNECT_S, RECONNECT_MAX_S = 1.0, 60.0
@@ -61,7 +63,7 @@ class Desktop:
         self.cursor: str | None = None
         self.known: dict[str, str] = {}
         self.seen = Seen()
-        self._http = httpx.Client(base_url=url, timeout=TOTAL_S, trust_env=False)
+        self._http = httpx.Client(base_url=url, timeout=TOTAL_S, trust_env=False, verify=NO_TLS)
         self._bearer: str | None = None
         self._pass = threading.Lock()
         self._stopped = threading.Event()
@@ -73,7 +75,9 @@ class Desktop:
     def is_reachable(self) -> bool:
         """Whether the server answers at all; nobody need be anybody for that."""
         with suppress(httpx.HTTPError):
-            reply = httpx.get(f"{self.url}/system/health", timeout=HEALTH_S, trust_env=False)
+            reply = httpx.get(
+                f"{self.url}/system/health", timeout=HEALTH_S, trust_env=False, verify=NO_TLS
+            )
             return reply.status_code == 200 and "status" in reply.json()
         return False
 
@@ -289,7 +293,7 @@ class Desktop:
         until = time.monotonic() + TOTAL_S
         query = f"events={SSE_KINDS}&path_prefix=/"
         headers = {"Authorization": f"Bearer {self.key}"}
-        with httpx.Client(timeout=TOTAL_S, trust_env=False) as http:
+        with httpx.Client(timeout=TOTAL_S, trust_env=False, verify=NO_TLS) as http:
             url = f"{self.url}/system/events?{query}"
             with http.stream("GET", url, headers=headers) as reply:
                 reply.raise_for_status()

@@ -21,7 +21,7 @@ from aeorsync.storage.data_folder import DataFolder
 from tests.support.clock import SKEW
 from tests.support.ports import free_port
 
-_NO_TLS = ssl.create_default_context()
+NO_TLS = ssl.create_default_context()
 """Shared, since making one for each client takes longer than most requests."""
 
 
@@ -52,7 +52,7 @@ class NodeProcess:
         self.flags = flags
         self.environment = environment
         self.key: str | None = None
-        self.trust = _NO_TLS
+        self.trust = NO_TLS
         self.port = port or free_port()
         self.start()
 

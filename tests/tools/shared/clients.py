@@ -20,6 +20,7 @@ import httpx
 
 from aeorsync.core.hashing import chunk_id
 from tests.api.blob_calls import FRAMES, framed
+from tests.support.nodes import NO_TLS
 from tests.tools.kills.load import digest
 from tests.tools.kills.oracle import Content, Findings, Names
 
@@ -131,6 +132,7 @@ class Client(threading.Thread):
                 headers={"Authorization": f"Bearer {self.stage.key}"},
                 timeout=60,
                 trust_env=False,
+                verify=NO_TLS,
             )
         return self._clients[door]
 
