@@ -20,7 +20,7 @@ filters, entries that do not match are skipped.
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
@@ -65,7 +65,7 @@ _FEW: Final = 1_000
 """Entries that are always cheap to list."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class RepairReport:
     """What a repair did."""
 
@@ -103,7 +103,7 @@ async def run_repair(
         # This node's repair is done, even if the peer cannot be asked now.
         with suppress(AeorError):
             await context.remote.wake(context.repository.head.node, repair=True)
-            report = replace(report, asked_peer=True)
+            report.asked_peer = True
     return report
 
 
@@ -139,8 +139,8 @@ class _Repair:
             if is_whole or self._is_too_much():
                 return self.report
             if passes == PASSES:
-                pulled = self.report.pulled.refusing(Problem("/", _NOT_HELD))
-                return replace(self.report, pulled=pulled)
+                self.report.pulled = self.report.pulled.refusing(Problem("/", _NOT_HELD))
+                return self.report
             await asyncio.sleep(_BREATH_S * passes)
 
     async def _pass(self) -> bool:
@@ -148,7 +148,7 @@ class _Repair:
         header = (await self._ask([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
         self.lives, self.graves = Descent(theirs[0]), Descent(theirs[1])
-        self.report = replace(self.report, is_ahead=False)
+        self.report.is_ahead = False
         await bridge.run(self._begin)
         is_whole = True
         while not self._is_too_much() and (names := self._wanted()):
@@ -163,10 +163,11 @@ class _Repair:
                 await asyncio.sleep(min(spent, _MAX_PAUSE_S))
         is_whole = is_whole and not self._is_too_much()
         head = self.context.repository.head
-        is_equal = (head.root, head.graves) == theirs
-        is_ahead = not is_equal and (self.report.is_ahead or not self.context.link.is_filtered)
-        taken = theirs if is_whole and not self.report.pulled.is_partial else None
-        self.report = replace(self.report, is_equal=is_equal, is_ahead=is_ahead, taken=taken)
+        report = self.report
+        report.is_equal = (head.root, head.graves) == theirs
+        may_be_ahead = report.is_ahead or not self.context.link.is_filtered
+        report.is_ahead = may_be_ahead and not report.is_equal
+        report.taken = theirs if is_whole and not self.report.pulled.is_partial else None
         return is_whole
 
     def _is_too_much(self) -> bool:
@@ -180,12 +181,9 @@ class _Repair:
     async def _ask(self, names: list[bytes]) -> NodesAnswer:
         answer = await self.context.remote.nodes(names)
         self.context.check_peer(answer.header.node_id, answer.header.database)
-        self.report = replace(
-            self.report,
-            round_trips=self.report.round_trips + 1,
-            nodes=self.report.nodes + len(answer.bodies),
-            bytes=self.report.bytes + answer.size,
-        )
+        self.report.round_trips += 1
+        self.report.nodes += len(answer.bodies)
+        self.report.bytes += answer.size
         return answer
 
     # Comparing, in a thread
@@ -221,17 +219,12 @@ class _Repair:
         """Return those of some differences that have an entry of the peer and pass the filters."""
         wanted = self.context.link.filter
         found: list[Item] = []
-        compared, is_ahead = 0, self.report.is_ahead
         for key, ours, theirs in differences:
-            compared += 1
-            if not is_wanted(wanted, key):
-                continue
-            is_ahead = is_ahead or ours is not None
-            if theirs is not None:
-                found.append((key, theirs))
-        self.report = replace(
-            self.report, compared=self.report.compared + compared, is_ahead=is_ahead
-        )
+            self.report.compared += 1
+            if is_wanted(wanted, key):
+                self.report.is_ahead |= ours is not None
+                if theirs is not None:
+                    found.append((key, theirs))
         return found
 
     # Healing
@@ -241,8 +234,7 @@ class _Repair:
         plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)
         applied = await apply(self.context, complete.news)
-        pulled = self.report.pulled.plus(complete, applied, plan.told)
-        self.report = replace(self.report, pulled=pulled)
+        self.report.pulled = self.report.pulled.plus(complete, applied, plan.told)
 
     async def _regain(self, lost: _LostNodeError) -> None:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
@@ -252,7 +244,7 @@ class _Repair:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
             raise CorruptError(text) from lost
         await bridge.run(self.context.repository.trees.regain, lost.name, body)
-        self.report = replace(self.report, regained=self.report.regained + 1)
+        self.report.regained += 1
 
 
 def _read_named(read: Reader, name: bytes) -> Node:

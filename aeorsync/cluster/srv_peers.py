@@ -62,10 +62,8 @@ class SrvPeers:
 
     async def run(self) -> None:
         """Look at every interval."""
-        while self._service is not None:
-            self.state = state = await self._look(
-                self._service, self.state or SrvState(self._service.name)
-            )
+        while self._service is not None and self.state is not None:
+            self.state = state = await self._look(self._service, self.state)
             if state.read_at is None:
                 await asyncio.sleep(min(FIRST_S, self._interval_s or FIRST_S))
             elif self._interval_s:

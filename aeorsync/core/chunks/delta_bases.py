@@ -16,6 +16,7 @@ one only if both lie at the same distance from one of the anchors, at least in p
 
 from bisect import bisect_right
 from collections.abc import Collection, Iterator, Sequence
+from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
@@ -59,16 +60,12 @@ def find_replaced(
 
 def _runs(new: Sequence[Reference], kept: Collection[bytes]) -> Iterator[tuple[int, int]]:
     """Yield the start and end index of each run of chunks that are not in ``kept``."""
-    start = None
-    for at, (name, _) in enumerate(new):
-        if name in kept:
-            if start is not None:
-                yield start, at
-            start = None
-        elif start is None:
-            start = at
-    if start is not None:
-        yield start, len(new)
+    start = 0
+    for is_kept, run in groupby(name in kept for name, _ in new):
+        stop = start + sum(1 for _ in run)
+        if not is_kept:
+            yield start, stop
+        start = stop
 
 
 def _spans(

@@ -24,7 +24,6 @@ Every list made here keeps these rules, and lists from peers are checked for the
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from aeorsync.core.hashing import chunk_id
@@ -54,7 +53,8 @@ class ReferenceList:
     def __init__(self, store: Callable[[bytes, bytes], None]) -> None:
         """Make an empty list. ``store`` takes the id and the bytes of a finished piece."""
         self._store = store
-        self._levels = [_Level()]
+        # For each level the references of its open piece; the last level is short, and has all.
+        self._levels: list[list[tuple[bytes, int]]] = [[]]
 
     def add(self, chunk: bytes, size: int) -> None:
         """Append one reference to the file's data."""
@@ -63,53 +63,30 @@ class ReferenceList:
     def finish(self) -> tuple[int, bytes]:
         """Return the depth and the inline references of the whole list."""
         depth = 0
-        while (level := self._levels[depth]).is_long:
-            if level.open:
+        while depth + 1 < len(self._levels):  # closing a piece may add a level
+            if self._levels[depth]:
                 self._close_piece(depth)
             depth += 1
-        return depth, pack_references(level.head)
+        return depth, pack_references(self._levels[depth])
 
     def _add(self, depth: int, chunk: bytes, size: int) -> None:
-        if depth == len(self._levels):
-            self._levels.append(_Level())
         level = self._levels[depth]
-        level.open.append((chunk, size))
-        if not level.is_long:
-            level.head.append((chunk, size))
-            if len(level.head) > INLINE:
-                level.is_long = True
-                waiting, level.closed = level.closed, []
-                for piece in waiting:
-                    self._emit(depth, piece)
-        if len(level.open) == _PIECE_MAX or not chunk[-1] & _CUT_MASK:
-            self._close_piece(depth)
+        level.append((chunk, size))
+        if depth + 1 < len(self._levels):
+            if len(level) == _PIECE_MAX or not chunk[-1] & _CUT_MASK:
+                self._close_piece(depth)
+        elif len(level) > INLINE:
+            # It is not short any more: cut it from its beginning, below a new level.
+            self._levels[depth:] = [], []
+            for reference in level:
+                self._add(depth, *reference)
 
     def _close_piece(self, depth: int) -> None:
-        level = self._levels[depth]
-        piece, level.open = level.open, []
-        if level.is_long:
-            self._emit(depth, piece)
-        else:
-            level.closed.append(piece)
-
-    def _emit(self, depth: int, piece: list[tuple[bytes, int]]) -> None:
+        piece, self._levels[depth] = self._levels[depth], []
         body = pack_references(piece)
         name = chunk_id(body)
         self._store(name, body)
         self._add(depth + 1, name, sum(size for _, size in piece))
-
-
-@dataclass(slots=True)
-class _Level:
-    """One level of a list under construction."""
-
-    # All references while the level is short; meaningless once it is long.
-    head: list[tuple[bytes, int]] = field(default_factory=list)
-    # The references of the piece being filled.
-    open: list[tuple[bytes, int]] = field(default_factory=list)
-    # Full pieces, kept back while the level might stay short.
-    closed: list[list[tuple[bytes, int]]] = field(default_factory=list)
-    is_long: bool = False  # whether the level has outgrown `INLINE`
 
 
 def data_references(
