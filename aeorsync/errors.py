@@ -74,14 +74,14 @@ class TooLargeError(BadRequestError):
 
 
 class BadRangeError(BadRequestError):
-    """The requested byte range is malformed or lies outside the file of ``size`` bytes."""
+    """The requested byte range is malformed or lies outside the file."""
 
     code = "BAD_RANGE"
     status = 416
 
     def __init__(self, message: str, size: int) -> None:
         super().__init__(message)
-        self.size = size
+        self.size = size  # of the whole file
 
 
 class UnauthorizedError(AeorError):
