@@ -1,7 +1,6 @@
 """The table of parsers: see `tests.tools.fuzz.parsers`."""
 
 import contextlib
-import json
 import tempfile
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -634,7 +633,9 @@ def user_words(data: bytes) -> object:
 
 
 def opened_profiles(data: bytes) -> object:
-    return profiles._parsed(json.loads(data))
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(data)
+        return profiles.Profiles(Path(file.name)).all()
 
 
 def key_record() -> bytes:
@@ -1322,7 +1323,6 @@ PARSERS: Final[tuple[Parser, ...]] = (
         opened_profiles,
         [b'{"profiles":{"default":{"url":"http://a","key":"k"}}}'],
         ("config.profiles:Profiles._load",),
-        errors=(AeorError, ValueError, TypeError, LookupError, RecursionError, AttributeError),
     ),
     Parser(
         "whole number",
