@@ -180,17 +180,9 @@ def test_the_feed_is_read_in_pages_names_roots_by_their_latest_time_and_can_be_t
         commit_once(store, root, root * 32)
     assert [change.seq for change in store.changes(1, 2)] == [2, 3]
     assert [change.key for change in store.changes(3, 10)] == [b"1", b"5"]
-    assert (store.first_seq(), store.seq_of_root(b"1" * 32), store.seq_of_root(NONE)) == (
-        1,
-        4,
-        None,
-    )
+    assert (store.first_seq(), *map(store.seq_of_root, (b"1" * 32, NONE))) == (1, 4, None)
     store.trim_feed(3)
-    assert (store.first_seq(), store.seq_of_root(b"2" * 32), store.seq_of_root(b"3" * 32)) == (
-        4,
-        None,
-        3,
-    )
+    assert (store.first_seq(), *map(store.seq_of_root, (b"2" * 32, b"3" * 32))) == (4, None, 3)
     commit_once(store, b"6")
     assert [change.seq for change in store.changes(0, 10)] == [4, 5, 6]
 

@@ -42,16 +42,6 @@ def edit(node: Repository, data: bytes, base: Version, *, refuses: bool = False)
 # Bases
 
 
-def test_an_edit_of_the_current_version_replaces_it_and_made_twice_is_no_conflict(
-    node: Repository,
-) -> None:
-    [first] = commit(node, stated(node, "/f", b"1", base=())).puts
-    assert not edit(node, b"2", first.version).is_conflict
-    head = node.head
-    assert not edit(node, b"2", first.version).is_conflict
-    assert (texts(node), node.head) == ([b"2"], head)
-
-
 def test_an_edit_of_an_older_version_stays_beside_what_came_since(node: Repository) -> None:
     base = put(node, "/f", b"1")
     put(node, "/f", b"theirs")
@@ -76,6 +66,7 @@ def test_a_commit_sent_again_changes_nothing(node: Repository, *, refuses: bool)
         Folder("/f"),
     )
     first, head = commit(node, *changes, refuses=refuses), node.head
+    assert (texts(node, "/a"), any(done.is_conflict for done in first.puts)) == ([b"2"], False)
     assert commit(node, *changes, refuses=refuses).puts == first.puts
     assert node.head == head
 

@@ -9,14 +9,8 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.versions import Content, Kind
-from aeorsync.errors import (
-    AeorError,
-    BadRequestError,
-    ConflictError,
-    NotFoundError,
-    PreconditionError,
-)
+from aeorsync.core.versions import NO_CONTENT, Content, Kind
+from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import (
     FileState,
@@ -30,7 +24,7 @@ from aeorsync.storage.changes.operations import (
     rename,
     restore,
 )
-from aeorsync.storage.changes.resolve import resolve
+from aeorsync.storage.changes.resolve import keep_both, resolve
 from aeorsync.storage.commit import draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, conflicts, sides, texts, winner
@@ -48,12 +42,8 @@ from tests.support.repositories import (
 
 
 def link(node: Repository, path: str, target: str) -> None:
-    do(
-        node,
-        put_link,
-        path,
-        LinkState(target, Content(content_hash(target.encode()), len(target))),
-    )
+    content = Content(content_hash(target.encode()), len(target))
+    do(node, put_link, path, LinkState(target, content))
 
 
 def names(node: Repository, folder: str) -> list[str]:
@@ -76,11 +66,8 @@ def test_an_overwrite_keeps_the_creation_time_and_the_mode_and_the_same_again_ch
 ) -> None:
     first = put(node, "/a", b"x", executable=True, mtime=5)
     second, head = put(node, "/a", b"y"), node.head
-    assert (second.created, second.executable, second.base) == (
-        first.created,
-        True,
-        content_hash(b"x"),
-    )
+    assert (second.created, second.base) == (first.created, first.content.hash)
+    assert second.executable
     assert second.mtime != 5
     assert (put(node, "/a", b"y"), node.head) == (second, head)
 
@@ -119,18 +106,13 @@ def test_a_renamed_folder_takes_everything_along(node: Repository) -> None:
     assert "/d" not in names(node, "/")
 
 
-def test_a_rename_keeps_times_and_mode(node: Repository) -> None:
-    before = put(node, "/a", b"x", executable=True, mtime=42)
+def test_a_rename_keeps_times_and_mode_and_takes_a_conflict_along(node: Repository) -> None:
+    first = put(node, "/a", b"base")
+    put(node, "/a", b"mine")
+    before = put(node, "/a", b"yours", base=first.context, executable=True, mtime=42)
     do(node, rename, "/a", "/b")
     after = winner(node, "/b")
     assert (after.created, after.mtime, after.executable) == (before.created, 42, True)
-
-
-def test_a_rename_takes_a_conflict_along(node: Repository) -> None:
-    first = put(node, "/a", b"base")
-    put(node, "/a", b"mine")
-    put(node, "/a", b"yours", base=first.context)
-    do(node, rename, "/a", "/b")
     assert (conflicts(node), texts(node, "/b")) == (["/b"], [b"yours", b"mine"])
 
 
@@ -142,49 +124,47 @@ def test_a_copy_leaves_the_original(node: Repository) -> None:
     assert names(node, "/to/d") == ["/to/d/a", "/to/d/l"]
 
 
+FILE, LONG = FileState(NO_CONTENT, ""), ("/" + "y" * 200) * 15
+RENAME_OVER, COPY_OVER = partial(rename, replaces=True), partial(copy_as, replaces=True)
 REFUSED = {
-    "file where a folder is": (put_file, ("/d",), ConflictError),
-    "file below a file": (put_file, ("/d/a/b",), ConflictError),
-    "file at the root": (put_file, ("/",), BadRequestError),
-    "folder where a file is": (make_folder, ("/d/a",), ConflictError),
-    "folder at the root": (make_folder, ("/",), BadRequestError),
-    "delete of nothing": (delete, ("/none",), NotFoundError),
-    "delete of the root": (delete, ("/",), BadRequestError),
-    "rename of nothing": (rename, ("/none", "/x"), NotFoundError),
-    "rename onto a file": (rename, ("/d", "/other"), ConflictError),
-    "rename onto a folder": (rename, ("/other", "/d"), ConflictError),
-    "rename into itself": (rename, ("/d", "/d/x"), BadRequestError),
-    "rename onto itself": (rename, ("/d", "/d"), BadRequestError),
-    "rename below a file": (rename, ("/d", "/other/x"), ConflictError),
-    "copy of nothing": (copy, ("/none", "/d"), NotFoundError),
-    "copy into itself": (copy, ("/d", "/d"), BadRequestError),
-    "restore of nothing": (restore, ("/none",), NotFoundError),
-    "restore of what is live": (restore, ("/other",), ConflictError),
-    "resolve of nothing": (resolve, ("/none", "winner"), NotFoundError),
-    "resolve without conflict": (resolve, ("/other", "winner"), NotFoundError),
-    "resolve of a folder": (resolve, ("/d", "winner"), NotFoundError),
+    "file where a folder is": (ConflictError, "is a folder", put_file, "/d", FILE),
+    "file below a file": (ConflictError, "/d/a is a file, not a", put_file, "/d/a/b", FILE),
+    "file at the root": (BadRequestError, "root", put_file, "/", FILE),
+    "folder where a file is": (ConflictError, "is a file", make_folder, "/d/a"),
+    "folder below a symlink": (ConflictError, "/l is a symlink, not a", make_folder, "/l/x"),
+    "folder at the root": (BadRequestError, "root", make_folder, "/"),
+    "delete of nothing": (NotFoundError, "/none", delete, "/none"),
+    "delete of the root": (BadRequestError, "root", delete, "/"),
+    "rename of nothing": (NotFoundError, "/none", rename, "/none", "/x"),
+    "rename onto a file": (ConflictError, "exists", rename, "/d", "/other"),
+    "rename onto a folder": (ConflictError, "exists", rename, "/other", "/d"),
+    "rename into itself": (BadRequestError, "itself", rename, "/d", "/d/x"),
+    "rename onto itself": (BadRequestError, "the same", rename, "/d", "/d"),
+    "rename below a file": (ConflictError, "not a folder", rename, "/d", "/other/x"),
+    "rename too far down": (BadRequestError, "longer than", rename, "/d", LONG),
+    "rename over its folder": (BadRequestError, "that it is in", RENAME_OVER, "/d/a", "/d"),
+    "copy of nothing": (NotFoundError, "/none", copy, "/none", "/d"),
+    "copy into itself": (BadRequestError, "itself", copy, "/d", "/d"),
+    "copy too far down": (BadRequestError, "longer than", copy, "/d", LONG),
+    "copy over its folder": (BadRequestError, "that it is in", COPY_OVER, "/d/a", "/d"),
+    "restore of nothing": (NotFoundError, "nothing was deleted", restore, "/none"),
+    "restore of what is live": (ConflictError, "exists", restore, "/other"),
+    **{
+        f"{settle.__name__} of {path}": (NotFoundError, "no conflict", settle, path, "winner")
+        for settle in (resolve, keep_both)
+        for path in ("/none", "/other", "/d", "/")
+    },
 }
 
 
-@pytest.mark.parametrize(("operation", "args", "error"), REFUSED.values(), ids=REFUSED)
-def test_what_does_not_fit_is_refused_and_changes_nothing(
-    node: Repository, operation: object, args: tuple[str, ...], error: type[AeorError]
-) -> None:
-    put(node, "/d/a", b"x")
-    put(node, "/other", b"y")
-    head = node.head
-    extra = (FileState(node.store_small(b"z"), ""),) if operation is put_file else ()
-    with pytest.raises(error):
-        do(node, operation, *args, *extra)
+@pytest.mark.parametrize("case", REFUSED)
+def test_what_does_not_fit_is_refused_and_changes_nothing(node: Repository, case: str) -> None:
+    put_many(node, ["/d/a", f"/d{LONG}", "/other"])
+    link(node, "/l", "/other")
+    (error, words, *operation), head = REFUSED[case], node.head
+    with pytest.raises(error, match=words):
+        do(node, *operation)
     assert node.head == head
-
-
-def test_what_stands_where_a_folder_is_needed_is_called_what_it_is(node: Repository) -> None:
-    put(node, "/file", b"x")
-    link(node, "/link", "/file")
-    for path, kind in (("/file", "file"), ("/link", "symlink")):
-        with pytest.raises(ConflictError, match=f"{path} is a {kind}, not a folder"):
-            do(node, make_folder, f"{path}/below")
 
 
 def test_conditions_are_checked_before_anything_is_written(node: Repository) -> None:
@@ -253,17 +233,6 @@ def test_no_dot_is_minted_twice_whatever_copy_was_put_back(
         assert restored.head.root == other.head.root
 
 
-def test_moving_to_a_path_that_is_too_long_is_refused_whole(node: Repository) -> None:
-    deep = "/".join(["x" * 200] * 15)
-    put(node, f"/src/{deep}", b"x")
-    put(node, "/src/short", b"y")
-    head = node.head
-    for operation in (rename, copy):
-        with pytest.raises(BadRequestError, match="longer than"):
-            do(node, operation, "/src", "/" + "/".join(["y" * 200] * 15))
-    assert node.head == head
-
-
 @pytest.mark.parametrize("operation", [rename, copy_as])
 def test_what_takes_the_place_of_something_does_so_in_one_commit(
     node: Repository, operation: object
@@ -281,11 +250,3 @@ def test_what_takes_the_place_of_something_does_so_in_one_commit(
     kept = {} if operation is rename else {"/d/a": b"/d/a", "/d/e/b": b"/d/e/b", "/f": b"/f"}
     kept |= {} if operation is rename else {"/x/e/b": b"/d/e/b"}
     assert files(node) == {"/x/a/b": b"/d/e/b", **kept}
-
-
-def test_nothing_takes_the_place_of_a_folder_that_it_is_in(node: Repository) -> None:
-    put(node, "/d/a", b"1")
-    for operation in (rename, copy_as):
-        with pytest.raises(BadRequestError):
-            do(node, operation, "/d/a", "/d", replaces=True)
-    assert files(node) == {"/d/a": b"1"}

@@ -176,13 +176,6 @@ def test_where_the_client_may_not_make_the_copy_nothing_changes(node: Repository
     assert (conflicts(node), get(node, "/g")) == (["/f"], None)
 
 
-@pytest.mark.parametrize("path", ["/d/f", "/d", "/none", "/"])
-def test_a_path_without_a_conflict_has_nothing_to_keep(node: Repository, path: str) -> None:
-    put(node, "/d/f", b"text")
-    with pytest.raises(NotFoundError):
-        keep(node, path, "g")
-
-
 # Undoing
 
 WAYS = {

@@ -14,6 +14,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.chunk_access import DAY_MS
+from aeorsync.storage.commit import past
 from aeorsync.storage.commit.given_up import (
     find_settlement,
     given_up_at,
@@ -102,9 +103,12 @@ def test_at_a_path_too_long_for_it_nothing_is_kept_and_all_else_goes_on(node) ->
 @pytest.mark.parametrize(
     ("included", "passes"), [("/d/plan", True), ("/d/**", True), ("/e/**", False)]
 )
-def test_a_link_takes_what_was_given_up_where_it_takes_the_path(node, included, passes) -> None:
+def test_a_link_takes_all_the_past_of_a_path_where_it_takes_the_path(
+    node, included, passes
+) -> None:
     key, version = to_key("/d/plan"), put(node, "/d/plan", b"text")
-    for place in (place_of(key, "1f-1"), *dict(tombstones_of_sides(key, version, [version]))):
+    sides = dict(tombstones_of_sides(key, version, [version]))
+    for place in (place_of(key, "1f-1"), past.place_of(key, version), *sides):
         assert is_wanted(Filter.parse([included]), place) is passes
 
 

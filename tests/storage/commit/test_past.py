@@ -5,11 +5,9 @@ from operator import attrgetter
 
 import pytest
 
-from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.pull.plan import make_plan
-from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id
-from aeorsync.core.paths import parse, to_key
+from aeorsync.core.paths import to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.storage.changes.operations import delete, rename, restore
 from aeorsync.storage.commit.intent import Intent
@@ -59,10 +57,8 @@ def test_each_save_leaves_the_one_before_it_with_its_time_and_its_author(node, c
     first = save(node, clock, b"one", by=Intent(author=7), mtime=5)
     second = save(node, clock, b"two", by=Intent(author=8), executable=True)
     put(node, "/f", b"three")
-    found, facts = (
-        listed(node),
-        attrgetter("id", "stamp", "node", "author", "content", "mtime", "mode"),
-    )
+    found = listed(node)
+    facts = attrgetter("id", "stamp", "node", "author", "content", "mtime", "mode")
     for one, was in zip(found, (first, second), strict=True):
         assert (facts(one.version), one.written, one.end) == (facts(was), was.updated, "replaced")
     assert found[0].until == pytest.approx(second.updated, abs=10)
@@ -96,10 +92,8 @@ def test_what_was_deleted_while_another_node_wrote_a_new_file_there_is_kept(
     put(other, "/f", b"new")
     exchange(node, other)
     for one in (node, other):
-        assert {was.version.content.size: was.end for was in listed(one)} == {
-            4: "deleted",
-            3: "replaced",
-        }
+        ends = {was.version.content.size: was.end for was in listed(one)}
+        assert ends == {4: "deleted", 3: "replaced"}
 
 
 def test_what_was_moved_is_kept_also_if_it_is_edited_at_once(node, clock) -> None:
@@ -261,10 +255,3 @@ def test_what_somebody_else_replaces_at_once_is_kept(node) -> None:
     put(node, "/f", b"hers", by=Intent(author=7))
     put(node, "/f", b"his", by=Intent(author=8))
     assert past(node) == {b"hers": "replaced"}
-
-
-def test_a_link_brings_the_past_of_the_paths_that_it_brings(node) -> None:
-    version = put(node, "/photos/a", b"old")
-    place = place_of(to_key(parse("/photos/a")), version)
-    assert is_wanted(Filter.parse(["/photos/**"]), place)
-    assert not is_wanted(Filter.parse(["/notes/**"]), place)

@@ -8,39 +8,22 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST, StoredChunk
 from tests.storage.shortcuts import held
+from tests.support.cycles import noise
 from tests.support.keeping import Keeps
 from tests.support.repositories import memory_repository, put
 
 
-def test_a_file_is_read_with_chunks_of_other_nodes_that_are_never_stored(
+def test_a_file_is_read_with_chunks_of_other_nodes_that_are_told_ahead_and_never_stored(
     node: Repository, other: Repository
 ) -> None:
-    node.placement = Keeps()
-    body = bytes(range(256)) * 8192
-    content, read = put(other, "/away/film", body).content, b""
-    for _ in range(20):
-        try:
-            read = b"".join(node.read(content))
-            break
-        except LostChunkError as error:
-            node.borrowed.borrow(other.stored_chunks([*error.chunks]))
-    assert read == body
-    assert not held(node)
-    assert not LOST.all(node)
-
-
-def test_whoever_lacks_a_chunk_says_what_it_needs_next(
-    node: Repository, other: Repository
-) -> None:
-    node.placement = Keeps()
-    content = put(other, "/away/film", bytes(range(256)) * 32768).content
+    node.placement, body = Keeps(), noise(3 << 20)
+    content = put(other, "/away/film", body).content
     with pytest.raises(LostChunkError) as lost:
         next(node.read(content))
-    assert lost.value.chunks
-    assert lost.value.ahead
-    assert {*lost.value.chunks, *lost.value.ahead} <= {
-        name for _, name, _ in other.references(content)
-    }
+    needed = {*lost.value.chunks, *lost.value.ahead}
+    assert lost.value.chunks < needed == {name for _, name, _ in other.references(content)}
+    node.borrowed.borrow(other.stored_chunks([*needed]))
+    assert (b"".join(node.read(content)), held(node), LOST.all(node)) == (body, set(), {})
 
 
 def test_what_was_read_makes_room_for_what_was_not(monkeypatch: pytest.MonkeyPatch) -> None:

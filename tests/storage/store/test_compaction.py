@@ -67,7 +67,7 @@ def test_a_pack_with_much_garbage_is_rewritten(tmp_path: Path) -> None:
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
         assert store.missing(ids(CHUNKS)) == set(ids(CHUNKS[10:]))
         keep(store, FRESH)
-        assert stems(tmp_path) == [2]
+        assert stems(tmp_path) == [2], "after a clean stop, appending goes on in the same pack"
 
 
 def test_a_pack_with_little_garbage_is_left_alone(store: EmbeddedStore) -> None:

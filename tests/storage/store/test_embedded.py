@@ -109,10 +109,6 @@ def test_bytes_after_the_last_indexed_record_do_no_harm(tmp_path: Path) -> None:
     assert pack.read_bytes() == torn
 
 
-def test_appending_goes_on_in_the_same_pack_after_a_clean_stop(tmp_path: Path) -> None:
-    assert len({fill(tmp_path, chunk(data)) for data in (b"a", b"b", b"c")}) == 1
-
-
 # Packs that are damaged or out of sight
 
 

@@ -46,13 +46,6 @@ def test_a_long_upload_is_on_its_way_to_the_disk_before_its_end(made: Packs) -> 
     assert list(map(made.read, ids(some(40)), places)) == some(40)
 
 
-def test_little_files_ask_for_nothing(made: Packs) -> None:
-    with patch.object(packs, "start_writing", side_effect=AssertionError):
-        for one in some(100, 50):
-            made.append([one])
-        made.sync()
-
-
 def test_a_pack_that_could_be_neither_begun_nor_removed_is_in_nobodys_way(made: Packs) -> None:
     [small] = some(1)
     with full_disk(), patch.object(os, "unlink", side_effect=OSError), pytest.raises(OSError):

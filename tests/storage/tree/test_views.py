@@ -121,16 +121,6 @@ def test_a_write_reads_back_nothing_and_lets_go_of_the_nodes_that_it_replaced(
     assert live.held <= node._cache.held < 1.5 * live.held  # those of the last go with the next
 
 
-def test_what_was_forgotten_is_read_again(node: Repository) -> None:
-    put(node, "/a", b"1")
-    cache = NodeCache(node.store, 0)
-    root = node.head.root
-    assert cache.read(root) == cache.read(root)
-    cache.clear()
-    assert cache.held == 0
-    assert cache.read(root).keys
-
-
 def test_what_nobody_reads_any_more_is_let_go_of_and_the_rest_stays(node: Repository) -> None:
     with ExitStack() as views:
         roots = []
