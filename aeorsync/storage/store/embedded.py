@@ -60,6 +60,7 @@ from aeorsync.storage.store.tables import (
     write_answers,
     write_head,
     write_note,
+    write_touched,
 )
 
 _AWAY = "the packs of the data folder are not where they were: is their disk mounted?"
@@ -105,6 +106,7 @@ class EmbeddedStore(Records):
         self._kept = -1 if kept is None else kept
         self._pending = Pending(self._packs, self._wall, self.room)
         self._touched: dict[bytes, int] = {}
+        self._unwritten: dict[bytes, int] = {}  # touches that the disk refused; `sweep` heeds them
         self._touched_lock = threading.Lock()
         self._flushing = threading.Lock()
 
@@ -263,11 +265,13 @@ class EmbeddedStore(Records):
     def sweep(
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
-        old = ((name, before) for name in chunks)
+        old = ((name, before) for name in chunks if self._unwritten.get(name, -1) < before)
         with self._database.transaction() as db:
             if permit and PERMIT.read(self) != permit:
                 return False
-            self._write_touched(db)
+            with self._touched_lock:
+                touched = dict(self._touched)
+            write_touched(db, touched)
             db.executemany("DELETE FROM nodes WHERE name = ?", ((name,) for name in nodes))
             db.executemany("DELETE FROM chunks WHERE id = ? AND touched < ?", old)
         return True
@@ -407,27 +411,20 @@ class EmbeddedStore(Records):
 
     @contextmanager
     def _indexing(self, rows: dict[bytes, Location]) -> Iterator[sqlite3.Connection]:
-        """Write in a transaction that indexes pending chunks, and says when others were touched.
-
-        Both stay in memory until it is durable.
-        """
+        """Write in a transaction that indexes pending chunks and says when others were touched."""
         with self._database.write_lock:
-            with self._database.transaction() as db:
-                insert_locations(db, rows, self._wall.now_ms())
-                touched = self._write_touched(db)
-                yield db
+            with self._touched_lock:
+                touched, self._touched = self._touched, {}
+            try:
+                with self._database.transaction() as db:
+                    insert_locations(db, rows, self._wall.now_ms())
+                    write_touched(db, touched)
+                    yield db
+            except BaseException:
+                # They are not tried again: on a full disk, many would be in the way of deletions.
+                self._unwritten |= touched
+                raise
             self._pending.drop(rows)
-            if touched:
-                with self._touched_lock:
-                    self._touched = dict(self._touched.items() - touched.items())
-
-    def _write_touched(self, db: sqlite3.Connection) -> dict[bytes, int]:
-        with self._touched_lock:
-            touched = dict(self._touched)
-        if touched:
-            rows = ((at, name) for name, at in touched.items())
-            db.executemany("UPDATE chunks SET touched = ? WHERE id = ?", rows)
-        return touched
 
     def _check_disk(self) -> None:
         """Refuse to write after a failed fsync, unless `Pending.mend` succeeds now."""

@@ -253,6 +253,12 @@ def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = O
     )
 
 
+def write_touched(db: sqlite3.Connection, touched: dict[bytes, int]) -> None:
+    if touched:
+        rows = ((at, name) for name, at in touched.items())
+        db.executemany("UPDATE chunks SET touched = ? WHERE id = ?", rows)
+
+
 def insert_locations(
     db: sqlite3.Connection, rows: dict[bytes, Location], now_ms: int, *, is_newest: bool = True
 ) -> None:
