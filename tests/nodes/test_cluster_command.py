@@ -56,15 +56,10 @@ def test_a_running_node_joins_or_is_brought_into_a_cluster(
         run("cluster", "join", a.url, *here, code=3, AEORSYNC_JOIN_TOKEN="")
         run("cluster", "join", a.url, *here, "--join-token", "wrong", code=1)
         run("cluster", "push", "config", c.url.partition("://")[2], "--join-token", c.key or "")
-        ours, theirs = (
-            told(run("cluster", "info", "--json")),
-            told(run("cluster", "join", *here, "--json")),
-        )
-        assert ours["cluster"] == theirs["cluster"]
-        assert (
-            b"in this cluster"
-            in run("cluster", "push", "config", c.url, "--join-token", c.key or "").stdout
-        )
+        ours = told(run("cluster", "info", "--json"))
+        assert ours["cluster"] == told(run("cluster", "join", *here, "--json"))["cluster"]
+        again = run("cluster", "push", "config", c.url, "--join-token", c.key or "")
+        assert b"in this cluster" in again.stdout
         done = run("cluster", "peer", "set-role", str(c.node_id), "readonly")
         assert b"only takes" in done.stdout
         assert b"read-only copy" in run("cluster", "status").stdout

@@ -16,7 +16,7 @@ import pytest
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import COMMAND
-from tests.support.hosts_apart import PLAINLY, HostsApart
+from tests.support.hosts_apart import HostsApart
 from tests.support.nodes import NodeProcess, await_links, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
@@ -71,6 +71,16 @@ class Machine:
         """The object that a command prints."""
         return json.loads(self.run(*words, "--json", **variables))
 
+    def log_in(self, node: NodeProcess, *flags: str) -> None:
+        trust = ("--key", node.key or "", "--fingerprint", node.fingerprint or "")
+        self.run("login", node.url, *trust, *flags)
+
+    def with_notes(self) -> Path:
+        """Make a folder with one file."""
+        (self.home / "notes").mkdir()
+        (self.home / "notes/one.txt").write_text("one")
+        return self.home / "notes"
+
     def end(self) -> None:
         """End what its services run: each process that has this home."""
         own = f"HOME={self.home}".encode()
@@ -111,9 +121,7 @@ def invited(node: NodeProcess, **body: Any) -> str:
 def test_a_bare_machine_and_a_second_one_have_the_same_notes(machine: Make) -> None:
     first = machine("nas", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\n")
     second = machine("laptop", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\nexit 1\n")
-    notes, others = first.home / "notes", second.home / "notes"
-    notes.mkdir()
-    (notes / "one.txt").write_text("one")
+    notes, others = first.with_notes(), second.home / "notes"
     url = f"https://127.0.0.1:{free_port()}"
     said = first.run("invite", "~/ntoes", AEORSYNC_URL=url, code=Exit.NODE_UNREACHABLE)
     assert "name a folder that is here" in said
@@ -161,11 +169,11 @@ def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_ser
     laptop.ask("accept", nas.url, invited(nas), str(place))
     files = [config / "aeorsync.toml", config / "profiles.json"]
     before = [one.read_text() for one in files]
-    with NodeProcess(tmp_path / "other") as other, other.client() as client:
-        client.put("/files/notes/b.txt", content=b"b").raise_for_status()
+    with NodeProcess(tmp_path / "other") as other:
+        other.put("/notes/b.txt")
         said = laptop.run("accept", other.url, invited(other), str(place), code=Exit.USAGE)
         assert f"is kept equal to {nas.url}/notes already" in said
-        assert client.get("/files/notes/a.txt").status_code == 404
+        assert other.read("/notes/a.txt") is None
     assert [one.read_text() for one in files] == before
     assert not (place / "b.txt").exists()
     files[0].write_text(f'{before[0]}exclude = ["diary"]\n')
@@ -267,7 +275,7 @@ def test_the_code_comes_through_a_pipe_while_it_can_be_used(
     machine: Make, nas: NodeProcess
 ) -> None:
     first, laptop = machine("nas"), machine("laptop")
-    first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    first.log_in(nas)
     environment = {**first.environment, "PYTHONUNBUFFERED": ""}
     shown = first.home / "shown"
     with (
@@ -286,11 +294,7 @@ def test_the_code_comes_through_a_pipe_while_it_can_be_used(
 def test_what_is_shown_works_on_another_machine_as_it_is(machine: Make, hosts: HostsApart) -> None:
     programs = {"systemctl": SYSTEMCTL, "loginctl": "#!/bin/bash\n"}
     first, second = machine("nas", **programs), machine("laptop", **programs)
-    first.environment |= PLAINLY
-    second.environment |= PLAINLY
-    notes = first.home / "notes"
-    notes.mkdir()
-    (notes / "one.txt").write_text("one")
+    notes = first.with_notes()
     with hosts.at_server():
         shown = first.ask("invite", str(notes))["command"]
     assert re.fullmatch(r"aeorsync accept 10\.99\.0\.1 \d+-\w+-\w+ ~/notes", shown)
@@ -310,9 +314,7 @@ def test_what_is_shown_works_on_another_machine_as_it_is(machine: Make, hosts: H
 
 def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(machine: Make) -> None:
     first, second = machine("nas"), machine("laptop")
-    notes = first.home / "notes"
-    notes.mkdir()
-    (notes / "one.txt").write_text("one")
+    notes = first.with_notes()
     url = f"https://127.0.0.1:{free_port()}"
     words = [*COMMAND, "invite", str(notes), "--json", "--no-service"]
     environment = {**first.environment, "AEORSYNC_URL": url}
@@ -335,7 +337,7 @@ def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
     first = machine("nas")
     (first.home / "notes").mkdir()
     (first.home / "pictures").mkdir()
-    first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    first.log_in(nas)
     said = first.run("invite", "notes", "--json", code=Exit.USAGE)
     assert "write ./notes for the one here" in said
     assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"
@@ -352,7 +354,7 @@ def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
 
 def test_two_folders_of_one_name_are_not_mixed(machine: Make, nas: NodeProcess) -> None:
     first = machine("nas")
-    first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    first.log_in(nas)
     for name in ("home", "work"):
         (first.home / name / "papers").mkdir(parents=True)
         (first.home / name / "papers" / name).write_text("x")
@@ -364,7 +366,7 @@ def test_two_folders_of_one_name_are_not_mixed(machine: Make, nas: NodeProcess) 
 
 def test_invite_said_again_does_what_was_left_undone(machine: Make, nas: NodeProcess) -> None:
     first = machine("nas", systemctl="#!/bin/bash\n")
-    first.run("login", nas.url, "--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
+    first.log_in(nas)
     (first.home / "films").mkdir()
     first.ask("invite", "./films", "--no-service")
     (first.home / "films/late").write_text("x")
@@ -382,6 +384,5 @@ def test_a_node_that_is_off_is_not_replaced_and_hinders_no_other(
     Profiles.find(first.environment).save(off)
     first.run("invite", "./notes", "--json", code=Exit.NODE_UNREACHABLE)
     assert not (first.home / "asked").exists()
-    trust = ("--key", nas.key or "", "--fingerprint", nas.fingerprint or "")
-    first.run("login", nas.url, *trust, "--profile", "other")
+    first.log_in(nas, "--profile", "other")
     assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"

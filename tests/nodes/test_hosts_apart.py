@@ -8,7 +8,7 @@ import uvloop
 
 from aeorsync import AsyncClient
 from tests.nodes.conftest import seconds_until
-from tests.support.hosts_apart import PLAINLY, SERVER, SERVER_ON_WIRE, HostsApart
+from tests.support.hosts_apart import SERVER, SERVER_ON_WIRE, HostsApart
 from tests.support.nodes import NodeProcess, await_links, is_active, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
@@ -18,7 +18,7 @@ def test_a_link_local_address_keeps_its_scope_in_every_event_loop(
     tmp_path: Path, hosts: HostsApart
 ) -> None:
     with hosts.at_server():
-        node = NodeProcess(tmp_path / "n", "--host", "::", **PLAINLY)
+        node = NodeProcess(tmp_path / "n", "--host", "::")
     url = f"http://[{SERVER_ON_WIRE}%25wire]:{node.port}"
 
     async def ask() -> int:
@@ -34,10 +34,10 @@ def test_a_node_whose_host_gets_another_address_is_found_there(
     tmp_path: Path, hosts: HostsApart
 ) -> None:
     with hosts.at_server():
-        a = NodeProcess(tmp_path / "a", "--host", "0.0.0.0", **PLAINLY)  # noqa: S104
+        a = NodeProcess(tmp_path / "a", "--host", "0.0.0.0")  # noqa: S104
     joining = ("--join", f"http://{SERVER}:{a.port}", "--join-token", a.key or "")
     with a, hosts.at_client():
-        b = NodeProcess(tmp_path / "b", *joining, "--host", "0.0.0.0", **PLAINLY)  # noqa: S104
+        b = NodeProcess(tmp_path / "b", *joining, "--host", "0.0.0.0")  # noqa: S104
 
         def link() -> tuple[str, str]:
             with hosts.at_server(), a.client() as client:
@@ -60,7 +60,7 @@ def test_after_a_change_of_network_saved_files_and_news_travel_within_seconds(
     tmp_path: Path, hosts: HostsApart
 ) -> None:
     with hosts.at_server():
-        node = NodeProcess(tmp_path / "n", "--host", SERVER, **PLAINLY)
+        node = NodeProcess(tmp_path / "n", "--host", SERVER)
     url = f"http://{SERVER}:{node.port}/notes"
     with node, node.client() as http:
         http.base_url = f"http://{SERVER}:{node.port}"
@@ -70,7 +70,6 @@ def test_after_a_change_of_network_saved_files_and_news_travel_within_seconds(
                 return http.head(f"/files/notes/{name}").status_code == 200
 
         folder = FolderProcess(tmp_path, "f", url, node.key or "")
-        folder.environment |= PLAINLY
         (folder.root / "first").write_text("x")
         with hosts.at_client():
             folder.start()
@@ -94,22 +93,14 @@ def test_a_peer_whose_wire_is_dead_is_away_and_is_pulled_from_when_it_is_back(
 ) -> None:
     with NodeProcess(tmp_path / "a") as a, Relay(a.port) as relay:
         joining = ("--join", relay.url, "--join-token", a.key or "")
-        with (
-            NodeProcess(tmp_path / "b", *joining) as b,
-            a.client() as here,
-            b.client(a.key) as there,
-        ):
-
-            def is_pulled(name: str) -> bool:
-                return there.head(f"/files/{name}").status_code == 200
-
+        with NodeProcess(tmp_path / "b", *joining) as b:
             b.key = a.key
             await_links(b)
             relay.forget()
-            here.put("/files/one", content=b"x")
-            assert seconds_until(lambda: is_pulled("one")) < SOON_S
+            a.put("/one")
+            assert seconds_until(lambda: b.read("/one")) < SOON_S
             relay.stall()
             assert seconds_until(lambda: not is_active(b)) < 2 * SOON_S
-            here.put("/files/two", content=b"x")
+            a.put("/two")
             relay.mend()
-            assert seconds_until(lambda: is_pulled("two")) < SOON_S
+            assert seconds_until(lambda: b.read("/two")) < SOON_S

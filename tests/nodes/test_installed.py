@@ -17,18 +17,21 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """``aeorsync`` as installed from a wheel, beside the packages that it depends on."""
+    """``aeorsync`` as installed from the wheel of a source archive, beside what it depends on."""
     folder = tmp_path_factory.mktemp("installed")
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
-    build = [*pip, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder, ROOT]
-    subprocess.run(build, check=True)
+    build = [sys.executable, "-m", "hatchling", "build", "-d", str(folder), "-t"]
+    subprocess.run([*build, "sdist"], cwd=ROOT, check=True)
+    [archive] = folder.glob("*.tar.gz")
+    subprocess.run(["tar", "xf", archive], cwd=folder, check=True)
+    subprocess.run([*build, "wheel"], cwd=folder / archive.name[: -len(".tar.gz")], check=True)
     venv.create(folder / "venv")
     own = Path(sysconfig.get_path("purelib", vars={"base": str(folder / "venv")}))
     # A path in such a file brings packages, but no checkout that is installed among them.
     (own / "others.pth").write_text(sysconfig.get_path("purelib"))
     [wheel] = folder.glob("*.whl")
-    python = folder / "venv/bin/python"
-    subprocess.run([*pip, "--python", python, "install", "--no-deps", wheel], check=True)
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
+    install = ["--python", folder / "venv/bin/python", "install", "--no-deps", "--no-compile"]
+    subprocess.run([*pip, *install, wheel], check=True)
     return folder / "venv/bin/aeorsync"
 
 
@@ -39,20 +42,7 @@ def test_an_installed_program_tells_the_version_that_was_built(program: Path) ->
         for command in ([program.with_name("python"), "-c", code], [program, "--version"])
     )
     assert told == built
-    wheel = next(program.parents[2].glob("*.whl"))
-    assert wheel.name.split("-")[1].encode() in told
-
-
-def test_a_source_archive_keeps_its_version(program: Path, tmp_path: Path) -> None:
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
-    build = [sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", str(tmp_path)]
-    subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
-    [archive] = tmp_path.glob("*.tar.gz")
-    build = [*pip, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", tmp_path, archive]
-    subprocess.run(build, check=True)
-    assert [one.name for one in tmp_path.glob("*.whl")] == [
-        one.name for one in program.parents[2].glob("*.whl")
-    ]
+    assert (program.parents[2] / f"aeorsync-{told.split()[1].decode()}.tar.gz").exists()
 
 
 def test_an_installed_node_serves_its_console(program: Path, tmp_path: Path) -> None:

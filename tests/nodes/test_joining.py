@@ -8,6 +8,7 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -194,9 +195,8 @@ def test_a_node_joins_while_it_runs_or_stays_as_it_was(tmp_path: Path) -> None:
         b.start()
         await_links(a, b)
         wait_until(lambda: a.paths() == b.paths() == {"/ours", "/theirs"})
-        for node in (a, b):
-            with node.client(a.key) as one, node.client(b.key) as other:
-                assert one.get("/files/ours").text == other.get("/files/ours").text == "/ours"
+        for node, key in product((a, b), (a.key, b.key)):
+            assert node.ask("GET", "/files/ours", key).text == "/ours"
         again = join(b, a).json()
         assert (again["is_restarting"], len(b.peers())) == (False, 1)
 

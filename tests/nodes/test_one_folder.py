@@ -85,10 +85,7 @@ def test_a_folder_that_was_renamed_goes_on_under_its_new_name(
 
 
 def _all(who: FolderProcess) -> list[dict[str, object]]:
-    found: list[dict[str, object]] = json.loads(who.aeorsync("sync", "status", "--json").stdout)[
-        "folders"
-    ]
-    return found
+    return list(json.loads(who.aeorsync("sync", "status", "--json").stdout)["folders"])
 
 
 def test_a_copy_under_another_name_is_merged_like_on_a_first_pass(

@@ -181,7 +181,9 @@ def test_each_side_of_a_conflict_has_its_author(nodes: Pair) -> None:
         assert {one["author"]["label"] for one in said["kept"]} == {"cyd"}
 
 
-def test_who_changes_copies_or_brings_back_is_the_author_of_that(nodes: Pair) -> None:
+def test_who_changes_copies_or_brings_back_is_the_author_also_once_the_key_is_gone(
+    nodes: Pair,
+) -> None:
     a, _ = nodes
     with a.client(key(a, "eve")) as eve, a.client(key(a, "fay")) as fay:
         eve.put("/files/d/a.json", content=b'{"a": 1}').raise_for_status()
@@ -196,15 +198,9 @@ def test_who_changes_copies_or_brings_back_is_the_author_of_that(nodes: Pair) ->
         commit = {"files": [{"path": "/d/b", "chunks": []}]}
         eve.post("/blobs/commit", json=commit).raise_for_status()
         assert author(a, "/d/b") == "eve"
-
-
-def test_an_author_whose_key_is_gone_is_still_told_from_others(nodes: Pair) -> None:
-    a, _ = nodes
-    made = a.ask("POST", "/auth/keys", json={"label": "gus"}).json()
-    with a.client(made["key"]) as gus:
-        gus.put("/files/g", content=b"1").raise_for_status()
-    a.told("DELETE", f"/auth/keys/{made['key_id']}")
-    assert author(a, "/g") == "gus"
+    [gone] = [one["key_id"] for one in a.get("/auth/keys") if one["label"] == "eve"]
+    a.told("DELETE", f"/auth/keys/{gone}")
+    assert author(a, "/d/b") == "eve"
 
 
 # Tasks

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.model.events import Why
 from aeorsync.folder.model.options import Options
-from tests.nodes.conftest import Run, backup, pull_twice, put_back, told
+from tests.nodes.conftest import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.nodes import NodeProcess, mesh, pair, settle, wait_until
 from tests.support.people import Synced
 
@@ -33,7 +33,7 @@ def diverged(node: NodeProcess) -> set[str]:
 def test_only_writers_change_a_folder_and_who_becomes_one_brings_what_it_has(
     tmp_path: Path,
 ) -> None:
-    with pair(tmp_path) as (a, b):
+    with pair(tmp_path, *SOON) as (a, b):
         b.put("/photos/early")
         wait_until(lambda: a.read("/photos/early"))
         say(a, "/photos", writers=[a.node_id])
@@ -56,7 +56,7 @@ def test_only_writers_change_a_folder_and_who_becomes_one_brings_what_it_has(
 
 
 def test_a_replica_gives_nothing_until_it_is_none_and_no_folder_carries_it(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):
+    with pair(tmp_path, *SOON) as (a, b):
         for name in ("keep", "gone", "edited"):
             a.put(f"/n/{name}")
         wait_until(lambda: b.paths() == a.paths())

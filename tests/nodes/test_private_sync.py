@@ -71,6 +71,13 @@ def test_two_homes_keep_a_folder_of_which_the_node_has_no_name_and_no_content(no
     assert not is_on_the_node(node, NAME)
     assert not is_on_the_node(node, TEXT)
 
+    # A plain home around the records does not send the key.
+    around = home(node, tmp_path, "around")
+    around.url += "-around"
+    around.environment["XDG_STATE_HOME"] = str(shutil.copytree(one.state, around.root / "state"))
+    assert FILE not in around.once().stdout
+    assert not is_on_the_node(node, key.read_text())
+
     # Whatever the node shows, and whatever was lost here, it does not become plain.
     for path in (tmp_path.name, f"{tmp_path.name}.private"):
         node.told("DELETE", f"/files/{path}", params={"recursive": "true"})
@@ -98,17 +105,6 @@ def test_a_plain_folder_is_moved_away_before_its_home_becomes_private(node, tmp_
     assert "is a private folder now: sync it with --private" in done.stdout + done.stderr
     assert sorted(path.name for path in old.root.iterdir()) == [NAME, "plain"]
     assert not is_on_the_node(node, TEXT)
-
-
-def test_a_plain_home_around_the_records_does_not_send_the_key(node, tmp_path):
-    around = home(node, tmp_path, "around")
-    around.url += "-around"
-    one = home(node, tmp_path, "one", "green meadow")
-    assert one.once("--private").returncode == 0
-    shutil.copytree(one.state, around.root / "state")
-    around.environment["XDG_STATE_HOME"] = str(around.root / "state")
-    assert FILE not in around.once().stdout
-    assert not is_on_the_node(node, next(one.state.rglob(FILE)).read_text())
 
 
 PASSPHRASE = "grüne Wiese"

@@ -155,8 +155,7 @@ def test_events_come_as_they_happen(place: Place) -> None:
     with place.client() as client, client.stream("GET", "/system/events") as stream:
         lines = stream.iter_lines()
         assert "server_ready" in next(line for line in lines if line.startswith("event:"))
-        with place.node.client() as near:
-            near.put("/files/news", content=os.urandom(9))
+        place.node.put("/news", os.urandom(9))
         assert "entries_created" in next(line for line in lines if line.startswith("event:"))
 
 
@@ -177,23 +176,21 @@ def test_wrong_keys_count_for_those_who_send_them(place: Place) -> None:
 def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
     joining = ("--join", place.url, "--join-token", place.node.key or "")
     trusting = ("--cluster-ca", str(place.authority.file))
-    with NodeProcess(tmp_path / "b", *joining, *trusting) as b, place.node.client() as there:
-        b.key = place.node.key
+    a, name = place.node, f"/{tmp_path.name}"
+    with NodeProcess(tmp_path / "b", *joining, *trusting) as b:
+        b.key = a.key
         await_links(b)
-        with b.client() as here:
-            there.put("/files/there", content=b"there" * 100_000)
-            here.put(f"/files/{tmp_path.name}", content=b"here" * 100_000)
-            wait_until(lambda: here.get("/files/there").content == b"there" * 100_000)
-            wait_until(lambda: there.get(f"/files/{tmp_path.name}").status_code == 200)
-            there.delete(f"/sync/members/{b.node_id}")
+        a.put("/there", b"there" * 100_000)
+        b.put(name, b"here" * 100_000)
+        wait_until(lambda: b.read("/there") == b"there" * 100_000 and a.read(name))
+        a.told("DELETE", f"/sync/members/{b.node_id}")
 
 
 def test_a_folder_is_kept_equal_through_a_proxy(place: Place, tmp_path: Path) -> None:
     (tmp_path / "large").write_bytes(os.urandom(3_000_000))
     name = f"{place.url}/{tmp_path.name}"
     place.run("sync", str(tmp_path), name)
-    with place.node.client() as client:
-        client.put(f"/files/{tmp_path.name}/note", content=b"hello")
+    place.node.put(f"/{tmp_path.name}/note", b"hello")
     place.run("sync", str(tmp_path), name)
     assert (tmp_path / "note").read_bytes() == b"hello"
 

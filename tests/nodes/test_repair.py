@@ -72,9 +72,8 @@ def damage(node: NodeProcess, content: bytes) -> None:
 
 def test_entries_lost_on_both_sides_come_back_when_asked_for(nodes: Pair) -> None:
     a, b = nodes
-    with a.client() as client:
-        for at in range(120):
-            client.put(f"/files/r/file{at:03d}", content=b"text %d" % at).raise_for_status()
+    for at in range(120):
+        a.put(f"/r/file{at:03d}", b"text %d" % at)
     settle(*nodes)
     a.stop()
     b.stop()
@@ -96,9 +95,8 @@ def test_entries_lost_on_both_sides_come_back_when_asked_for(nodes: Pair) -> Non
 
 def test_entries_lost_behind_a_nodes_back_come_back_by_themselves(nodes: Pair) -> None:
     a, b = nodes
-    with a.client() as client:
-        for at in range(10):
-            client.put(f"/files/s/file{at:03d}", content=b"text %d" % at).raise_for_status()
+    for at in range(10):
+        a.put(f"/s/file{at:03d}", b"text %d" % at)
     settle(*nodes)
     b.stop()
     lose(b, "/s/file002", "/s/file007")

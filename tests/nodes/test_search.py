@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import httpx
 import pytest
 
 from aeorsync.client import Client
@@ -19,10 +18,8 @@ from tests.support.nodes import NodeProcess, Pair, await_links, mesh, wait_until
 from tests.support.relay import Relay
 
 
-def find(client: httpx.Client, words: str, **query: str) -> dict[str, Any]:
-    reply = client.get("/search", params={"q": words, **query}).raise_for_status()
-    found: dict[str, Any] = reply.json()
-    return found
+def find(node: NodeProcess, words: str, key: str | None = None, **query: str) -> Any:
+    return node.told("GET", "/search", key=key, params={"q": words, **query})
 
 
 def paths(found: dict[str, Any]) -> list[str]:
@@ -31,56 +28,49 @@ def paths(found: dict[str, Any]) -> list[str]:
 
 def test_linked_nodes_find_together_what_the_asker_may_know(nodes: Pair) -> None:
     a, b = nodes
-    with a.client() as ask, b.client() as other:
-        for path in ("/open/a.txt", "/open/b.txt", "/closed/c.txt"):
-            ask.put(f"/files{path}", content=f"the word is in {path}".encode()).raise_for_status()
-        wait_until(lambda: len(paths(find(other, "word"))) == 3)
-        # Only the other node has this one's bytes: the first search here comes before they do.
-        wait_until(lambda: find(ask, "word", nodes="all")["indexed"] == 1)
-        found = find(ask, "word", nodes="all")
-        assert paths(found) == ["/closed/c.txt", "/open/a.txt", "/open/b.txt"]
-        assert found["unanswered"] == []
-        assert found["items"][0]["score"] == round(2 / 61, 5)
-        rules = [{"/open/**": "-r--l---"}]
-        made = ask.post("/auth/keys", json={"rules": rules}).raise_for_status().json()
-        with a.client(made["key"]) as guest:
-            assert paths(find(guest, "word", nodes="all")) == ["/open/a.txt", "/open/b.txt"]
-            [item, _] = find(guest, "word", nodes="all")["items"]
-            assert item["entry"]["effective_permissions"] == "-r--l---"
+    for path in ("/open/a.txt", "/open/b.txt", "/closed/c.txt"):
+        a.put(path, f"the word is in {path}".encode())
+    wait_until(lambda: len(paths(find(b, "word"))) == 3)
+    # Only the other node has this one's bytes: the first search here comes before they do.
+    wait_until(lambda: find(a, "word", nodes="all")["indexed"] == 1)
+    found = find(a, "word", nodes="all")
+    assert paths(found) == ["/closed/c.txt", "/open/a.txt", "/open/b.txt"]
+    assert found["unanswered"] == []
+    assert found["items"][0]["score"] == round(2 / 61, 5)
+    guest = a.post("/auth/keys", rules=[{"/open/**": "-r--l---"}])["key"]
+    found = find(a, "word", guest, nodes="all")
+    assert paths(found) == ["/open/a.txt", "/open/b.txt"]
+    assert found["items"][0]["entry"]["effective_permissions"] == "-r--l---"
 
 
 def test_a_node_that_does_not_search_is_named(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "a", "--name", "a") as a,
         a.admit(tmp_path / "b", "--name", "b", "--search", "off") as b,
-        a.client() as ask,
     ):
         await_links(a, b)
-        ask.put("/files/a.txt", content=b"word").raise_for_status()
-        wait_until(lambda: find(ask, "word", nodes="all")["unanswered"][0]["name"] == "b")
-        [silent] = find(ask, "word", nodes="all")["unanswered"]
+        a.put("/a.txt", b"word")
+        wait_until(lambda: find(a, "word", nodes="all")["unanswered"][0]["name"] == "b")
+        [silent] = find(a, "word", nodes="all")["unanswered"]
         assert silent["node_id"] == b.node_id
         assert "does not search" in silent["reason"]
-        made = ask.post("/auth/keys", json={"rules": [{"/**": "-r--l---"}, {"/x": "--------"}]})
-        with a.client(made.raise_for_status().json()["key"]) as guest:
-            [silent] = find(guest, "word", nodes="all")["unanswered"]
-            assert (silent["name"], silent["reason"]) == (None, "it did not answer")
+        guest = a.post("/auth/keys", rules=[{"/**": "-r--l---"}, {"/x": "--------"}])["key"]
+        [silent] = find(a, "word", guest, nodes="all")["unanswered"]
+        assert (silent["name"], silent["reason"]) == (None, "it did not answer")
 
 
 def test_a_node_goes_on_with_its_index_and_removes_it_when_told_to(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "data") as node:
-        with node.client() as client:
-            client.put("/files/a.txt", content=b"a word").raise_for_status()
-            client.put("/files/broken.pdf", content=b"no document").raise_for_status()
-            client.put("/files/b.odt", content=samples.odt("a word")).raise_for_status()
-            wait_until(lambda: paths(find(client, "word")) == ["/a.txt", "/b.odt"])
+        node.put("/a.txt", b"a word")
+        node.put("/broken.pdf", b"no document")
+        node.put("/b.odt", samples.odt("a word"))
+        wait_until(lambda: paths(find(node, "word")) == ["/a.txt", "/b.odt"])
         assert node.stop() == 0
         node.start()
-        with node.client() as client:
-            client.put("/files/c.txt", content=b"another word").raise_for_status()
-            wait_until(lambda: len(paths(find(client, "word"))) == 3)
-            state = client.get("/sync/status").json()["search"]
-            assert [failure["path"] for failure in state["failures"]] == ["/broken.pdf"]
+        node.put("/c.txt", b"another word")
+        wait_until(lambda: len(paths(find(node, "word"))) == 3)
+        state = node.get("/sync/status")["search"]
+        assert [failure["path"] for failure in state["failures"]] == ["/broken.pdf"]
         assert node.stop() == 0
         assert "background task failed" not in node.log
         node.flags = ("--search", "off")
@@ -91,21 +81,17 @@ def test_a_node_goes_on_with_its_index_and_removes_it_when_told_to(tmp_path: Pat
 
 
 def test_texts_that_only_some_nodes_keep_are_found_on_all(nodes: Pair) -> None:
+    def found(node: NodeProcess, **query: str) -> set[str]:
+        return set(paths(find(node, "title", **query)))
+
     a, b = nodes
-    with a.client() as one, b.client() as other:
-        policy = {"path": "/films", "copies": 1}
-        one.put("/sync/policies", json=policy).raise_for_status()
-        names = [f"/films/{number}.txt" for number in range(12)]
-        for name in names:
-            one.put(f"/files{name}", content=f"a title, {name}".encode()).raise_for_status()
-
-        def own(client: httpx.Client) -> set[str]:
-            return set(paths(find(client, "title", nodes="own")))
-
-        wait_until(lambda: own(one) | own(other) == {*names})
-        for client in (one, other):
-            wait_until(lambda client=client: {*paths(find(client, "title"))} == {*names})  # type: ignore[misc]
-        assert own(other) != {*names}
+    a.told("PUT", "/sync/policies", json={"path": "/films", "copies": 1})
+    names = {f"/films/{number}.txt" for number in range(12)}
+    for name in names:
+        a.put(name, f"a title, {name}".encode())
+    wait_until(lambda: found(a, nodes="own") | found(b, nodes="own") == names)
+    wait_until(lambda: found(a) == found(b) == names)
+    assert found(b, nodes="own") != names
 
 
 # Live queries

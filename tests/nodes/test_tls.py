@@ -10,10 +10,8 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.core.auth.tokens import ROOT, mint
 from aeorsync.remote.trust import load_trust
-from aeorsync.storage.data_folder import DataFolder
-from tests.nodes.conftest import refused_start
+from tests.nodes.conftest import peer_token, refused_start
 from tests.support.certificates import Authority
 from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
 
@@ -59,14 +57,12 @@ def test_two_nodes_by_https_become_one_cluster_and_stay_equal(
         second.trust = load_trust(ours.file)
         second.trust.check_hostname = False
         await_links(first, second)
-        with first.client() as a, second.client() as b:
-            a.put("/files/from-a", content=b"a" * 300_000).raise_for_status()
-            b.put("/files/from-b", content=b"b").raise_for_status()
-            settle(first, second)
-            assert b.get("/files/from-a").content == b"a" * 300_000
-            assert a.get("/files/from-b").content == b"b"
-            assert [p["address"][:5] for p in a.get("/sync/peers").json()["items"]] == ["https"]
-            a.delete(f"/sync/peers/{second.node_id}").raise_for_status()
+        first.put("/from-a", b"a" * 300_000)
+        second.put("/from-b", b"b")
+        settle(first, second)
+        assert (second.read("/from-a"), first.read("/from-b")) == (b"a" * 300_000, b"b")
+        assert [peer["address"][:5] for peer in first.peers()] == ["https"]
+        first.told("DELETE", f"/sync/peers/{second.node_id}")
 
 
 def test_who_joins_believes_no_wrong_certificate_and_leaves_nothing_behind(
@@ -128,30 +124,28 @@ def test_a_cluster_with_certificates_of_its_own_shuts_out_and_takes_back_a_node(
             b.key = a.key
             assert b.fingerprint == a.fingerprint
             await_links(a, b)
-            with a.client() as client:
-                client.put("/files/x", content=b"x").raise_for_status()
-                settle(a, b)
-                listed = client.get("/sync/certificates").json()
-                assert [item["revoked_at"] for item in listed["items"]] == [None, None]
-                assert all(item["serial"] for item in listed["items"])
-                assert [item["node_id"] for item in listed["items"] if item["is_self"]] == [
-                    a.node_id
-                ]
-                with client.stream("GET", "/sync/events", headers=calling(b)) as stream:
-                    events = stream.iter_lines()
-                    assert next(events)
-                    began = time.monotonic()
-                    client.delete(f"/sync/certificates/{b.node_id}").raise_for_status()
-                    for _ in events:
-                        pass
-                    assert time.monotonic() - began < 5
-                client.put("/files/y", content=b"y").raise_for_status()
-            wait_until(
-                lambda: (
-                    "was revoked" in str(b.peers()[0]["reason"])
-                    and "was revoked" in str(a.peers()[0]["reason"])
-                )
-            )
+            a.put("/x")
+            settle(a, b)
+            listed = {item["node_id"]: item for item in a.get("/sync/certificates")["items"]}
+            assert [item["revoked_at"] for item in listed.values()] == [None, None]
+            assert all(item["serial"] for item in listed.values())
+            assert [one for one, item in listed.items() if item["is_self"]] == [a.node_id]
+            calling = {
+                "X-AeorSync-From": str(b.node_id),
+                "X-AeorSync-Certificate": listed[b.node_id]["serial"],
+            }
+            with (
+                a.client(peer_token(b)) as client,
+                client.stream("GET", "/sync/events", headers=calling) as stream,
+            ):
+                events = stream.raise_for_status().iter_lines()
+                assert next(events)
+                began = time.monotonic()
+                a.told("DELETE", f"/sync/certificates/{b.node_id}")
+                list(events)
+                assert time.monotonic() - began < 5
+            a.put("/y")
+            wait_until(lambda: all("was revoked" in str(n.peers()[0]["reason"]) for n in (a, b)))
             refused = b.ask("PUT", "/files/z", content=b"z")
             assert (refused.status_code, refused.json()["code"]) == (403, "READ_ONLY")
             assert b.ask("GET", "/files/y").status_code == 404
@@ -161,21 +155,6 @@ def test_a_cluster_with_certificates_of_its_own_shuts_out_and_takes_back_a_node(
             b.start()
             await_links(a, b)
             settle(a, b)
-
-
-def calling(node: NodeProcess) -> dict[str, str]:
-    """Headers by which a node calls others."""
-    items = node.get("/sync/certificates")["items"]
-    (own,) = [item for item in items if item["node_id"] == node.node_id]
-    now = int(time.time())
-    token = mint(
-        DataFolder(node.data).kept_key(), ROOT, issued=now, expires=now + 60, scope="sync"
-    )
-    return {
-        "Authorization": f"Bearer {token}",
-        "X-AeorSync-From": str(node.node_id),
-        "X-AeorSync-Certificate": own["serial"],
-    }
 
 
 def test_links_follow_when_all_nodes_change_to_https_at_once(tmp_path: Path) -> None:

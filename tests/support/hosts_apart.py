@@ -11,9 +11,8 @@ SERVER = "10.99.0.1"
 SERVER_ON_WIRE = "fe80::99:1"
 """Its link-local address: good only together with ``%wire``."""
 CLIENT = ("10.99.0.2", "10.99.0.3")
-PLAINLY = {"PYTHONHASHSEED": "0"}
-"""Environment for processes that are started there: others are forked by `support.processes`, and
-are where that is."""
+NETWORK = Path("/proc/thread-self/ns/net")
+"""The namespace of whoever opens it."""
 _NEW_NET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -78,15 +77,15 @@ class HostsApart:
 
 @contextmanager
 def inside(host: str) -> Iterator[None]:
-    with Path("/proc/thread-self/ns/net").open() as home, Path("/run/netns", host).open() as there:
-        _enter(there.fileno())
+    with NETWORK.open() as home, Path("/run/netns", host).open() as there:
+        enter(there.fileno())
         try:
             yield
         finally:
-            _enter(home.fileno())
+            enter(home.fileno())
 
 
-def _enter(namespace: int) -> None:
+def enter(namespace: int) -> None:
     if _libc.setns(namespace, _NEW_NET):
         raise OSError(ctypes.get_errno(), "cannot enter a network namespace")
 

@@ -1,6 +1,7 @@
 """The process that has loaded the package: forks one that runs a command whenever it is asked to.
 
-    request   JSON: module, script, words, folder, environment; with stdin, stdout and stderr
+    request   JSON: module, script, words, folder, environment; with stdin, stdout and stderr, and
+              the network namespace of who asks
     answer    the process id, in decimal
 
 Who asks must be the subreaper: the process is forked twice, so it becomes a child of theirs, and
@@ -26,6 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
+from tests.support.hosts_apart import NETWORK, enter
 
 _REQUEST_BYTES: Final = 1 << 20
 _LATE: Final = (
@@ -71,7 +73,7 @@ def gather_pages() -> None:
 def next_request(asked: socket.socket) -> dict[str, Any]:
     """Wait for requests; return, in a process of its own, what that one has to do."""
     while True:
-        text, files, _, _ = socket.recv_fds(asked, _REQUEST_BYTES, 3)
+        text, files, _, _ = socket.recv_fds(asked, _REQUEST_BYTES, 4)
         if not text:
             os._exit(0)  # nobody is left who could ask
         told, telling = os.pipe()
@@ -91,6 +93,10 @@ def next_request(asked: socket.socket) -> dict[str, Any]:
             os._exit(0)
         os.close(telling)
         asked.close()
+        network = files.pop()
+        if not os.path.samestat(os.fstat(network), NETWORK.stat()):
+            enter(network)
+        os.close(network)
         for number, file in enumerate(files):
             os.dup2(file, number)
             os.close(file)

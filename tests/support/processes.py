@@ -21,6 +21,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from tests.support.hosts_apart import NETWORK
+
 _SUBREAPER: Final = 36
 """PR_SET_CHILD_SUBREAPER of prctl(2): orphans below us become our children."""
 
@@ -81,10 +83,12 @@ class _Loader:
             "folder": folder,
             "environment": environment,
         }
-        with self._lock:
+        with self._lock, NETWORK.open() as network:
             if self._asking is None:
                 self._asking = self._start()
-            socket.send_fds(self._asking, [json.dumps(request).encode()], files)
+            socket.send_fds(
+                self._asking, [json.dumps(request).encode()], [*files, network.fileno()]
+            )
             return int(self._asking.recv(32))
 
     def stop(self) -> None:

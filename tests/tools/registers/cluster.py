@@ -5,7 +5,6 @@ from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 from typing import Final, TypeVar
 
-from tests.support.hosts_apart import PLAINLY
 from tests.support.network import Network, address
 from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
 from tests.support.ports import free_port
@@ -34,16 +33,15 @@ class Cluster:
         self._network = network
         first = ""
         for number in range(SIZE):
-            port, flags, variables = free_port(), [], {}
+            port, flags = free_port(), []
             place = f"http://127.0.0.1:{port}"
             if network is not None:
                 place = f"http://{address(number)}:{port}"
                 flags += ["--host", "0.0.0.0", "--advertise-url", place]  # noqa: S104
-                variables = PLAINLY
             if self.nodes:
                 flags += ["--join", first, "--join-token", self.nodes[0].key or ""]
             with self._host(number):
-                node = NodeProcess(folder / str(number), *flags, port=port, **variables)
+                node = NodeProcess(folder / str(number), *flags, port=port)
             self.nodes.append(stack.enter_context(node))
             node.key = self.nodes[0].key
             first = first or place
