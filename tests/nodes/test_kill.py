@@ -4,8 +4,8 @@ import os
 import random
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import httpx
 import msgspec
@@ -13,11 +13,10 @@ import pytest
 
 from aeorsync.client import Client
 from aeorsync.core.chunks.chunking import Chunker
-from aeorsync.core.hashing import chunk_id, content_hash
+from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitRequest
-from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
-from aeorsync.wire.sync import FRAMES_TYPE
+from tests.api.blob_calls import FRAMES, file, framed
 from tests.nodes.conftest import aeorsync
 from tests.support.balancer import Balancer
 from tests.support.nodes import NodeProcess, Pair, pair, settle, wait_until
@@ -211,19 +210,9 @@ def test_large_files_and_whole_folders_arrive_through_a_balancer_that_asks_each_
 # Uploads by chunks
 
 
-FRAMES = {"Content-Type": FRAMES_TYPE}
-END = encode(Kind.END, b"\x80")
-
-
 def cut(data: bytes) -> list[bytes]:
     chunker = Chunker()
     return [*map(bytes, chunker.feed(data)), chunker.finish()]
-
-
-def framed(chunks: list[bytes], header: object = None) -> bytes:
-    first = encode(Kind.HEADER, msgspec.msgpack.encode({} if header is None else header))
-    frames = (encode_chunk(chunk_id(c), Codec.RAW, len(c), c) for c in chunks)
-    return b"".join((first, *frames, END))
 
 
 def needed(client: httpx.Client, chunks: list[bytes]) -> list[bytes]:
@@ -231,13 +220,6 @@ def needed(client: httpx.Client, chunks: list[bytes]) -> list[bytes]:
     reply = client.post("/blobs/check", json={"hashes": list(by_name)})
     assert reply.status_code == 200, reply.text
     return [by_name[name] for name in reply.json()["needed"]]
-
-
-def file(path: str, chunks: list[bytes], **fields: object) -> dict[str, Any]:
-    whole = b"".join(chunks)
-    names = [chunk_id(chunk).hex() for chunk in chunks]
-    stated = {"content_hash": content_hash(whole).hex(), "size": len(whole)}
-    return {"path": path, "chunks": names, **stated, **fields}
 
 
 def scoped(node: NodeProcess) -> str:
@@ -251,23 +233,23 @@ def test_an_upload_goes_on_after_the_node_was_killed(node: NodeProcess) -> None:
         own = [*chunks, os.urandom(1000)]
         with node.client(bearer) as client:
             assert set(own) >= set(needed(client, own)) >= {own[-1]}
-            reply = client.post("/blobs/chunks", content=framed(own[:20]), headers=FRAMES)
+            reply = client.post("/blobs/chunks", content=framed(*own[:20]), headers=FRAMES)
             assert reply.status_code == 200, reply.text
-        kill_while_sending(node, bearer, framed(own[20:40]))
+        kill_while_sending(node, bearer, framed(*own[20:40]))
         node.start()
         with node.client(bearer) as client:
             left = needed(client, own)
             assert not set(left) & set(own[:20])
-            reply = client.post("/blobs/chunks", content=framed(left), headers=FRAMES)
+            reply = client.post("/blobs/chunks", content=framed(*left), headers=FRAMES)
             assert sum(reply.json().values()) == len(left)
-            reply = client.post("/blobs/commit", json={"files": [file(path, own, base="")]})
+            reply = client.post("/blobs/commit", json={"files": [file(path, *own, base="")]})
             assert reply.status_code == 200, reply.text
             first = reply.json()
         node.kill()
         node.start()
         with node.client(bearer) as client:
             assert client.get(f"/files{path}").content == b"".join(own)
-            again = client.post("/blobs/commit", json={"files": [file(path, own, base="")]})
+            again = client.post("/blobs/commit", json={"files": [file(path, *own, base="")]})
             assert again.json() == first
 
 
@@ -275,26 +257,26 @@ def test_a_crash_takes_at_most_what_was_not_to_be_kept_yet(node: NodeProcess) ->
     kept, gone = [b"kept one", b"kept two"], [b"gone one", b"gone two"]
     with node.client() as client:
         for query, chunks in (("", kept), ("?volatile=true", gone)):
-            reply = client.post(f"/blobs/chunks{query}", content=framed(chunks), headers=FRAMES)
+            reply = client.post(f"/blobs/chunks{query}", content=framed(*chunks), headers=FRAMES)
             assert reply.json() == {"created": 2, "exists": 0}
         assert needed(client, kept) == []
     node.kill()
     node.start()
     with node.client() as client:
         assert needed(client, [*kept, *gone]) == gone
-        refused = client.post("/blobs/commit", json={"files": [file("/f", [*kept, *gone])]})
+        refused = client.post("/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
         assert refused.status_code == 400
         assert refused.json()["missing"] == [chunk_id(chunk).hex() for chunk in gone]
-        client.post("/blobs/chunks?volatile=true", content=framed(gone), headers=FRAMES)
-        assert needed(client, gone) == [], "whoever is diff that they are here may count on it"
+        client.post("/blobs/chunks?volatile=true", content=framed(*gone), headers=FRAMES)
+        assert needed(client, gone) == [], "whoever is told that they are here may count on it"
     node.kill()
     node.start()
-    done = node.ask("POST", "/blobs/commit", json={"files": [file("/f", [*kept, *gone])]})
+    done = node.ask("POST", "/blobs/commit", json={"files": [file("/f", *kept, *gone)]})
     assert done.status_code == 200, done.text
     node.kill()
     node.start()
     assert node.read("/f") == b"".join([*kept, *gone])
-    wrong = node.ask("POST", "/blobs/chunks?volatile=2", content=framed(gone), headers=FRAMES)
+    wrong = node.ask("POST", "/blobs/chunks?volatile=2", content=framed(*gone), headers=FRAMES)
     assert wrong.status_code == 400
 
 
@@ -302,7 +284,7 @@ def kill_while_sending(node: NodeProcess, bearer: str | None, body: bytes) -> No
     """Kill the node when it has half of a batch."""
     half = threading.Event()
 
-    def pieces() -> Any:
+    def pieces() -> Iterator[bytes]:
         for at in range(0, len(body), 65_536):
             if at > len(body) // 2:
                 half.set()
@@ -325,13 +307,13 @@ def kill_while_sending(node: NodeProcess, bearer: str | None, body: bytes) -> No
 def test_hundreds_of_files_are_committed_in_one_step(node: NodeProcess) -> None:
     texts = [b"text of file %d\n" % number * (number % 50 + 1) for number in range(300)]
     files = [
-        file(f"/team/d{number % 30}/f{number}.txt", [text], base="", mtime_ns=number)
+        file(f"/team/d{number % 30}/f{number}.txt", text, base="", mtime_ns=number)
         for number, text in enumerate(texts)
     ]
     key = scoped(node)
     with node.client(key) as client:
         header = msgspec.convert({"files": files}, CommitRequest)
-        body = framed(texts, header)
+        body = framed(*texts, header=header)
         reply = client.post("/blobs/commit", content=body, headers=FRAMES)
         assert reply.status_code == 200, reply.text
         assert reply.json()["committed"] == 300

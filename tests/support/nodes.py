@@ -2,7 +2,6 @@
 
 import json
 import os
-import shlex
 import signal
 import ssl
 import subprocess
@@ -224,10 +223,9 @@ def service(data: Path, *flags: str, log: Path, **environment: str) -> Iterator[
     port = free_port()
     words = [sys.executable, "-m", "aeorsync", "start", "-D", str(data), *flags]
     words += ["--host", "127.0.0.1", "--port", str(port)]
-    command = "SYSTEMD_EXEC_PID=$$ exec " + shlex.join(words)
     with log.open("wb") as told:
         process = subprocess.Popen(
-            ["sh", "-c", command],
+            [sys.executable, "-m", "tests.support.started", "service", *words],
             stdout=subprocess.DEVNULL,
             stderr=told,
             env={**os.environ, **environment},

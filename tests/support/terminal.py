@@ -6,6 +6,7 @@ import re
 import select
 import struct
 import subprocess
+import sys
 import termios
 import time
 from collections.abc import Sequence
@@ -21,13 +22,11 @@ class Terminal:
         ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
         usual = {name: value for name, value in environment.items() if name != "COLUMNS"}
         self.process = subprocess.Popen(
-            command,
+            [sys.executable, "-m", "tests.support.started", "terminal", *command],
             stdin=theirs,
             stdout=theirs,
             stderr=theirs,
             env={**usual, "TERM": "xterm", "PROMPT_TOOLKIT_NO_CPR": "1"},
-            start_new_session=True,
-            preexec_fn=lambda: ioctl(0, termios.TIOCSCTTY, 0),  # noqa: PLW1509  # no threads there
         )
         os.close(theirs)
         self._seen = ""

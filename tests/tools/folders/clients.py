@@ -66,23 +66,16 @@ class FolderProcess:
 
     def once(self, *more: str, timeout: float = 120) -> subprocess.CompletedProcess[str]:
         """Make one pass; return what came of it."""
-        return subprocess.run(
-            self.command(*more),
-            capture_output=True,
-            text=True,
-            env=self.environment,
-            timeout=timeout,
-            check=False,
-        )
+        return self.aeorsync("sync", str(self.root), self.url, *self.flags, *more, timeout=timeout)
 
-    def aeorsync(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def aeorsync(self, *words: str, timeout: float = 60) -> subprocess.CompletedProcess[str]:
         """Run any command as the one who keeps this folder."""
         return subprocess.run(
             [sys.executable, "-m", "aeorsync", *words],
             capture_output=True,
             text=True,
             env=self.environment,
-            timeout=60,
+            timeout=timeout,
             check=False,
         )
 
