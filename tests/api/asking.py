@@ -1,16 +1,17 @@
-"""Short words for what tests ask of a node, and a node for those that change nothing."""
+"""Short words for what tests ask of a node."""
 
-import asyncio
+from __future__ import annotations
+
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any
 
-import pytest
 from httpx import Response
 
-from tests.api.conftest import Browser, browsing
+if TYPE_CHECKING:
+    from tests.api.conftest import Browser
 
 _OURS = {"base": "x-aeorsync-base", "mode": "x-aeorsync-mode", "mtime": "x-aeorsync-mtime"}
 
@@ -36,7 +37,7 @@ def link(call: Browser, path: str, target: str) -> None:
 def snapshot(call: Browser, name: str) -> dict[str, Any]:
     reply = call("POST", "/versions/snapshots", json={"name": name})
     assert reply.status_code == 201, reply.text
-    return cast("dict[str, Any]", reply.json())
+    return reply.json()
 
 
 def listed(call: Browser, folder: str = "", **query: Any) -> list[str]:
@@ -83,35 +84,3 @@ def unchanged(call: Browser) -> Iterator[None]:
     before = call.here.node.repository.head
     yield
     assert call.here.node.repository.head == before, "the node was changed"
-
-
-def _furnish(call: Browser) -> Browser:
-    fill(call, "/a", "/d/e")
-    link(call, "/l", "a")
-    snapshot(call, "kept")
-    fill(call, "/b")
-    assert call("POST", "/versions/forks", json={"name": "apart"}).status_code == 201
-    return call
-
-
-@pytest.fixture(scope="session")
-def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    folder = tmp_path_factory.mktemp("still")
-    with (
-        asyncio.Runner(loop_factory=asyncio.new_event_loop) as loop,
-        browsing(loop, folder) as call,
-    ):
-        yield _furnish(call)
-
-
-@pytest.fixture
-def still(request: pytest.FixtureRequest, kept_in: str) -> Iterator[Browser]:
-    """A node that many tests share: a test that changes it fails.
-
-    It has the files ``/a``, ``/b`` and ``/d/e``, a symlink ``/l`` to ``/a``, a snapshot ``kept``
-    from before ``/b``, and a fork ``apart``.
-    """
-    find = request.getfixturevalue
-    call = find("furnished") if kept_in == "embedded" else _furnish(find("call"))
-    with unchanged(call):
-        yield call

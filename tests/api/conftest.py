@@ -61,6 +61,7 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holding import HoldingReply
+from tests.api.asking import fill, link, snapshot, unchanged
 from tests.api.streams import Served, served
 from tests.support import repositories
 from tests.support.clock import FakeClock
@@ -457,3 +458,35 @@ def there(call: Browser) -> Iterator[Served]:
     context = served(call.here)
     yield call.run(context.__aenter__())
     call.run(context.__aexit__(None, None, None))
+
+
+def _furnish(call: Browser) -> Browser:
+    fill(call, "/a", "/d/e")
+    link(call, "/l", "a")
+    snapshot(call, "kept")
+    fill(call, "/b")
+    assert call("POST", "/versions/forks", json={"name": "apart"}).status_code == 201
+    return call
+
+
+@pytest.fixture(scope="session")
+def furnished(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    folder = tmp_path_factory.mktemp("still")
+    with (
+        asyncio.Runner(loop_factory=asyncio.new_event_loop) as loop,
+        browsing(loop, folder) as call,
+    ):
+        yield _furnish(call)
+
+
+@pytest.fixture
+def still(request: pytest.FixtureRequest, kept_in: str) -> Iterator[Browser]:
+    """A node that many tests share: a test that changes it fails.
+
+    It has the files ``/a``, ``/b`` and ``/d/e``, a symlink ``/l`` to ``/a``, a snapshot ``kept``
+    from before ``/b``, and a fork ``apart``.
+    """
+    find = request.getfixturevalue
+    call = find("furnished") if kept_in == "embedded" else _furnish(find("call"))
+    with unchanged(call):
+        yield call

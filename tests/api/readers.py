@@ -171,3 +171,9 @@ def everything(repository: Repository) -> dict[bytes, Entry]:
     with repository.view() as view:
         pairs = [*view.walk(system=True), *view.tombstones(system=True)]
     return {key: decode_entry(data) for key, data in pairs}
+
+
+def told(answer: dict[str, Any]) -> dict[str, list[str]]:
+    """The paths in a diff, by their kinds of change."""
+    changes = answer["changes"].items()
+    return {kind: [one["path"] for one in found] for kind, found in changes if found}

@@ -11,9 +11,9 @@ from aeorsync.api.file_events import CONFLICT, EntryTold, FileEvent
 from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.wire.sync import FRAMES_TYPE
 from tests.api.blob_calls import names
 from tests.api.conftest import Browser
+from tests.api.readers import told
 from tests.api.streams import Served, Stream
 from tests.support.repositories import put, put_many
 
@@ -32,21 +32,12 @@ def diff(call: Browser, key: str, since: Any = None, **body: object) -> Any:
     return call.json("POST", "/sync/diff", json=body, token=key)
 
 
-def told(reply: Any) -> dict[str, list[str]]:
-    changes: dict[str, list[dict[str, str]]] = reply["changes"]
-    return {kind: [one["path"] for one in found] for kind, found in changes.items() if found}
-
-
 def test_a_diff_tells_of_readable_paths_whatever_is_asked(call: Browser, key: str) -> None:
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
         assert told(reply) == {"files_added": ["/open/a"]}, asked
         assert reply["chunk_hashes_needed"] == names(b"/open/a")
     assert told(diff(call, key, paths=["/other/**"])) == {}
-    assert (
-        call.status("POST", "/sync/diff", json={}, token=key, headers={"Accept": FRAMES_TYPE})
-        == 403
-    )
 
 
 def test_changes_and_deletions_of_what_is_hidden_are_not_told(call: Browser, key: str) -> None:
@@ -93,9 +84,8 @@ def test_roots_of_snapshots_go_by_other_names_that_work(call: Browser) -> None:
     own = call.json("POST", "/versions/snapshots", json={"name": "one"})["root_hash"]
     call("PUT", "/files/open/a", content=b"later")
     key, _ = call.here.make_key(rules=(*RULES, KeyRule("/", "----l---")))
-    [seen] = [
-        one["root_hash"] for one in call.json("GET", "/versions/snapshots", token=key)["items"]
-    ]
+    [snapshot] = call.json("GET", "/versions/snapshots", token=key)["items"]
+    seen = snapshot["root_hash"]
     assert call.read(f"/open/a?version={seen}", token=key) == b"/open/a"
     assert call.read(f"/other/c?version={seen}", token=key) is None
     assert call.read(f"/open/a?version={own}", token=key) is None

@@ -10,15 +10,13 @@ from aeorsync.core.private import layout
 from aeorsync.search.kinds import kind_of
 from tests.api.asking import later
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import Dav, dav
+from tests.api.dav.conftest import LOCK, Dav, dav
 from tests.api.files.test_search import Searcher, _in_this_process, node
 from tests.api.public_links.conftest import Make, ask, share
 
 __all__ = ["_in_this_process", "dav", "node", "share"]
 
 ROOT, STORE = "/home/diary", "/home/diary.private"
-LOCK = """<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope>
-<locktype><write/></locktype></lockinfo>"""
 
 
 def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -> Any:
@@ -53,7 +51,7 @@ def state(call: Browser) -> dict[str, str]:
 
 
 def post(call: Browser, url: str, **body: Any) -> Any:
-    return call("POST", url, json=body).raise_for_status().json()
+    return call.json("POST", url, json=body)
 
 
 def mark(call: Browser) -> dict[str, tuple[str, dict[str, Any]]]:
@@ -215,10 +213,7 @@ def test_webdav_reads_it_and_moves_the_folder_above_but_changes_nothing_in_it(
         ("COPY", "/home/plain.txt", "", f"{STORE}/plain.txt"),
     ):
         reply = dav(method, path, body, **({"destination": to} if to else {}))
-        assert (reply.status_code, f"{ROOT} is private" in reply.text) == (403, True), (
-            method,
-            path,
-        )
+        assert (reply.status_code, f"{ROOT} is private" in reply.text) == (403, True), path
     assert state(call) == before
     assert dav("GET", ROOT).content == layout.SIGN
     assert dav("MOVE", "/home", destination="/house").status_code == 201

@@ -91,9 +91,8 @@ def test_a_machine_is_told_what_its_key_may_really_do(
     assert come(call, call.here.make_key(rules=rules)[0], path="/notes")["may_write"] is may_write
     user = str(call.here.make_user(rules=rules).user_id)
     got = come(call, path="/notes", user_id=user)
-    owners = {
-        one["key_id"]: one["user_id"] for one in call.json("GET", "/auth/keys/admin")["items"]
-    }
+    keys = call.json("GET", "/auth/keys/admin")["items"]
+    owners = {one["key_id"]: one["user_id"] for one in keys}
     assert (got["may_write"], owners[got["key_id"]]) == (may_write, user)
 
 
@@ -111,14 +110,8 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
 def test_three_wrong_codes_end_one_and_a_repeated_one_counts_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     guests = (Guest(call, wrong(text)) for _ in range(TRIES))
-    assert [guest.take().json()["tries_left"] for guest in guests for _ in range(2)] == [
-        2,
-        2,
-        1,
-        1,
-        0,
-        0,
-    ]
+    left = [guest.take().json()["tries_left"] for guest in guests for _ in range(2)]
+    assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
     assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
     assert come(call, path="/notes")["label"] == "laptop", "the next one is as good as new"
@@ -244,10 +237,8 @@ def test_many_codes_of_one_key_end_its_oldest_and_none_of_others(call: Browser) 
 
 
 def test_without_auth_nobody_needs_a_code(start: Start) -> None:
-    assert (
-        start(is_open=True).status("POST", "/invitations", json={}, headers={"Host": "localhost"})
-        == 409
-    )
+    call = start(is_open=True)
+    assert call.status("POST", "/invitations", json={}, headers={"Host": "localhost"}) == 409
 
 
 def test_a_code_has_not_ended_for_its_maker_while_the_key_is_being_made(

@@ -31,9 +31,8 @@ def make(call: Browser, token: str | None = None, **body: object) -> dict[str, A
 
 
 def user(call: Browser, **body: object) -> str:
-    return call.json("POST", "/system/users", json={"username": f"u{uuid4().hex[:8]}", **body})[
-        "user_id"
-    ]
+    body = {"username": f"u{uuid4().hex[:8]}", **body}
+    return call.json("POST", "/system/users", json=body)["user_id"]
 
 
 def ids(call: Browser, token: str | None = None) -> set[str]:
@@ -126,11 +125,8 @@ def test_a_revoked_key_is_out_at_once_and_those_made_with_it_only_if_asked(call:
     for _ in range(2):
         told = call.json("DELETE", f"/auth/keys/{maker['key_id']}")
         assert told == {"revoked": True, "key_id": maker["key_id"], "others": 0}
-        assert [is_in(call, one) for one in (maker["key"], login, child["key"])] == [
-            False,
-            False,
-            True,
-        ]
+        assert not is_in(call, maker["key"])
+        assert (is_in(call, login), is_in(call, child["key"])) == (False, True)
     assert call.json("DELETE", f"/auth/keys/{child['key_id']}?with_made=true")["others"] == 2
     assert not any(is_in(call, one["key"]) for one in (child, grandchild, last))
 
@@ -308,24 +304,16 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
     made = call.json("POST", "/auth/keys/admin", json={"user_id": ada, "rules": READ})
     key, url = {"key": made["api_key"]}, f"/auth/keys/admin/{made['key_id']}"
     [listed] = call.json("GET", "/auth/keys/admin")["items"]
-    assert (listed["key_id"], listed["username"], may(call, key)) == (
-        made["key_id"],
-        "ada",
-        {"read"},
-    )
+    assert (listed["key_id"], listed["username"]) == (made["key_id"], "ada")
+    assert may(call, key) == {"read"}
     told = call.json("PATCH", url, json={"label": "x"})
     assert (told["updated"], told["key_id"], told["label"]) == (True, made["key_id"], "x")
     shorter = call.json("PATCH", url, json={"rules": WRITE, "expires_in_days": 1})
-    assert (shorter["expires_at"] < told["expires_at"], may(call, key)) == (
-        True,
-        {"read", "write"},
-    )
+    assert shorter["expires_at"] < told["expires_at"]
+    assert may(call, key) == {"read", "write"}
     told = call.json("DELETE", url)
-    assert (told["revoked"], told["key_id"], is_in(call, key["key"])) == (
-        True,
-        made["key_id"],
-        False,
-    )
+    assert (told["revoked"], told["key_id"]) == (True, made["key_id"])
+    assert not is_in(call, key["key"])
 
 
 def test_only_root_without_rules_administers(call: Browser) -> None:

@@ -87,9 +87,8 @@ def test_the_rules_of_a_user_bind_all_their_keys(call: Browser) -> None:
 
 def test_a_user_who_is_deactivated_is_out_with_the_next_request(call: Browser) -> None:
     def statuses() -> set[int]:
-        renewed = call.status(
-            "POST", "/auth/refresh", json={"refresh_token": login["refresh_token"]}
-        )
+        body = {"refresh_token": login["refresh_token"]}
+        renewed = call.status("POST", "/auth/refresh", json=body)
         return {status(call, key), status(call, login["token"]), renewed}
 
     ada = add(call, rules=READ)
@@ -117,11 +116,8 @@ def test_a_user_who_is_deleted_is_out_and_their_keys_are_revoked(call: Browser) 
 
 def test_a_name_that_two_nodes_gave_at_once_is_shown_as_such(call: Browser) -> None:
     def duplicates() -> list[str]:
-        return [
-            one["user_id"]
-            for one in call.json("GET", "/system/users")["items"]
-            if one["is_duplicate"]
-        ]
+        users = call.json("GET", "/system/users")["items"]
+        return [one["user_id"] for one in users if one["is_duplicate"]]
 
     first = call.here.make_user()
     twin = msgspec.structs.replace(first, user_id=uuid4(), created_at=first.created_at + 1)

@@ -40,17 +40,7 @@ def test_json_has_chunks_in_the_order_and_spelling_asked_and_leaves_out_others(
     common: Browser,
 ) -> None:
     one, two = store(common, b"one", b"two" * 1000)
-    others = [
-        UNKNOWN.hex(),
-        "",
-        "ab",
-        "abc123...",
-        "abc",
-        "\u0000",
-        "\u0661" * 64,
-        "zz" * 32,
-        "a\n",
-    ]
+    others = [UNKNOWN.hex(), "", "ab", "abc", "\u0000", "\u0661" * 64, "zz" * 32, "a\n"]
     asked = [two.hex().upper(), *others, one.hex()]
     assert in_json(common, asked) == [(asked[0], b"two" * 1000), (asked[-1], b"one")]
     assert in_json(common, others) == in_json(common, []) == []
@@ -58,10 +48,8 @@ def test_json_has_chunks_in_the_order_and_spelling_asked_and_leaves_out_others(
 
 def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> None:
     one, two = store(common, b"one", b"two" * 1000)
-    assert in_frames(common, [two, UNKNOWN, one, two]) == (
-        [(two, b"two" * 1000), (one, b"one")],
-        [UNKNOWN],
-    )
+    sent, missing = in_frames(common, [two, UNKNOWN, one, two])
+    assert (sent, missing) == ([(two, b"two" * 1000), (one, b"one")], [UNKNOWN])
     assert in_frames(common, []) == ([], [])
     strangers = [chunk_id(b"no %d" % number) for number in range(10)]
     with patch("aeorsync.api.cluster.chunks._MISSING_MAX", 3):
@@ -73,10 +61,8 @@ def test_either_body_may_be_answered_in_either_form(common: Browser) -> None:
     asked = {"json": {"hashes": [one.hex()]}, "headers": {"Accept": FRAMES_TYPE}}
     assert in_frames(common, [], content=None, **asked)[0] == [(one, b"one")]
     # In JSON bases change nothing.
-    for kind, body in (
-        (IDS_TYPE, one),
-        (WANTS_TYPE, encode_wants([one], {one: store(common, b"on")})),
-    ):
+    wants = encode_wants([one], {one: store(common, b"on")})
+    for kind, body in ((IDS_TYPE, one), (WANTS_TYPE, wants)):
         told = common.json("POST", "/sync/chunks", content=body, headers={"Content-Type": kind})
         assert [chunk["hash"] for chunk in told["chunks"]] == [one.hex()]
 

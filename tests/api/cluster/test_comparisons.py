@@ -99,10 +99,8 @@ def test_only_so_many_trees_are_kept_and_not_for_ever(
         shelf.put(repository.view())
     assert missing() == set(told[:2])
     # An answer ends where it is full.
-    assert [repository.trees.bodies(told[-2:], most).rest for most in (1, 1 << 20)] == [
-        told[-1:],
-        [],
-    ]
+    left = [repository.trees.bodies(told[-2:], most).rest for most in (1, 1 << 20)]
+    assert left == [told[-1:], []]
     call.here.wait(20_000)
     shelf.tidy()
     assert missing() == set(told)

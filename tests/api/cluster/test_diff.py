@@ -20,7 +20,7 @@ from aeorsync.wire.framing import Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, NODE_HEADER, DiffEnd, DiffHeader, Item
 from tests.api.blob_calls import commit_framed, file, frames_of, names
 from tests.api.conftest import Browser
-from tests.api.readers import read_frames
+from tests.api.readers import read_frames, told
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 KINDS = {
@@ -37,12 +37,6 @@ def diff(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]
     assert (reply.status_code, reply.headers["content-type"]) == (200, "application/json")
     assert set(reply.json()["changes"]) == KINDS
     return reply.json()
-
-
-def told(answer: dict[str, Any]) -> dict[str, list[str]]:
-    return {
-        kind: [one["path"] for one in found] for kind, found in answer["changes"].items() if found
-    }
 
 
 def in_frames(
@@ -83,9 +77,7 @@ def test_from_a_known_root_only_what_changed_is_told(call: Browser) -> None:
     put_many(call.repository, ["/kept", "/changed", "/gone", "/turned"])
     call("POST", "/files/mkdir", json={"path": "/old"})
     root = diff(call)["root_hash"]
-    with patch.object(
-        type(call.repository), "view", side_effect=AssertionError("nothing to read")
-    ):
+    with patch.object(type(call.repository), "view", side_effect=AssertionError("a read")):
         same = diff(call, since_root_hash=root)
     assert (same["root_hash"], told(same), same["chunk_hashes_needed"]) == (root, {}, [])
     for path in ("/changed", "/new", "/passing"):
@@ -104,10 +96,8 @@ def test_from_a_known_root_only_what_changed_is_told(call: Browser) -> None:
         "directories_deleted": ["/old"],
     }
     assert reply["changes"]["directories_deleted"] == [{"path": "/old"}]
-    assert (reply["chunk_hashes_needed"], reply["full"]) == (
-        sorted(names(b"/changed", b"/new")),
-        False,
-    )
+    assert reply["chunk_hashes_needed"] == sorted(names(b"/changed", b"/new"))
+    assert reply["full"] is False
     assert diff(call, since_root_hash=root.upper()) == reply
 
 
@@ -117,9 +107,8 @@ def test_a_long_file_is_told_with_all_its_chunks_in_order_or_as_raw_ids(call: Br
     plain, packed = (diff(call, packed=one)["changes"]["files_added"] for one in (False, True))
     assert plain[0]["chunk_hashes"] == names(*parts)
     for said, raw, listed in zip(plain, packed, call.json("GET", "/files/")["items"], strict=True):
-        assert all(
-            said[name] == listed[name] for name in ("hash", "etag", "mtime", "content_hash")
-        )
+        for name in ("hash", "etag", "mtime", "content_hash"):
+            assert said[name] == listed[name]
         assert base64.b64decode(raw.pop("chunk_ids")).hex() == "".join(said["chunk_hashes"])
         assert raw == {**said, "chunk_hashes": []}
 
@@ -231,11 +220,8 @@ def test_an_unknown_forged_foreign_or_future_place_starts_from_the_beginning(
 ) -> None:
     put(call.repository, "/a", b"1")
     epoch, seq = call.repository.epoch, call.repository.head.seq
-    places = [
-        Cursor(*at, phase, b"b")
-        for at in ((epoch ^ 1, seq), (epoch, seq + 10**6))
-        for phase in Phase
-    ]
+    wrong = (epoch ^ 1, seq), (epoch, seq + 10**6)
+    places = [Cursor(*at, phase, b"b") for at in wrong for phase in Phase]
     for since in ("", "ab", "00" * 32, "f" * 64, "0123" * 100, "AB" * 32, *map(print_hex, places)):
         answer = diff(call, since_root_hash=since)
         assert (told(answer), answer["full"]) == ({"files_added": ["/a"]}, True), since
@@ -264,11 +250,8 @@ def test_frames_say_who_answers_and_how_to_go_on(call: Browser) -> None:
     call("DELETE", "/files/gone")
     peer = call.here.mint(scope=SYNC)
     header, items, end = in_frames(call, peer, cursor=None)
-    assert (header.node_id, header.database, header.deltas) == (
-        7,
-        call.repository.database_id,
-        True,
-    )
+    assert (header.node_id, header.database) == (7, call.repository.database_id)
+    assert header.deltas is True
     assert header.root_hash == end.root_hash == call.repository.head.root.hex()
     assert ([key for key, _ in items], end.more) == ([b"a", b"gone"], False)
     assert decode_entry(items[1][1]).versions[0].deleted
@@ -301,9 +284,8 @@ def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
 def test_only_a_peer_that_asks_and_is_told_all_is_told_what_the_node_knows(call: Browser) -> None:
     put_many(call.repository, ["/a", "/b", "/c"])
     peer = call.here.mint(scope=SYNC)
-    assert (
-        dict(in_frames(call, peer, knowledge=True)[2].knowledge) == call.repository.known() != {}
-    )
+    known = in_frames(call, peer, knowledge=True)[2].knowledge
+    assert dict(known) == call.repository.known() != {}
     assert in_frames(call, peer, knowledge=False)[2].knowledge is None
     assert in_frames(call, peer, knowledge=True, paths=["/a"])[2].knowledge is None
     assert in_frames(call, knowledge=True)[2].knowledge is None
@@ -314,9 +296,8 @@ def test_only_a_peer_that_asks_and_is_told_all_is_told_what_the_node_knows(call:
 def test_a_word_is_enough_for_a_peer_to_whom_nothing_new_is_to_be_told(call: Browser) -> None:
     def page(same: str, token: str | None, **body: Any) -> list[Frame]:
         asked = {"cursor": end.cursor, "node_id": 3, "knowledge": True, **body}
-        return frames_of(
-            call("POST", f"/sync/diff?same={same}", json=asked, headers=FRAMES, token=token)
-        )
+        reply = call("POST", f"/sync/diff?same={same}", json=asked, headers=FRAMES, token=token)
+        return frames_of(reply)
 
     put(call.repository, "/a", b"a")
     peer = call.here.mint(scope=SYNC)

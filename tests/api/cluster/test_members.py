@@ -34,9 +34,8 @@ def test_who_asks_for_changes_is_written_down_first_and_a_removed_node_gets_noth
     call: Browser,
 ) -> None:
     roster = call.here.node.member.roster
-    assert any(
-        key.endswith(b"members\x0042.json") for key, _ in read_frames(ask(call, {}).content)[1]
-    )
+    _, items, _ = read_frames(ask(call, {}).content)
+    assert any(key.endswith(b"members\x0042.json") for key, _ in items)
     assert call.run(roster.members()).keys() == {42, 7}
     call.run(roster.remove(42))
     for path in ("/sync/diff", "/sync/clock", "/sync/wake"):

@@ -113,20 +113,15 @@ def test_a_peer_is_added_shown_with_the_status_and_removed(
     peer = reply.json()
     assert (reply.status_code, member.asked) == (201, [{**body, "sync_paths": ("/p/**",)}])
     assert (peer["address"], peer["label"], peer["state"]) == ("http://b:1", "B", "disconnected")
-    times, counts = (
-        {"last_success_at", "last_attempt_at"},
-        {"consecutive_failures", "total_failures"},
-    )
+    times = {"last_success_at", "last_attempt_at"}
+    counts = {"consecutive_failures", "total_failures"}
     assert set(peer["sync_status"]) == {*times, *counts, "total_syncs", "last_error"}
     assert call.json("GET", "/sync/peers") == {"items": [peer]}
     put(call.repository, "/a", b"1")
     status, head = call.json("GET", "/sync/status"), call.repository.head
     assert (status["node_id"], status["peer_count"], status["peers"]) == (7, 1, [peer])
-    assert (status["name"], status["root_hash"], status["seq"]) == (
-        "here",
-        head.root.hex(),
-        head.seq,
-    )
+    assert (status["root_hash"], status["seq"]) == (head.root.hex(), head.seq)
+    assert status["name"] == "here"
     url, told = f"/sync/peers/{peer['node_id']}", {"peer_told": False, "reason": "it is down"}
     assert call.json("DELETE", url) == {"removed": True, "node_id": peer["node_id"], **told}
     assert call.status("DELETE", url) == 404
@@ -167,10 +162,7 @@ def test_a_value_that_cannot_be_meant_is_refused_and_the_allowed_ones_are_named(
     ):
         for method, path in (("PATCH", "/sync/peers/9"), ("POST", "/sync/peers")):
             reply = call(method, path, json={name: value, "address": "http://c:1"})
-            assert (reply.status_code, told in reply.json()["error"]) == (status, True), (
-                name,
-                value,
-            )
+            assert (reply.status_code, told in reply.json()["error"]) == (status, True), name
     assert (member.asked, list(member.links)) == ([], [9])
 
 
@@ -261,20 +253,16 @@ def test_a_peer_may_wake_us_says_where_it_answers_and_is_told_whether_we_pull(
         ("nonsense", None),
         ("http://user@b.example", None),
     ):
-        call.json(
-            "POST", "/sync/wake", json={"node_id": 9}, token=token, headers={AT_HEADER: said}
-        )
+        fields = {AT_HEADER: said}
+        call.json("POST", "/sync/wake", json={"node_id": 9}, token=token, headers=fields)
         assert member.addresses[-1] == heard, said
 
 
 def test_a_clock_probe_is_answered_with_two_readings_and_briefly_if_asked(common: Browser) -> None:
     token = common.here.mint(scope=SYNC)
     whole = common.json("POST", "/sync/clock", json={"t0": 5}, token=token)
-    assert (whole["t0"], whole["node_id"], whole["database"]) == (
-        5,
-        7,
-        common.repository.database_id,
-    )
+    assert (whole["t0"], whole["node_id"]) == (5, 7)
+    assert whole["database"] == common.repository.database_id
     reply = common("POST", "/sync/clock?brief=true", json={"t0": 0}, token=token)
     brief = msgspec.msgpack.decode(reply.content, type=BriefClock)
     assert (brief.node_id, brief.database, len(reply.content) < 50) == (7, whole["database"], True)
@@ -292,9 +280,8 @@ def audits(call: Browser) -> list[dict[str, Any]]:
 
 
 def join(call: Browser, body: dict[str, Any] | None = None, **fields: Any) -> httpx.Response:
-    return call(
-        "POST", "/sync/join", json={"node_url": "http://c:1"} if body is None else body, **fields
-    )
+    body = {"node_url": "http://c:1"} if body is None else body
+    return call("POST", "/sync/join", json=body, **fields)
 
 
 def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
@@ -316,16 +303,13 @@ def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
 
 def test_joins_are_limited_by_the_socket_and_not_by_a_header(call: Browser) -> None:
     for number, status in enumerate([400] * 5 + [429]):
-        reply = join(
-            call, {}, headers=dict.fromkeys(("X-Forwarded-For", "X-Real-IP"), f"10.0.0.{number}")
-        )
+        claimed = dict.fromkeys(("X-Forwarded-For", "X-Real-IP"), f"10.0.0.{number}")
+        reply = join(call, {}, headers=claimed)
         assert reply.status_code == status
     assert 0 < int(reply.headers["retry-after"]) <= 60
     elsewhere = client_of(call.here.app, "10.1.1.1")
-    assert (
-        call.run(elsewhere.post("/sync/join", json={}, headers=call.client.headers)).status_code
-        == 400
-    )
+    reply = call.run(elsewhere.post("/sync/join", json={}, headers=call.client.headers))
+    assert reply.status_code == 400
 
 
 def test_thirty_joins_an_hour_are_enough(call: Browser) -> None:

@@ -37,21 +37,15 @@ def say(call: Browser, path: str, **body: Any) -> dict[str, Any]:
 
 def test_a_policy_is_made_changed_and_removed(call: Browser) -> None:
     unsaid = dict.fromkeys(("consistency", "conflicts", "copies", "zones", "keep_versions"))
-    said = {
-        "path": "/photos/**",
-        "writers": [7, 8],
-        "writer_names": ["desk", "nas"],
-        "warnings": [],
-    }
+    writers = {"writers": [7, 8], "writer_names": ["desk", "nas"]}
+    said = {"path": "/photos/**", **writers, "warnings": []}
     assert say(call, "/photos", writers=["nas", 7]) == unsaid | said
     made = say(call, "photos/**", consistency=2, conflicts="global_lww")
     assert (made["consistency"], made["conflicts"], made["writers"]) == ("2", "newest", [7, 8])
     assert say(call, "/photos/", writers=None) == {**made, "writers": None, "writer_names": None}
     assert policies(call) == ["/photos/**"]
-    assert call.json("DELETE", "/sync/policies?path=/photos") == {
-        "removed": True,
-        "path": "/photos/**",
-    }
+    removed = call.json("DELETE", "/sync/policies?path=/photos")
+    assert removed == {"removed": True, "path": "/photos/**"}
     assert (policies(call), call.status("DELETE", "/sync/policies?path=/photos")) == ([], 404)
 
 
@@ -69,10 +63,8 @@ def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
         {"copies": "some"},
         {"zones": [""]},
     ):
-        assert call.status("PUT", "/sync/policies", json={"path": "/photos", **body}) in {
-            400,
-            422,
-        }, body
+        status = call.status("PUT", "/sync/policies", json={"path": "/photos", **body})
+        assert status in {400, 422}, body
     assert policies(call) == []
 
 

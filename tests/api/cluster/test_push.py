@@ -19,6 +19,7 @@ from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import Item, pack
+from tests.api.asking import problem
 from tests.api.blob_calls import names
 from tests.api.conftest import Browser, NoMember
 from tests.support.repositories import files
@@ -142,11 +143,7 @@ def test_a_chunk_is_stored_only_if_its_sender_was_asked_for_it_and_comes_once(
     offer(node, ONE)
     for sender, text in ((78, b"one"), (SENDER, b"three")):
         reply = bring(node, chunk(text), node_id=sender)
-        assert (reply.status_code, reply.json()["code"], holds(node, text)) == (
-            409,
-            "STALE",
-            False,
-        )
+        assert (problem(reply), holds(node, text)) == ((409, "STALE"), False)
     offer(node, ONE)
     assert bring(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
@@ -168,10 +165,8 @@ def test_only_so_many_senders_are_waited_for_and_a_page_is_bounded(node: Browser
     with patch.object(limits, "MAX_OFFERERS", 2):
         for sender in (1, 2, 3):
             offer(node, ONE, node_id=sender)
-        assert [bring(node, chunk(b"one"), node_id=one).status_code for one in (1, 2)] == [
-            409,
-            200,
-        ]
+        assert bring(node, chunk(b"one"), node_id=1).status_code == 409
+        assert bring(node, chunk(b"one"), node_id=2).status_code == 200
     with patch.object(limits, "MAX_PAGE_BYTES", 1000):
         assert offer(node, *[entries()] * 8).status_code == 413
 
@@ -201,10 +196,8 @@ def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(
 ) -> None:
     offers = [header()[:-1], entries() + END, header() + chunk(b"x") + END]
     offers += [header() + encode(Frame.MISSING, b"x") + END]
-    for url, bodies in (
-        ("offer", offers),
-        ("offer/chunks", [chunk(b"x"), header() + entries() + END]),
-    ):
+    chunks = [chunk(b"x"), header() + entries() + END]
+    for url, bodies in (("offer", offers), ("offer/chunks", chunks)):
         for body in (b"", END, header(), encode(Frame.HEADER, b"\xc1") + END, *bodies):
             assert node.status("POST", f"/sync/{url}", content=body) == 400, (url, body)
     assert offer(node, ONE, node_id=node.repository.head.node).status_code == 409

@@ -45,14 +45,8 @@ def test_what_was_not_given_out_for_a_path_was_never_seen_and_what_is_hidden_is_
     nothing = {"stands": [], "past": []}
     assert ask(call, b=a) == nothing
     incarnation, _, number = a["version"].partition("-")
-    for version in (
-        f"{incarnation}-{int(number, 16) + 1:x}",
-        f"0{a['version']}",
-        "",
-        "-",
-        "x-y",
-        "1-1",
-    ):
+    following = f"{incarnation}-{int(number, 16) + 1:x}"
+    for version in (following, f"0{a['version']}", "", "-", "x-y", "1-1"):
         assert ask(call, a={**a, "version": version}) == nothing, version
     for etag in ("", '"x"', "*", a["etag"][:-3] + 'A"'):
         assert ask(call, a={**a, "etag": etag}) == nothing, etag

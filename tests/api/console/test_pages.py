@@ -33,10 +33,8 @@ def test_every_file_comes_with_a_type_that_browsers_take(
         assert reply.headers["content-type"] != "application/octet-stream", name
         assert reply.headers["x-content-type-options"] == "nosniff", name
         assert "default-src 'self'" in reply.headers["content-security-policy"], name
-    for name, kind in (
-        ("js/main.js", "text/javascript; charset=utf-8"),
-        ("icon.svg", "image/svg+xml"),
-    ):
+    kinds = {"js/main.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml"}
+    for name, kind in kinds.items():
         told = common("HEAD", f"/console/{name}", token="")
         assert (told.status_code, told.content, told.headers["content-type"]) == (200, b"", kind)
     assert pages._File("a.exe", b"").media_type == "application/octet-stream"
@@ -64,17 +62,8 @@ def test_files_are_compressed_for_those_who_can_read_that(common: Browser) -> No
 def test_what_is_no_page_is_not_found_as_everywhere_and_pages_are_only_read(
     common: Browser,
 ) -> None:
-    for rest in (
-        b"/no",
-        b"/..",
-        b"/../static/index.html",
-        b"/%2e%2e/x",
-        b"/js",
-        b"/js/",
-        b"x",
-        b"//js/main.js",
-        b"/%FF",
-    ):
+    upwards = b"/..", b"/../static/index.html", b"/%2e%2e/x"
+    for rest in (*upwards, b"/no", b"/js", b"/js/", b"x", b"//js/main.js", b"/%FF"):
         reply = common.raw("GET", b"/console" + rest)
         assert (reply.status_code, reply.json()["code"]) == (404, "NOT_FOUND"), rest
     reply = common("PUT", "/console/index.html", content=b"x")
@@ -118,7 +107,5 @@ def test_a_translation_is_one_file_and_goes_to_browsers_that_like_it(
     for liked, language in likes.items():
         scope = {"raw_path": f"{place}texts.json".encode(), "method": "GET"}
         reply = pages.Pages().respond({**scope, "headers": [(b"accept-language", liked)]}, None)
-        assert (reply.body.decode(), reply.headers["content-language"]) == (language, language), (
-            liked
-        )
+        assert reply.body.decode() == reply.headers["content-language"] == language, liked
         assert "Accept-Language" in reply.headers["vary"]

@@ -109,10 +109,8 @@ def test_signing_out_ends_the_session_and_not_only_the_cookie(common: Browser) -
     reply = ask(common, "DELETE", "/console/session", **mine, **OWN)
     assert (reply.status_code, reply.content) == (204, b"")
     assert "Max-Age=0" in reply.headers["set-cookie"]
-    assert [ask(common, "GET", "/files", **one).status_code for one in (mine, others)] == [
-        401,
-        200,
-    ]
+    assert ask(common, "GET", "/files", **mine).status_code == 401
+    assert ask(common, "GET", "/files", **others).status_code == 200
     assert ask(common, "DELETE", "/console/session").status_code == 204
 
 

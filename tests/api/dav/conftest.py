@@ -33,10 +33,6 @@ def rows(reply: httpx.Response, status: str = "200") -> Rows:
     return found
 
 
-def conflicts(call: Browser) -> list[str]:
-    return [one["path"] for one in call.json("GET", "/sync/conflicts")["items"]]
-
-
 def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
     """Make a file or a folder as another node would that knows nothing of the path."""
 

@@ -7,8 +7,9 @@ import pytest
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.versions import Kind
 from tests.api.asking import fill, link, listed, put
+from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import LOCK, Dav, conflicts, made_elsewhere, rows
+from tests.api.dav.conftest import LOCK, Dav, made_elsewhere, rows
 
 
 def test_a_file_is_new_or_replaced_also_by_who_read_nothing(call: Browser, dav: Dav) -> None:

@@ -8,8 +8,9 @@ import pytest
 from aeorsync.api.dav import changes, properties
 from aeorsync.core.versions import Kind
 from tests.api.asking import put
+from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, Dav, conflicts, made_elsewhere, rows
+from tests.api.dav.conftest import DAV, Dav, made_elsewhere, rows
 
 ASK = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
 COLOR = "{urn:x}color"

@@ -11,8 +11,9 @@ import httpx
 import pytest
 
 from tests.api.asking import listed, put
+from tests.api.conflicted import conflicts
 from tests.api.conftest import Browser
-from tests.api.dav.conftest import DAV, LOCK, Dav, conflicts, rows
+from tests.api.dav.conftest import DAV, LOCK, Dav, rows
 
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/23.1.0 (x86_64)"

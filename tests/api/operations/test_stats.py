@@ -44,11 +44,8 @@ def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path
     call("PUT", "/files/bad", content=b"precious")
     call.repository.store.flush()
     whole = call.json("POST", "/system/repair")
-    assert (whole["damaged_chunks"], whole["damaged_nodes"], whole["peers"]["results"]) == (
-        0,
-        0,
-        [],
-    )
+    assert (whole["damaged_chunks"], whole["damaged_nodes"]) == (0, 0)
+    assert whole["peers"]["results"] == []
     assert whole["chunks"] >= 2
 
     pack = next((tmp_path / "packs").glob("*.pack"))

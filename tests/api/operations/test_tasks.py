@@ -57,10 +57,8 @@ def test_garbage_is_collected_in_the_background(call: Browser) -> None:
     done = ended(call, begin(call, "gc"))
     assert (done["status"], done["error"], done["result"]["chunks"]) == ("completed", None, 1)
     assert done["created_at"] <= done["started_at"] <= done["completed_at"]
-    assert [task["id"] for task in call.json("GET", "/system/tasks")["items"]] == [
-        done["id"],
-        told["id"],
-    ]
+    listed = call.json("GET", "/system/tasks")["items"]
+    assert [task["id"] for task in listed] == [done["id"], told["id"]]
 
 
 def test_looking_for_damage_and_reindexing_are_tasks_too(call: Browser) -> None:
@@ -71,9 +69,8 @@ def test_looking_for_damage_and_reindexing_are_tasks_too(call: Browser) -> None:
 
 
 def test_what_fails_says_why_and_the_next_one_is_done(call: Browser) -> None:
-    with patch.dict(
-        jobs.JOBS, reindex=(jobs.ReindexArgs, AsyncMock(side_effect=ZeroDivisionError))
-    ):
+    failing = AsyncMock(side_effect=ZeroDivisionError)
+    with patch.dict(jobs.JOBS, reindex=(jobs.ReindexArgs, failing)):
         task = ended(call, begin(call, "reindex"))
     assert (task["status"], "log" in task["error"]) == ("failed", True)
     assert ended(call, begin(call, "gc"))["status"] == "completed"
@@ -112,10 +109,8 @@ def test_a_task_that_runs_tells_how_far_it_is_and_can_be_cancelled(
     task = call.json("GET", url)
     assert (task["status"], task["checkpoint"], task["progress"]) == ("running", "counting", 0.2)
     assert 4000 <= task["eta_ms"] < 5000
-    assert call.json("DELETE", f"/system/tasks/{waiting}") == {
-        "id": waiting,
-        "status": "cancelled",
-    }
+    told = call.json("DELETE", f"/system/tasks/{waiting}")
+    assert told == {"id": waiting, "status": "cancelled"}
     assert (call.json("DELETE", url)["status"], call.status("DELETE", url)) == ("cancelled", 409)
     assert ended(call, begin(call, "gc"))["status"] == "completed"
     assert ended(call, waiting)["started_at"] is None
@@ -170,19 +165,15 @@ def test_the_timetable_can_be_changed_and_stays_so(call: Browser) -> None:
     assert (made.status_code, made.json() | item, again.status_code) == (201, made.json(), 409)
     told = call.json("PATCH", "/system/cron/nightly", json={"enabled": False})
     assert (told["enabled"], told["next_run_at"], told["schedule"]) == (False, None, "30 1 * * *")
-    unnamed = call.json(
-        "POST", "/system/cron", json={"task_type": "verify", "schedule": "0 0 * * 0"}
-    )
+    weekly = {"task_type": "verify", "schedule": "0 0 * * 0"}
+    unnamed = call.json("POST", "/system/cron", json=weekly)
     for name in ("gc", unnamed["id"]):
         assert call.json("DELETE", f"/system/cron/{name}") == {"id": name, "deleted": True}
-    assert {call.status(method, "/system/cron/gc", json={}) for method in ("DELETE", "PATCH")} == {
-        404
-    }
+    for method in ("DELETE", "PATCH"):
+        assert call.status(method, "/system/cron/gc", json={}) == 404
     call.run(open_board(call.here.node))
-    assert [one["id"] for one in call.json("GET", "/system/cron")["items"]] == [
-        "cleanup",
-        "nightly",
-    ]
+    listed = call.json("GET", "/system/cron")["items"]
+    assert [one["id"] for one in listed] == ["cleanup", "nightly"]
 
 
 async def test_changes_of_an_item_at_the_same_time_both_count(call: Browser) -> None:
@@ -199,10 +190,8 @@ def test_an_item_with_arguments_of_an_older_version_can_be_switched_off(call: Br
 
 
 def test_an_item_that_makes_no_sense_is_refused(call: Browser) -> None:
-    before, item = (
-        call.json("GET", "/system/cron"),
-        {"task_type": "gc", "schedule": "0 3 * * *", "id": "x"},
-    )
+    before = call.json("GET", "/system/cron")
+    item = {"task_type": "gc", "schedule": "0 3 * * *", "id": "x"}
     for bad in ({"schedule": "hourly"}, {"schedule": "0 0 31 2 *"}, {"task_type": "format-disk"}):
         assert call.status("POST", "/system/cron", json=item | bad) == 400, bad
         assert call.status("PATCH", "/system/cron/gc", json=bad) == 400, bad

@@ -36,10 +36,8 @@ async def write(there: Served, path: str, size: int = 1) -> None:
     await asyncio.to_thread(put, there.here.node.repository, path, b"x" * size)
 
 
-async def do(there: Served, method: str, path: str, **fields: Any) -> None:
-    async with there.here.client() as client:
-        reply = await client.request(method, path, **fields)
-        assert reply.status_code < 300, reply.text
+async def do(there: Served, method: str, path: str, **fields: Any) -> Any:
+    return (await there.call(method, path, **fields)).raise_for_status().json()
 
 
 def name(event: Event) -> tuple[str | None, str | None]:
@@ -98,8 +96,7 @@ async def test_an_event_has_the_entry_as_listings_tell_it(there: Served) -> None
         await told(stream, 1)
         await write(there, "/a", 3)
         event = await stream.event()
-        async with there.here.client() as client:
-            [row] = (await client.get("/files")).json()["items"]
+        [row] = (await do(there, "GET", "/files"))["items"]
         assert event.data == {
             "event_id": event.mark,
             "event_type": "enter",

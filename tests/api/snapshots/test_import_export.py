@@ -31,7 +31,7 @@ def test_what_one_node_exports_another_imports(call: Browser, other: Browser) ->
     assert (reply.status_code, told["status"], told["backup_type"]) == (200, "success", "export")
     assert (told["head_promoted"], told["conflicts"]) == (True, 0)
     assert told["version_hash"] == call.repository.head.root.hex()
-    assert other("GET", "/files/d/a").content == b"a" * 300_000
+    assert other.read("/d/a") == b"a" * 300_000
     assert other("GET", "/files/mine").content == b"mine"
     again = other.json("POST", "/versions/import", content=sent.content)
     assert (again["changed"], again["head_promoted"]) == (0, False)

@@ -15,9 +15,8 @@ def fast_beat(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_root_hears_of_collections_as_they_begin_and_end(there: Served) -> None:
     async with there.listen("/system/events?events=gc_started,gc_completed") as stream:
         await stream.event()
-        async with there.here.client() as client:
-            await client.post("/system/gc?dry_run=true")
-            done = (await client.post("/system/gc")).json()
+        await there.call("POST", "/system/gc?dry_run=true")
+        done = (await there.call("POST", "/system/gc")).json()
         assert (await stream.event()).kind == "gc_started"
         told = await stream.event()
         assert told.kind == "gc_completed"

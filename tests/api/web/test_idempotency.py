@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
 import httpx
 import pytest
@@ -11,6 +12,7 @@ from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.kept_answers import LIFE_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.asking import problem, put
+from tests.api.conflicted import conflict, conflicts
 from tests.api.conftest import EACH_STORE, Browser
 from tests.support.repositories import files
 
@@ -223,17 +225,7 @@ def test_nothing_is_told_of_what_failed_has_no_name_or_is_of_somebody_else(call:
 @pytest.fixture
 def killed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing is stored after the commits of a request."""
-
-    async def keep(*_: object) -> None:
-        pass
-
-    monkeypatch.setattr(IdempotentRequest, "keep", keep)
-
-
-def clash(call: Browser, *names: str) -> None:
-    for name in names:
-        put(call, f"/c/{name}", b"one")
-        put(call, f"/c/{name}", b"two", base='""')
+    monkeypatch.setattr(IdempotentRequest, "keep", AsyncMock(return_value=None))
 
 
 @EACH_STORE
@@ -270,13 +262,12 @@ def test_of_several_copies_a_repeat_makes_only_those_that_are_left(
 def test_a_repeat_settles_no_conflict_that_came_since(
     call: Browser, which: dict[str, object]
 ) -> None:
-    clash(call, "a", "b")
+    conflict(call, "/c/a", "/c/b")
     body = {"pick": "loser", **which}
     first = again(call, "POST", "/sync/conflicts", json=body)
     assert [item["resolved"] for item in first.json()["items"]] == [True, True]
-    clash(call, "a", "new")
+    conflict(call, "/c/a", "/c/new")
     assert again(call, "POST", "/sync/conflicts", json=body).content == first.content
-    left = call.json("GET", "/sync/conflicts")["items"]
-    assert [item["path"] for item in left] == ["/c/a", "/c/new"]
+    assert conflicts(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
     assert same(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]

@@ -31,6 +31,7 @@ ROUTER = Router(
 )
 
 REAL = Router(ENDPOINTS)
+METHODS = {"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "PURGE"}
 
 
 @pytest.mark.parametrize(
@@ -100,16 +101,7 @@ def test_an_endpoint_that_is_asked_with_a_wrong_method_says_which_are_right() ->
         right |= {
             "HEAD" for row in rows if row.method == "GET" and set(row.media) <= {"text/plain"}
         }
-        for method in {
-            "GET",
-            "HEAD",
-            "POST",
-            "PUT",
-            "PATCH",
-            "DELETE",
-            "OPTIONS",
-            "PURGE",
-        } - right:
+        for method in METHODS - right:
             if path.startswith("/files/") and method not in {"POST", "OPTIONS", "PURGE"}:
                 assert REAL.find(method, path.encode()).endpoint.path.endswith(":path}"), path
             else:
