@@ -40,16 +40,15 @@ from aeorsync.errors import (
     StaleError,
 )
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import modes_of
-from aeorsync.folder.disk.root import LostError, disk_errors
+from aeorsync.folder.disk.file_content import content_of, modes_of
+from aeorsync.folder.disk.root import LostError
 from aeorsync.folder.download.large_files import fetch_file
 from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, Why
-from aeorsync.folder.model.local import NOWHERE, Agreed, Copy, Fingerprint, Found, places
+from aeorsync.folder.model.local import NOWHERE, Agreed, Copy, Fingerprint, Found
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
@@ -60,8 +59,6 @@ from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequ
 
 _ANY: Final = -1
 """In the place of an inode."""
-
-
 _REFUSALS: Final = (
     BadRequestError,
     ConflictError,
@@ -152,9 +149,9 @@ def _shows_one(
         for loser in told.losers:
             if loser.version in known or not (_is_visible(loser) and _may_be(here, loser)):
                 continue
-            with suppress(AeorError), work.root.folder(folder) as held, disk_errors(copy):
-                if _content(held, name, here) == loser.content:
-                    work.ledger.add_copy(copy, _copy(path, loser, here))
+            with suppress(AeorError), work.root.at(copy) as (held, _):
+                if content_of(held, name, here.kind) == loser.content:
+                    work.ledger.add_copy(copy, loser.copy(path, here))
                     return True
     return False
 
@@ -190,40 +187,32 @@ class _Showing:
         self._folder = local.parent(path)
 
     async def run(self) -> None:
-        known = _written(self._work.ledger.copies_of(self._path))
+        known = _written(await bridge.run(self._work.ledger.copies_of, self._path))
         by_version = {copy.version: path for path, copy in known.items()}
-        visible = [loser for loser in self._losers if _is_visible(loser)]
-        spare = {
-            path: copy
-            for path, copy in known.items()
-            if copy.version not in {loser.version for loser in self._losers}
-        }
-        names = [by_version[loser.version] for loser in visible if loser.version in by_version]
-        failed = False
-        for loser in visible:
-            if loser.version in by_version:
-                continue
-            name = await bridge.run(self._adopt, loser, spare)
-            if name is None:
-                name = await self._write(loser)
-            if name is None:
-                failed = True
-            else:
-                names.append(name)
-        is_done = await bridge.run(self._drop, spare)
-        self._note(sorted(names))
-        if is_done and not failed:
-            await bridge.run(self._work.ledger.clear_pending, [self._path])
+        versions = {loser.version for loser in self._losers}
+        spare = {path: copy for path, copy in known.items() if copy.version not in versions}
+        names = [
+            by_version.get(loser.version)
+            or await bridge.run(self._adopt, loser, spare)
+            or await self._write(loser)
+            for loser in filter(_is_visible, self._losers)
+        ]
+        is_done = await bridge.run(self._drop, spare) and all(names)
+        was_noted = await bridge.run(self._note, is_done=is_done)
+        if self._losers:
+            self._work.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
+        elif was_noted:
+            self._work.report(Settled(self._path))
 
-    def _note(self, names: list[str]) -> None:
+    def _note(self, *, is_done: bool) -> bool:
+        """Note whether the path is in conflict; return whether it was before."""
         conflicts = self._work.ledger.journal.conflicts
-        if not self._losers:
-            if self._path in conflicts:
-                conflicts.remove([self._path])
-                self._work.report(Settled(self._path))
-            return
-        conflicts.update({self._path: sum(1 for loser in self._losers if loser.deleted)})
-        self._work.report(Conflicted(self._path, tuple(names)))
+        was_noted = self._path in conflicts
+        deletions = sum(loser.deleted for loser in self._losers)
+        conflicts.update({self._path: deletions if self._losers else None})
+        if is_done:
+            self._work.ledger.clear_pending([self._path])
+        return was_noted
 
     def _adopt(self, loser: Loser, spare: dict[str, Copy]) -> str | None:
         """Return a file that shows this version already."""
@@ -232,25 +221,20 @@ class _Showing:
             if copy.content == loser.content:
                 del spare[path]
                 touched = self._touch(path, copy.fingerprint, loser)
-                ledger.add_copy(path, _copy(self._path, loser, touched))
+                ledger.add_copy(path, loser.copy(self._path, touched))
                 return path
-        try:
-            with self._work.root.folder(self._folder) as folder, disk_errors(self._path):
-                taken = _written(ledger.copies_in(self._folder))
-                original = local.name(self._path)
-                for name in _entries(folder.handle, original):
-                    path = local.join(self._folder, name)
-                    here = folder.look(name)
-                    if path in taken or here is None or not _may_be(here, loser):
-                        continue
-                    if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
-                        continue  # the server has it as a file of its own
-                    if _content(folder, name, here) == loser.content:
-                        ledger.add_copy(path, _copy(self._path, loser, here))
-                        ledger.forget([path])
-                        return path
-        except AeorError:
-            return None
+        with suppress(AeorError), self._work.root.at(self._path) as (folder, original):
+            taken = _written(ledger.copies_in(self._folder))
+            for name in _entries(folder.handle, original):
+                path, here = local.join(self._folder, name), folder.look(name)
+                if path in taken or here is None or not _may_be(here, loser):
+                    continue
+                if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
+                    continue  # the server has it as a file of its own
+                if content_of(folder, name, here.kind) == loser.content:
+                    ledger.add_copy(path, loser.copy(self._path, here))
+                    ledger.forget([path])
+                    return path
         return None
 
     def _touch(self, path: str, here: Fingerprint, loser: Loser) -> Fingerprint:
@@ -258,14 +242,10 @@ class _Showing:
         wanted = loser.mtime_ns, loser.executable
         closed = loser.closed if self._work.root.has_modes else 0
         is_as_wanted = (here.mtime_ns, here.executable) == wanted and not closed
-        if here.kind is not Kind.FILE or is_as_wanted:
-            return here
-        try:
-            with self._work.root.folder(local.parent(path)) as folder, disk_errors(path):
-                name = local.name(path)
+        if here.kind is Kind.FILE and not is_as_wanted:
+            with suppress(AeorError), self._work.root.at(path) as (folder, name):
                 return folder.touch(name, here, wanted[0], executable=wanted[1], closed=closed)
-        except AeorError:
-            return here
+        return here
 
     async def _write(self, loser: Loser) -> str | None:
         """Write the copy of a version, and return its path; None when that failed."""
@@ -286,10 +266,10 @@ class _Showing:
             closed=loser.closed,
         )
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
-        announced = _copy(self._path, loser, NOWHERE)
+        announced = loser.copy(self._path, NOWHERE)
         await bridge.run(self._work.ledger.add_copy, path, announced)
         if (placed := await self._place(Download(path, shown, None, None))) is not None:
-            copy = _copy(self._path, loser, placed.fingerprint)
+            copy = loser.copy(self._path, placed.fingerprint)
             await bridge.run(self._work.ledger.add_copy, path, copy)
             return path
         await bridge.run(self._work.ledger.drop_copy, path)
@@ -297,13 +277,13 @@ class _Showing:
 
     async def _place(self, take: Download) -> Agreed | None:
         if take.told.kind == Kind.SYMLINK:
-            return (await bridge.run(self._placer.make_links, [take])).settled.get(take.path)
+            return (await bridge.run(self._placer.make_links, [take])).get(take.path)
         return await fetch_file(self._work, self._placer, take)
 
     def _taken(self) -> set[str] | None:
         try:
-            with self._work.root.folder(self._folder) as folder, disk_errors(self._folder):
-                here = set(_entries(folder.handle, local.name(self._path)))
+            with self._work.root.at(self._path) as (folder, original):
+                here = set(_entries(folder.handle, original))
         except LostError:
             return None
         # The name of a copy that was just deleted still stands for its version.
@@ -320,13 +300,10 @@ class _Showing:
         changed, refused = [], False
         for path, copy in spare.items():
             try:
-                with self._work.root.folder(local.parent(path)) as folder, disk_errors(path):
-                    here = folder.look(local.name(path))
-                    if here is not None and not self._is_as_written(folder, path, copy, here):
-                        changed.append(path)
-                        continue
-                    if here is not None:
-                        folder.remove(local.name(path), copy.fingerprint)
+                with self._work.root.at(path) as (folder, name):
+                    if (here := folder.look(name)) is not None:
+                        self._require_as_written(folder, path, copy, here)
+                        folder.remove(name, here)
                         folder.sync()
             except LostError:
                 pass
@@ -342,20 +319,18 @@ class _Showing:
             self._work.rest.again.update(changed, (self._path,))
         return not (changed or refused)
 
-    def _is_as_written(self, folder: Directory, path: str, copy: Copy, here: Fingerprint) -> bool:
-        """Whether nobody has edited a copy; it is read where its dates do not tell."""
-        if here != copy.fingerprint:
-            return False
-        if (
-            self._work.root.has_sure_dates
-            or _content(folder, local.name(path), here) == copy.content
-        ):
-            return True
-        # The next scan finds that it looks different, and reads it.
-        seen = copy.fingerprint._replace(ctime_ns=0)
-        self._work.ledger.add_copy(path, replace(copy, fingerprint=seen))
-        self._work.ledger.unsee(local.parent(path))
-        return False
+    def _require_as_written(
+        self, folder: Directory, path: str, copy: Copy, here: Fingerprint
+    ) -> None:
+        """Raise `StaleError` if somebody has edited a copy; it is read where dates do not tell."""
+        if here == copy.fingerprint:
+            if self._work.root.has_sure_dates:
+                return
+            if content_of(folder, local.name(path), here.kind) == copy.content:
+                return
+            # The next scan finds that it looks different, and reads it.
+            self._work.ledger.add_copy(path, replace(copy, fingerprint=here._replace(ctime_ns=0)))
+        raise StaleError("it was edited")
 
 
 def _written(copies: dict[str, Copy]) -> dict[str, Copy]:
@@ -366,25 +341,13 @@ def _is_visible(loser: Loser) -> bool:
     return not loser.deleted and loser.kind != Kind.DIRECTORY
 
 
-def _copy(path: str, loser: Loser, here: Fingerprint) -> Copy:
-    return Copy(path, loser.version, loser.etag, loser.content, here)
-
-
 def _entries(handle: int, original: str) -> list[str]:
     """Return the names in a folder that may be copies of a file."""
     return sorted(entry.name for entry in entries(handle) if may_show(entry.name, original))
 
 
 def _may_be(here: Fingerprint, loser: Loser) -> bool:
-    if here.kind != loser.kind:
-        return False
-    return here.kind is Kind.SYMLINK or here.size == loser.size
-
-
-def _content(folder: Directory, name: str, here: Fingerprint) -> bytes:
-    if here.kind is Kind.SYMLINK:
-        return folder.read_link(name).encode()
-    return file_content.hash_of(folder, name)
+    return here.kind == loser.kind and (here.kind is Kind.SYMLINK or here.size == loser.size)
 
 
 async def push_edits(
@@ -475,7 +438,7 @@ async def _edit(work: PassContext, edit: EditCopy) -> None:
 def _file_again(path: str, winner: Agreed, *, has_modes: bool) -> CommitFile:
     return CommitFile(
         path=path,
-        chunks=[place.id.hex() for place in places(winner.chunks)],
+        chunks=[name.hex() for name in local.ids(winner.chunks)],
         content_hash=winner.content.hex(),
         size=winner.fingerprint.size,
         base=winner.base,

@@ -188,6 +188,11 @@ class PassContext(msgspec.Struct):
             self.stats.problems[path] = problem
             self.report(problem)
 
+    def troubles(self, problems: Iterable[Problem]) -> None:
+        """Report several of them."""
+        for problem in problems:
+            self.trouble(problem.path, problem.why, problem.message)
+
     def seen(self, agreed: Agreed) -> Agreed:
         """Return the agreed state, marked racy if the file changed too shortly before the scan.
 

@@ -13,9 +13,8 @@ intervals; the paths that changed meanwhile are kept.
 """
 
 import asyncio
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
 
 import msgspec
@@ -57,6 +56,7 @@ from aeorsync.folder.watch.reasons import Reasons, hear_folder, hear_server, wat
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.backoff import backoff
+from aeorsync.runtime.concurrency.task_group import task_group
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
@@ -118,7 +118,7 @@ class FolderSync:
         self._pair: Pair | None = None
         self._grew_at = -_GROWS_S
         """When the folder's generation grew, by the monotonic clock."""
-        self._lock: PairLock | None = None
+        self._held = ExitStack()
 
     async def __aenter__(self) -> Self:
         """Open the folder and its ledger.
@@ -131,12 +131,7 @@ class FolderSync:
         await bridge.run(self._open)
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         """Close both; an interrupted transfer is resumed the next time."""
         if self._pair is not None:
             await self._pair.traffic.close()
@@ -172,24 +167,12 @@ class FolderSync:
         # A pass before the folder is watched could miss what changes behind it.
         async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
             meter = ProgressMeter(pair.traffic, report, reasons, watch.written)
-            tasks = [
-                asyncio.create_task(some)
-                for some in (
-                    hear_folder(watch, pair.root, pair.ledger, reasons),
-                    hear_server(self.client, pair.scope, reasons),
-                    self._hear_release(reasons),
-                    self._keep_equal(reasons, meter),
-                )
-            ]
-            try:
-                # No task ends by itself: one that has ended has failed.
-                done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-                for task in done:
-                    task.result()
-            finally:
-                for task in tasks:
-                    task.cancel()
-                await asyncio.gather(*tasks, return_exceptions=True)
+            await task_group(
+                hear_folder(watch, pair.root, pair.ledger, reasons),
+                hear_server(self.client, pair.scope, reasons),
+                self._hear_release(reasons),
+                self._keep_equal(reasons, meter),
+            )
 
     def status(self) -> Status:
         """Return the state of the folder, read from its ledger."""
@@ -332,9 +315,7 @@ class FolderSync:
 
     def _store_problems(self, outcome: Outcome, run: "_Run") -> None:
         ledger, journal = self._opened.ledger, self._opened.ledger.journal
-        problems = [
-            (problem.path, problem.why.value, problem.message) for problem in outcome.problems
-        ]
+        problems = [(one.path, one.why.value, one.message) for one in outcome.problems]
         if run.paths is not None:
             # Keep the earlier problems of paths that were not looked at.
             looked = {local.printable(path) for path in run.stats.solved | run.paths}
@@ -375,18 +356,11 @@ class FolderSync:
 
     def _open(self) -> None:
         names.require_utf8()
-        lock = PairLock(lock_of(self.ledger))
-        try:
-            ledger = Ledger(self.ledger)
-            try:
-                self._pair = self._make_pair(ledger)
-            except BaseException:
-                ledger.close()
-                raise
-        except BaseException:
-            lock.release()
-            raise
-        self._lock = lock
+        with ExitStack() as held:
+            held.callback(PairLock(lock_of(self.ledger)).release)
+            self._pair = self._make_pair(held.enter_context(Ledger(self.ledger)))
+            held.enter_context(self._pair.root)
+            self._held = held.pop_all()
 
     def _make_pair(self, ledger: Ledger) -> Pair:
         if self._private is None and ledger.is_private:
@@ -407,14 +381,10 @@ class FolderSync:
         return Pair(root, ledger, self.client, scope, self.options, clock, traffic, self._private)
 
     def _close(self) -> None:
-        if self._pair is not None:
-            self._grow()
-            self._pair.root.close()
-            self._pair.ledger.close()
-            self._pair = None
-        if self._lock is not None:
-            self._lock.release()
-            self._lock = None
+        with self._held:
+            if self._pair is not None:
+                self._grow()
+        self._pair = None
 
 
 class _Run(msgspec.Struct):
@@ -465,9 +435,7 @@ def read_status(ledger: Ledger) -> Status:
         conflicts=tuple(
             Conflicted(path, tuple(sorted(beside))) for path, beside in sorted(copies.items())
         ),
-        problems=tuple(
-            Problem(path, Why(why), message) for path, why, message in journal.problems or []
-        ),
+        problems=tuple(Problem(at, Why(why), text) for at, why, text in journal.problems or []),
         waiting=ledger.count_pending(),
         last_pass=journal.ended or 0,
     )

@@ -34,10 +34,10 @@ from aeorsync.folder.download.placing import Placer, respell_folders
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Act, Noted, Planned, Report, Why
-from aeorsync.folder.model.local import Agreed, Content, Found, Trouble
+from aeorsync.folder.model.events import Act, Noted, Planned, Problem, Report, Why
+from aeorsync.folder.model.local import Content, Found
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import RemoteState, Scope, Server
+from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
 from aeorsync.folder.observe.changes import Observer
@@ -135,7 +135,7 @@ class Pass:
             pair.server,
             pair.scope,
             report,
-            pair.clock.now_ns(),
+            0,  # `_prepare` asks the clock, which may have to ask the disk
             pair.traffic,
             stats,
             urgency,
@@ -143,7 +143,8 @@ class Pass:
         )
         self._ledger = pair.ledger
         self._options = pair.options
-        self._troubles: list[Trouble] = []
+        self._sends = pair.options.direction is not Direction.PULL
+        self._troubles: list[Problem] = []
         self._conflicted: set[str] = set()
         self._is_anew = False
         self._places: dict[str, str] = {}
@@ -225,8 +226,7 @@ class Pass:
             await look_at_hidden(self._work)
         if (self._look.waiting or not self._pair.swept) and not self._options.dry_run:
             self._work.placed = await bridge.run(interrupted.find_placed, self._work)
-        sends = self._options.direction is not Direction.PULL
-        observer = Observer(self._work, self._conflicted, sends=sends)
+        observer = Observer(self._work, self._conflicted, sends=self._sends)
         observing = asyncio.create_task(observer.run())
         try:
             founds = await bridge.run(self._scan)
@@ -261,7 +261,7 @@ class Pass:
         if pair.private is not None:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
-            sends = self._options.direction is not Direction.PULL and not self._options.dry_run
+            sends = self._sends and not self._options.dry_run
             answer = await forgeries.set_aside(
                 self._work, pair.private, waiting, answer, sends=sends
             )
@@ -269,13 +269,12 @@ class Pass:
 
     async def _tell_troubles(self) -> None:
         """Report what was left out; if a pass over everything follows, that does it."""
-        for trouble in () if self._work.rest.is_all else self._troubles:
-            self._work.trouble(trouble.path, Why(trouble.flaw.value), trouble.message)
+        if not self._work.rest.is_all:
+            self._work.troubles(self._troubles)
         if self._look.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(places.problems, self._pair.root, self._places, rules)
-            for problem in here + places.problems_there(self._own_there):
-                self._work.trouble(problem.path, problem.why, problem.message)
+            self._work.troubles(here + places.problems_there(self._own_there))
 
     def _limit_deletions(self, plan: Plan, unseen: frozenset[str]) -> None:
         lately, options = self._pair.lately, self._options
@@ -291,9 +290,8 @@ class Pass:
 
     async def _carry_out(self, plan: Plan) -> None:
         # Most passes find nothing to do.
-        work, direction = self._work, self._options.direction
-        for problem in plan.problems:
-            work.trouble(problem.path, problem.why, problem.message)
+        work = self._work
+        work.troubles(plan.problems)
         work.shows.update(plan.show)
         await bridge.run(self._record_equal, plan)
         if plan.take or plan.remove:
@@ -303,12 +301,10 @@ class Pass:
         # An edited copy is committed together with the version that readers see, which `push` may
         # replace: so `push` comes first.
         if plan.edits:
-            pushes = direction is not Direction.PULL
-            deletes = pushes and self._options.delete_remote
-            await push_edits(work, plan.edits, pushes=pushes, deletes=deletes)
+            deletes = self._sends and self._options.delete_remote
+            await push_edits(work, plan.edits, pushes=self._sends, deletes=deletes)
         if plan.show:
-            pushes = direction is not Direction.PULL
-            await show(work, Placer(work, self._pair.clock), plan.show, pushes=pushes)
+            await show(work, Placer(work, self._pair.clock), plan.show, pushes=self._sends)
 
     async def _stop_unwanted(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
@@ -339,6 +335,7 @@ class Pass:
 
         Then other paths take part than before, and the server has to list everything.
         """
+        self._work.began_ns = self._pair.clock.now_ns()
         self._ledger.hear_others()
         self._places = places.look(self._pair.root, self._ledger)
         self._rules = self._rules.without(self._places)
@@ -363,7 +360,7 @@ class Pass:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
             scan = self._new_scan()
             founds = list(scan.all())
-            told: list[Trouble] = []
+            told: list[Problem] = []
             if scan.temps and not self._options.dry_run:
                 # By what is agreed, the sweep knows whose the files are that were set aside.
                 self._sweep(scan)
@@ -423,22 +420,16 @@ class Pass:
         return scan, found
 
     def _sweep(self, scan: Scan) -> None:
-        for part in self._ledger.parts():
-            if self._ledger.change_of(part.path) is None:
-                # No change of the server waits there, so nothing resumes the download.
-                self._ledger.end_part(part.path)
+        self._end_needless()
         # Another scan follows, so only the sweep's troubles count.
         self._troubles[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
 
     def _end_needless(self) -> None:
-        if self._ledger.parts():
-            travels = self._pair.traffic.downloads.__contains__
-            end_needless(self._pair.root, self._ledger, travels)
+        end_needless(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
 
     def _new_scan(self) -> Scan:
         pair = self._pair
-        tell = self._troubles.append
-        return Scan(pair.root, self._ledger, self._rules, pair.clock, tell, defers=True)
+        return Scan(pair.root, self._ledger, self._rules, pair.clock, self._troubles.append)
 
     # Planning
 
@@ -455,8 +446,7 @@ class Pass:
         is_new = self._ledger.is_empty()
         # While it is in doubt which server answers, the user decides first: versions that the
         # server has never seen are not sent again.
-        is_asked = self._ledger.journal.doubt
-        if is_asked:
+        if self._ledger.journal.doubt:
             answer = SeenAnswer(answer.stands, late=answer.late, hidden=answer.hidden)
         aside = answer.late | answer.hidden
         waiting = [(path, row) for path, row in waiting if path not in aside]
@@ -474,7 +464,7 @@ class Pass:
             agreed = None if is_new else self._ledger.agreed(path) if found is None else found.was
             agreed = agreed or answer.ended.get(path)
             state = remote.decode(row)
-            takes_part = selection.takes(path, is_folder=_is_folder(state, agreed))
+            takes_part = selection.takes(path, is_folder=remote.is_folder(state or agreed))
             if self._own_there and not self._own_there.keys().isdisjoint(local.ways(path)):
                 takes_part = False
             if takes_part and not elsewhere.keep_out(path, state):
@@ -543,16 +533,10 @@ class Pass:
         return [(path, row) for path, row in rows if row is not None]
 
 
-def _is_folder(state: RemoteState | None, agreed: Agreed | None) -> bool:
-    known = agreed if state is None else state
-    return known is not None and known.kind == Kind.DIRECTORY
-
-
 def _only_tell(work: PassContext, plan: Plan) -> None:
     """Report and count the steps of a plan, for a dry run."""
     stats = work.stats
-    for problem in plan.problems:
-        work.trouble(problem.path, problem.why, problem.message)
+    work.troubles(plan.problems)
     for take in plan.take:
         work.report(Planned(take.path, Act.DOWNLOAD, take.told.size))
     for give in plan.give:

@@ -109,7 +109,7 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"
     world.make(kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003")
-    world.ledger.begin_part(Part("large", kept, b"", b""))
+    world.ledger.begin_part(Part("large", kept, b""))
     scan = world.look()
     assert list(scan.all()) == []
     assert sweep(world.root, world.ledger, scan.temps, SystemClock()) == []
@@ -130,7 +130,7 @@ def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> N
     names = {path: temp_names.staged(world.root.tag) for path in ("needless", "awaited", "moving")}
     for path, name in names.items():
         world.make(name)
-        world.ledger.begin_part(Part(path, name, b"", b""))
+        world.ledger.begin_part(Part(path, name, b""))
     world.ledger.postpone({"awaited": b"what the server told"})
     end_needless(world.root, world.ledger, lambda path: path == "moving")
     assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}

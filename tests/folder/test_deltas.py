@@ -90,9 +90,9 @@ def test_a_delta_that_makes_something_else_travels_whole_both_ways(
         return await send(self, list(map(spoiled, recipes)))
 
     async def fetch_spoiled(
-        self: SyncCalls, *given: object
+        self: SyncCalls, *given: object, **more: bool
     ) -> AsyncGenerator[Chunk | Delta, None]:
-        async for one in fetch(self, *given):
+        async for one in fetch(self, *given, **more):
             yield spoiled(one)
 
     monkeypatch.setattr(SyncCalls, "send_recipes", send_spoiled)

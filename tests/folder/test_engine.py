@@ -1,8 +1,10 @@
 """Two folders and a real node: what people do on one side is on the other."""
 
+import asyncio
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ import pytest
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import temp_names
+from aeorsync.folder.disk.root import DiskClock
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Deleted, Mended, Planned, Side, Why
@@ -18,7 +21,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime.clock import WallClock
-from tests.folder.stories import ANY, PULL, PUSH, Person, are_equal, share, sync, told
+from tests.folder.stories import ANY, PULL, PUSH, Person, are_equal, contend, share, sync, told
 from tests.support.cycles import noise
 from tests.support.people import Model
 
@@ -220,6 +223,26 @@ def test_a_dry_run_leaves_the_temporary_files_of_a_sync_that_runs(a: Person) -> 
     arriving.write_text("half")
     assert not a.sync(Options(dry_run=True)).problems
     assert arriving.exists()
+
+
+def test_the_event_loop_waits_neither_for_the_clock_of_the_disk_nor_for_the_ledger(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    in_loop = set[str]()
+
+    def noting(call: Callable[..., object]) -> Callable[..., object]:
+        def noted(*given: object, **more: object) -> object:
+            with suppress(RuntimeError):
+                asyncio.get_running_loop()
+                in_loop.add(call.__name__)
+            return call(*given, **more)
+
+        return noted
+
+    for owner, name in ((DiskClock, "now_ns"), (Ledger, "select"), (Ledger, "write")):
+        monkeypatch.setattr(owner, name, noting(getattr(owner, name)))
+    contend(a, b)
+    assert not in_loop
 
 
 # Problems

@@ -117,6 +117,8 @@ def test_a_scan_reads_nothing_outside_though_folders_become_links_under_it(
     outside.mkdir()
     (outside / "secret").write_text("secret")
     world.make("a/file", "file")
+    world.agree(world.scan("file"))
+    world.make("file")  # only its content can tell whether it has changed, so the scan reads it
 
     def swapping(found: Listing, handle: int, salt: bytes) -> bytes:
         """Right after the listing, all that was listed becomes links."""
@@ -210,6 +212,8 @@ def test_a_write_at_the_very_moment_we_set_the_time_of_a_file_is_seen(
 
 def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: World) -> None:
     world.make("file")
+    world.agree(world.scan())
+    world.make("file")  # only its content can tell whether it has changed, so the scan reads it
     read = file_content.read
 
     def grow(*given: Any) -> Content:

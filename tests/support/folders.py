@@ -4,10 +4,14 @@ from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from aeorsync.folder.disk.directory import Directory
+from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import Agreed, Fingerprint, Found, Trouble
+from aeorsync.folder.model.events import Problem
+from aeorsync.folder.model.local import Agreed, Fingerprint, Found
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock
@@ -30,7 +34,7 @@ class World:
         self.path.mkdir(exist_ok=True)
         self.root = SafeRoot(self.path, "0123abcd")
         self.ledger = Ledger(base / "ledger.sqlite3")
-        self.troubles: list[Trouble] = []
+        self.troubles: list[Problem] = []
         self.clock: SystemClock = Later()
         self.rules = Ignore.parse(tell=self.troubles.append)
 
@@ -56,7 +60,12 @@ class World:
         scan = self.look()
         found = list(scan.some(paths) if paths else scan.all())
         assert len({one.path for one in found}) == len(found)
-        return {one.path: one for one in found}
+        by_path = {one.path: one for one in found}
+        unread = {one.path: one.fingerprint for one in found if one.is_unread}
+        fresh = read_fresh(self.root, unread, keeps=False)  # as the upload does
+        for path, content in fresh.contents.items():
+            by_path[path] = replace(by_path[path], content=content, is_unread=False)
+        return {path: one for path, one in by_path.items() if path not in fresh.spoiled}
 
     def agree(self, found: dict[str, Found]) -> None:
         """Record everything as if it had been sent."""

@@ -21,7 +21,7 @@ import errno
 import os
 import stat
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import cached_property
 from typing import Final, NamedTuple, Never
 
@@ -38,9 +38,7 @@ from aeorsync.runtime.disk import durable, leases, mounts, rename
 from aeorsync.runtime.disk.open_files import entries, open_to_read
 
 _PIECE: Final = 1 << 20
-_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-
-
+OPEN_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _MAKE: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _AGAIN: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_LINKS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
@@ -59,6 +57,18 @@ class ReplacedError(ChangedError):
 
 class NameTakenError(ConflictError):
     """The disk takes the name for that of another entry, which is kept."""
+
+
+class Handle(int):
+    """A descriptor, which a ``with`` block closes at its end."""
+
+    __slots__ = ()
+
+    def __enter__(self) -> int:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self)
 
 
 class Owner(msgspec.Struct, frozen=True):
@@ -190,26 +200,18 @@ class Directory:
         found = self.stat(name)
         return found and Fingerprint.of(found)
 
-    def mode(self, name: str) -> int | None:
-        """Return the permission bits of a file; None for anything else."""
-        found = self.stat(name)
-        return found.st_mode & 0o777 if found and stat.S_ISREG(found.st_mode) else None
-
     def access(self, name: str) -> Access | None:
         """Return who may use a file; None when it does not exist."""
         try:
-            handle = self.open(name)
+            with self.open(name) as handle:
+                return Access.of(handle)
         except FileNotFoundError:
             return None
         except PermissionError:
             found = self.stat(name)
             return found and Access(found.st_mode & 0o777, found.st_uid, found.st_gid)
-        try:
-            return Access.of(handle)
-        finally:
-            os.close(handle)
 
-    def open(self, name: str) -> int:
+    def open(self, name: str) -> Handle:
         """Open a file for reading; the caller closes it. `ChangedError` if it is not a file."""
         try:
             handle = open_to_read(name, self.handle)
@@ -220,9 +222,9 @@ class Directory:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
             os.close(handle)
             self._changed(name)
-        return handle
+        return Handle(handle)
 
-    def open_whole(self, name: str) -> int:
+    def open_whole(self, name: str) -> Handle:
         """Open a file to learn its content, which holds for as long as it looks the same."""
         handle = self.open(name)
         leases.date_next_write(handle)
@@ -230,12 +232,8 @@ class Directory:
 
     def head(self, name: str, size: int) -> bytes:
         """Return the first bytes of a file; none if it cannot be read."""
-        with suppress(OSError, ChangedError):
-            handle = self.open(name)
-            try:
-                return os.pread(handle, size, 0)
-            finally:
-                os.close(handle)
+        with suppress(OSError, ChangedError), self.open(name) as handle:
+            return os.pread(handle, size, 0)
         return b""
 
     def read_link(self, name: str) -> str:
@@ -278,13 +276,10 @@ class Directory:
 
     def _remove_copied(self, name: str) -> bool:
         """Remove a folder that holds nothing but the id of a synced folder it is a copy of."""
-        handle = os.open(name, _FOLDER, dir_fd=self.handle)
-        try:
+        with Handle(os.open(name, OPEN_FOLDER, dir_fd=self.handle)) as handle:
             if any(entry.name != temp_names.MARK for entry in entries(handle)):
                 return False
             os.unlink(temp_names.MARK, dir_fd=handle)
-        finally:
-            os.close(handle)
         return self.remove_folder(name)
 
     def stage(self) -> Staged:
@@ -324,10 +319,7 @@ class Directory:
         return Staged(self.handle, name, -1, local.inode(found), self.owner.mode)
 
     def place(self, staged: Staged, name: str, expected: Fingerprint | None) -> Fingerprint:
-        """Give a staged file or symlink its name, in place of what is expected there.
-
-        Returns:
-            How it looks in its place.
+        """Give a staged file or symlink its name, in place of what is expected; return its look.
 
         Raises:
             ChangedError: Something else is there; it is kept, and so is the staged file.
@@ -347,23 +339,13 @@ class Directory:
         return placed
 
     def remove(self, name: str, expected: Fingerprint) -> None:
-        """Delete a file or a symlink.
-
-        Raises:
-            ChangedError: It is not as expected; it is kept.
-            OSError: The disk refused; it is kept.
-        """
+        """Delete a file or a symlink; after any error it is kept."""
         self._require_place()
         self._require_unchanged(name, expected)
         os.unlink(self._displace(name, expected), dir_fd=self.handle)
 
     def move(self, name: str, folder: "Directory", to_name: str, expected: Fingerprint) -> None:
-        """Give a file, symlink or folder another name that is free.
-
-        Raises:
-            ChangedError: It is not as expected, or the new name is taken; both are kept.
-            OSError: The disk refused; both are kept.
-        """
+        """Give a file, symlink or folder a name that is free; after any error both stay."""
         folder._require_place()  # noqa: SLF001 - a folder like this one
         self._require_unchanged(name, expected)
         try:
@@ -393,20 +375,21 @@ class Directory:
         It is ``closed`` to further users (`core.modes`). With ``syncs`` this is durable on return;
         else the caller syncs it before it records anything. A file with other names, maybe in a
         backup, stays as it is under these: here a copy takes its place.
-
-        Raises:
-            ChangedError: It is not as expected.
-            OSError: The disk refused, or the file belongs to another user.
         """
-        handle = self.open(name)
-        try:
+        with self.open(name) as handle:
             found = os.fstat(handle)
             if Fingerprint.of(found) != seen:
                 self._changed(name)
             if found.st_nlink > 1:
-                return self._touch_apart(
-                    name, handle, seen, mtime_ns, executable=executable, closed=closed
-                )
+                with closing(self.stage()) as staged:
+                    while data := os.pread(handle, _PIECE, staged.size):
+                        staged.write(data)
+                    like = Access.of(handle)
+                    staged.finish(mtime_ns, executable=executable, like=like, closed=closed)
+                    staged.sync()
+                    placed = self.place(staged, name, seen)
+                self.sync()
+                return placed
             mode = bits = found.st_mode & 0o777
             if seen.executable != executable:
                 bits = with_executable(mode, executable=executable)
@@ -416,34 +399,9 @@ class Directory:
             if syncs:
                 durable.sync_whole(handle)
             after = Fingerprint.of(os.fstat(handle))
-        finally:
-            os.close(handle)
         if after is None or after.size != seen.size:
             self._changed(name)
         return after
-
-    def _touch_apart(
-        self,
-        name: str,
-        handle: int,
-        seen: Fingerprint,
-        mtime_ns: int,
-        *,
-        executable: bool,
-        closed: int,
-    ) -> Fingerprint:
-        """Replace an open file by a copy of it with other times."""
-        staged = self.stage()
-        try:
-            while data := os.pread(handle, _PIECE, staged.size):
-                staged.write(data)
-            staged.finish(mtime_ns, executable=executable, like=Access.of(handle), closed=closed)
-            staged.sync()
-            placed = self.place(staged, name, seen)
-        finally:
-            staged.close()
-        self.sync()
-        return placed
 
     def sync(self) -> None:
         """Make the names in this folder durable."""
@@ -554,13 +512,11 @@ class Directory:
             return True
         except OSError:
             return False  # as while a file server holds a lease for a program that has it open
-        try:
+        with Handle(handle):
             if leases.is_open_for_writing(handle):
                 return False
             after = Fingerprint.of(os.fstat(handle))
             return after is not None and after.is_like(expected)
-        finally:
-            os.close(handle)
 
     @cached_property
     def _itself(self) -> os.stat_result:

@@ -32,18 +32,9 @@ _CHANGED: Final = "it changed while it was read; it is looked at again"
 _PLAIN: Final = stat.S_IFREG
 _RUN: Final = stat.S_IFREG | stat.S_IXUSR
 _MODE: Final = 0o170000 | stat.S_IXUSR
-
-
 _PIECE: Final = 4 << 20
 Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
 """The id of a chunk, how many bytes of the file it holds, and the chunk."""
-
-
-class Read(msgspec.Struct):
-    """The chunks that were read; ``spoiled`` files have changed or cannot be read."""
-
-    chunks: list[Chunk] = msgspec.field(default_factory=list)
-    spoiled: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
 class Fresh(msgspec.Struct):
@@ -72,21 +63,16 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
         for path, here in looks.items():
             try:
                 folder = held.folder_of(path)
-                with disk_errors(path):
-                    handle = folder.open_whole(local.name(path))
-                    try:
-                        if keeps:
-                            data = os.pread(handle, here.size, 0)
-                            content, cuts = cut_up(data, root.chunking)
-                        else:
-                            # A long file that has changed would be read in vain.
-                            require_unchanged(handle, here)
-                            data, cuts = b"", []
-                            content = read(handle, root.chunking, here.size)
-                        # Whatever happened since the scan has changed how the file looks.
-                        found.modes[path] = require_unchanged(handle, here)
-                    finally:
-                        os.close(handle)
+                with disk_errors(path), folder.open_whole(local.name(path)) as handle:
+                    if keeps:
+                        data = os.pread(handle, here.size, 0)
+                        content, cuts = cut_up(data, root.chunking)
+                    else:
+                        require_unchanged(handle, here)  # else a long file is read in vain
+                        data, cuts = b"", []
+                        content = read(handle, root.chunking, here.size)
+                    # Whatever happened since the scan has changed how the file looks.
+                    found.modes[path] = require_unchanged(handle, here)
             except AeorError as error:
                 found.spoiled[path] = error
                 continue
@@ -98,57 +84,39 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
     return found
 
 
-def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool = False) -> Content:
-    """Read a file of any size, of which the server has another version. Blocking.
-
-    For ``may_grow`` see `has_still`.
-
-    Raises:
-        AeorError: It has changed, or cannot be read.
-    """
-    size = source.here.size
-    with Holder(root) as held:
-        folder = held.folder_of(source.path)
-        with disk_errors(source.path):
-            handle = folder.open_whole(local.name(source.path))
-            try:
-                found = read(handle, root.chunking, size, size)
-                if not has_still(handle, source.here, found, may_grow=may_grow):
-                    raise StaleError(_CHANGED)
-            finally:
-                os.close(handle)
+def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
+    """Read a file of any size, of which the server has another version; see `require_content`."""
+    with root.at(source.path) as (folder, name), folder.open_whole(name) as handle:
+        found = read(handle, root.chunking, source.here.size, source.here.size)
+        require_content(handle, source.here, found, may_grow=may_grow)
     return found
 
 
-def has_still(handle: int, here: Fingerprint, found: Content, *, may_grow: bool) -> bool:
-    """Whether an open file, which looked like ``here``, still has the content read. Blocking.
+def require_content(handle: int, here: Fingerprint, found: Content, *, may_grow: bool) -> None:
+    """Raise `StaleError` unless an open file, which looked like ``here``, has the content read.
 
     With ``may_grow`` it is enough that the file begins with that content, as a log does that grows
     all the time. The content is read again: if it is the same both times, the file had all of it
     at one moment in between.
     """
-    if found.size != here.size:
-        return False
     seen = os.fstat(handle)
-    if Fingerprint.of(seen) == here:
-        return True
-    if not may_grow or seen.st_size < here.size or local.inode(seen) != here.inode:
-        return False
-    return hash_open(handle, here.size) == found.hash
+    if found.size == here.size:
+        if Fingerprint.of(seen) == here:
+            return
+        has_grown = may_grow and seen.st_size >= here.size and local.inode(seen) == here.inode
+        if has_grown and _hash(handle, here.size) == found.hash:
+            return
+    raise StaleError(_CHANGED)
 
 
 def read_wanted(
-    root: SafeRoot,
-    sources: Iterable[Upload],
-    wanted: Iterable[bytes],
-    fresh: Fresh,
-) -> Read:
+    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], fresh: Fresh
+) -> tuple[list[Chunk], dict[str, AeorError]]:
     """Read those chunks of some files that the server wants, each once. Blocking.
 
-    Those of the ``fresh`` files are in memory already.
+    Those of the ``fresh`` files are in memory already. Also returns what is `Fresh.spoiled`.
     """
-    found = Read()
-    left = set(wanted)
+    chunks, spoiled, left = list[Chunk](), dict[str, AeorError](), set(wanted)
     with Holder(root) as held:
         for source in sources:
             packed = source.content.chunks if source.content else b""
@@ -156,16 +124,15 @@ def read_wanted(
                 for name in local.ids(packed):
                     if name in left:
                         left.remove(name)
-                        found.chunks.append(pack(name, fresh.chunks[name]))
-                continue
-            places = [place for place in local.places(packed) if place.id in left]
-            try:
-                found.chunks += _read_places(held, source, places) if places else ()
-            except AeorError as error:
-                found.spoiled[source.path] = error
-                continue
-            left.difference_update(place.id for place in places)
-    return found
+                        chunks.append(pack(name, fresh.chunks[name]))
+            elif places := [place for place in local.places(packed) if place.id in left]:
+                try:
+                    chunks += _read_places(held, source, places)
+                except AeorError as error:
+                    spoiled[source.path] = error
+                else:
+                    left.difference_update(place.id for place in places)
+    return chunks, spoiled
 
 
 def read_some(root: SafeRoot, source: Upload, places: list[ChunkRange]) -> list[Chunk]:
@@ -205,14 +172,8 @@ class Holder:
 def _read_places(held: Holder, source: Upload, places: list[ChunkRange]) -> list[Chunk]:
     # `read_place` checks each chunk's hash, so it does not matter what else has changed.
     folder = held.folder_of(source.path)
-    with disk_errors(source.path):
-        handle = folder.open(local.name(source.path))
-        try:
-            return [
-                pack(one.id, read_place(handle, one, folder.owner.chunking)[1]) for one in places
-            ]
-        finally:
-            os.close(handle)
+    with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
+        return [pack(one.id, read_place(handle, one, folder.owner.chunking)[1]) for one in places]
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
@@ -227,10 +188,8 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     with Holder(root) as held:
         for path in paths:
             try:
-                folder = held.folder_of(path)
-                with disk_errors(path):
-                    seen = folder.stat(local.name(path))
-            except AeorError:
+                seen = held.folder_of(path).stat(local.name(path))
+            except (AeorError, OSError):
                 continue  # the upload reports it
             if seen is not None:
                 found[path] = seen.st_mode & 0o777
@@ -253,47 +212,26 @@ def _hashers() -> ThreadPoolExecutor:
     return ThreadPoolExecutor(2, thread_name_prefix="aeorsync-hash")
 
 
-class ReadError(StaleError):
-    """A file changed while it was read."""
-
-    def __init__(self, message: str = "a file changed while it was read") -> None:
-        super().__init__(f"{message}; it is looked at again")
-
-
 def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
-    """Return how a file looks, and the content that belongs to it.
-
-    Raises:
-        ChangedError: It is not a file any more.
-        ReadError: It changed meanwhile.
-        OSError: It cannot be read.
-    """
-    handle = folder.open_whole(name)
-    try:
-        before = os.fstat(handle)
-        found = read(handle, folder.owner.chunking, before.st_size)
-        after = os.fstat(handle)
-    finally:
-        os.close(handle)
-    if _times(before) != _times(after) or found.size != before.st_size:
-        raise ReadError
-    seen = Fingerprint.of(before)
-    if seen is None:
-        raise ReadError
+    """Return how a file looks, and the content that belongs to it; `StaleError` if it changes."""
+    with folder.open_whole(name) as handle:
+        seen = Fingerprint.of(os.fstat(handle))
+        found = seen and read(handle, folder.owner.chunking, seen.size)
+        if seen is None or found is None or found.size != seen.size:
+            raise StaleError(_CHANGED)
+        require_unchanged(handle, seen)
     return seen, found
 
 
-def hash_of(folder: Directory, name: str) -> bytes:
-    """Return the hash of the content that a file has now; `ChangedError` if it is no file."""
-    handle = folder.open(name)
-    try:
-        return hash_open(handle)
-    finally:
-        os.close(handle)
+def content_of(folder: Directory, name: str, kind: Kind) -> bytes:
+    """Return the hash of a file as it is now, or the target of a symlink."""
+    if kind is Kind.SYMLINK:
+        return os.fsencode(folder.read_link(name))
+    with folder.open(name) as handle:
+        return _hash(handle)
 
 
-def hash_open(handle: int, most: int | None = None) -> bytes:
-    """Return the hash of an open file, or of its first bytes."""
+def _hash(handle: int, most: int | None = None) -> bytes:
     whole = hasher()
     for piece in _pieces(handle, most):
         whole.update(piece)
@@ -379,22 +317,18 @@ def read_place(
 ) -> tuple[bytes, memoryview | bytes]:
     """Return the bytes at a place of an open file, and the chunk that holds them.
 
-    Raises `ReadError` if other bytes are there by now.
+    Raises `StaleError` if other bytes are there by now.
     """
     data = os.pread(handle, place.size, place.start)
     name, _, chunk = _cut(data, chunking)
     if name != place.id:
-        raise ReadError
+        raise StaleError(_CHANGED)
     return data, chunk
 
 
 def _cut(part: bytes | memoryview, chunking: Chunking) -> Cut:
     chunk = chunking.to_chunk(part)
     return chunk_id(chunk), len(part), chunk
-
-
-def _times(seen: os.stat_result) -> tuple[int, int, int]:
-    return seen.st_size, seen.st_mtime_ns, seen.st_ctime_ns
 
 
 def _pieces(handle: int, most: int | None) -> Iterator[bytes]:

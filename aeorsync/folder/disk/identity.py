@@ -26,7 +26,8 @@ A folder at another path than before is known only if all three are the same.
 """
 
 import os
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -34,7 +35,7 @@ import msgspec
 
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.directory import Directory
+from aeorsync.folder.disk.directory import Directory, Handle
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk import mounts, rename
@@ -91,17 +92,7 @@ class RootId(msgspec.Struct, frozen=True):
 
 def read(folder: int) -> str:
     """Return the id in an open folder; empty for none."""
-    data = b""
-    with suppress(OSError, AttributeError):
-        data = os.getxattr(folder, ATTRIBUTE)
-    if not data:
-        with suppress(OSError):
-            handle = os.open(FILE, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
-            try:
-                data = os.read(handle, _SIZE)
-            finally:
-                os.close(handle)
-    text = data.decode("ascii", "replace")
+    text = read_attribute(folder, ATTRIBUTE) or read_file(folder, FILE, _SIZE)
     return text if len(text) == _SIZE and _HEX.issuperset(text) else ""
 
 
@@ -129,24 +120,16 @@ def is_there(ledger: Path, path: Path) -> bool:
     """Whether the folder that a ledger is about is at a path now."""
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = known(opened)
-        handle = os.open(path, _OPEN)
-        try:
+        with Handle(os.open(path, _OPEN)) as handle:
             return wanted is not None and wanted.is_at(handle, RootId.of(handle))
-        finally:
-            os.close(handle)
     return False
 
 
 def _at(path: Path) -> RootId | None:
     """Return the identity of the folder at a path; None when there is none."""
-    try:
-        handle = os.open(path, _OPEN)
-    except OSError:
-        return None
-    try:
+    with suppress(OSError), Handle(os.open(path, _OPEN)) as handle:
         return RootId.of(handle)
-    finally:
-        os.close(handle)
+    return None
 
 
 def remember(ledger: Ledger, found: RootId) -> None:
@@ -167,28 +150,43 @@ def give(top: Directory, mark: str) -> str:
     """
     mark = mark or randomness.token_hex(_SIZE // 2)
     with suppress(OSError):
-        if not mounts.is_linux(mounts.kind(top.handle)) or not _give_attribute(top, mark):
-            _give_file(top, mark)
+        if not write_attribute(top, ATTRIBUTE, mark):
+            # If another machine was quicker, its file stays.
+            write_file(top, FILE, _TEXT.format(mark), rename.rename_new)
         top.sync()
     return read(top.handle)
 
 
-def _give_attribute(top: Directory, mark: str) -> bool:
-    try:
-        os.setxattr(top.handle, ATTRIBUTE, mark.encode())
-    except (OSError, AttributeError):
-        return False
-    return True
+def read_attribute(folder: int, name: str) -> str:
+    """Return an extended attribute of an open folder; empty for none."""
+    with suppress(OSError, AttributeError):
+        return os.getxattr(folder, name).decode("ascii", "replace")
+    return ""
 
 
-def _give_file(top: Directory, mark: str) -> None:
-    """Create the file with the id; if another machine was quicker, its file stays."""
-    staged = top.stage()
-    try:
-        staged.write(_TEXT.format(mark).encode())
-        os.fchmod(staged.handle, 0o644)  # other users of the folder know it by the same id
+def read_file(folder: int, name: str, most: int) -> str:
+    """Return how a file of `write_file` begins; empty for none."""
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+    with suppress(OSError), Handle(os.open(name, flags, dir_fd=folder)) as handle:
+        return os.read(handle, most).decode("ascii", "replace")
+    return ""
+
+
+def write_attribute(top: Directory, name: str, text: str) -> bool:
+    """Give a folder an extended attribute; return False where a file has to do instead."""
+    if mounts.is_linux(mounts.kind(top.handle)):
+        with suppress(OSError, AttributeError):
+            os.setxattr(top.handle, name, text.encode())
+            return True
+    return False
+
+
+def write_file(top: Directory, name: str, text: str, put: Callable[..., object]) -> None:
+    """Write a file that all users of the folder may read; ``put`` is a call of `rename`."""
+    with closing(top.stage()) as staged:
+        staged.write(text.encode())
+        with suppress(PermissionError):  # we own the file, so this disk has no modes
+            os.fchmod(staged.handle, 0o644)
         staged.sync()
-        rename.rename_new(top.handle, staged.name, top.handle, FILE)
+        put(top.handle, staged.name, top.handle, name)
         staged.name = ""
-    finally:
-        staged.close()

@@ -18,20 +18,22 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
+from aeorsync.errors import AeorError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.root import LostError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.disk.temp_names import Temp
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Fingerprint, Flaw, Trouble
+from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.local import Fingerprint
 from aeorsync.runtime.clock import WallClock
 
 _FOREIGN_NS: Final = 7 * 24 * 3600 * 1_000_000_000
 _NAMELESS: Final = "left by aeorsync"
 
 
-def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock) -> list[Trouble]:
+def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock) -> list[Problem]:
     """Clean up the temporary files of earlier runs; no download of this run may be under way.
 
     ``found`` are those that a scan met (`Scan.temps`).
@@ -39,16 +41,19 @@ def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
     Returns:
         Files of the user that have another name now.
     """
-    troubles: list[Trouble] = []
+    troubles: list[Problem] = []
     kept = {local.join(local.parent(part.path), part.temp) for part in ledger.parts()}
     for path in found:
         temp = temp_names.parse(local.name(path))
         if temp is None or path in kept:
             continue
-        with suppress(LostError), root.folder(local.parent(path)) as folder, disk_errors(path):
-            if _may_go(root, folder, path, temp, clock):
-                trouble = _clean_up(folder, ledger, path, temp)
-                troubles += [trouble] if trouble else []
+        with suppress(LostError), root.at(path) as (folder, name):
+            if temp.tag != root.tag:
+                seen = folder.stat(name)
+                if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_NS:
+                    continue
+            if trouble := _clean_up(folder, ledger, name, temp):
+                troubles.append(trouble)
     return troubles
 
 
@@ -61,21 +66,13 @@ def end_needless(root: SafeRoot, ledger: Ledger, travels: Callable[[str], bool])
         if travels(part.path) or ledger.change_of(part.path) is not None:
             continue
         if temp_names.parse(part.temp) == Temp(root.tag, "s"):
-            parent = local.parent(part.path)
-            with suppress(LostError, FileNotFoundError), root.folder(parent) as folder:
+            # What cannot be deleted now is left to `sweep`.
+            with suppress(AeorError), root.at(part.path) as (folder, _):
                 os.unlink(part.temp, dir_fd=folder.handle)
         ledger.end_part(part.path)
 
 
-def _may_go(root: SafeRoot, folder: Directory, path: str, temp: Temp, clock: WallClock) -> bool:
-    if temp.tag == root.tag:
-        return True
-    seen = folder.stat(local.name(path))
-    return seen is not None and seen.st_ctime_ns < clock.now_ns() - _FOREIGN_NS
-
-
-def _clean_up(folder: Directory, ledger: Ledger, path: str, temp: Temp) -> Trouble | None:
-    name = local.name(path)
+def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Problem | None:
     seen = folder.look(name)
     if seen is None:
         return None
@@ -93,7 +90,7 @@ def _clean_up(folder: Directory, ledger: Ledger, path: str, temp: Temp) -> Troub
         return None
     shown = local.printable(local.join(folder.path, given))
     text = f"{shown} was set aside when an earlier run was interrupted; see whether you need it"
-    return Trouble(shown, Flaw.CHANGING, text)
+    return Problem(shown, Why.CHANGING, text)
 
 
 def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:

@@ -35,22 +35,22 @@ from aeorsync.runtime.disk.open_files import entries
 
 _CUT: Final = ". "
 _ENCODINGS: Final = (
-    *(
-        "ascii",
-        "koi8-r",
-        "koi8-u",
-        "mac-roman",
-        "shift-jis",
-        "euc-jp",
-        "euc-kr",
-        "gb18030",
-        "big5",
-    ),
+    *("ascii", "koi8-r", "koi8-u", "mac-roman"),
+    *("shift-jis", "euc-jp", "euc-kr", "gb18030", "big5"),
     *(f"iso8859-{part}" for part in (1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 13, 14, 15, 16)),
     *(f"cp{page}" for page in (437, 737, 775, 850, 852, 855, 857, 860, 862, 863, 864, 865, 866)),
     *(f"cp{page}" for page in (869, 874, 932, 949, 950, *range(1250, 1259))),
 )
 """Those that Linux can mount FAT, NTFS and SMB disks with, and those of old systems."""
+
+
+def is_text(name: str) -> bool:
+    """Whether a name is UTF-8; if not, it has lone surrogates in it."""
+    try:
+        name.encode()
+    except UnicodeEncodeError:
+        return False
+    return True
 
 
 def flaw(path: str) -> str | None:
@@ -66,19 +66,15 @@ def flaw(path: str) -> str | None:
     except NotFoundError:
         return "The name is reserved for the server's own records."
     except BadRequestError as error:
-        if any("\udc80" <= char <= "\udcff" for char in path):
-            return "The name is not UTF-8."
-        return error.message
+        return error.message if is_text(path) else "The name is not UTF-8."
     return None
 
 
 def target_flaw(target: str) -> str | None:
     """Return what is wrong with the target of a symlink; None when nothing is."""
-    try:
-        size = len(target.encode())
-    except UnicodeEncodeError:
+    if not is_text(target):
         return "The target of the link is not UTF-8."
-    if not 0 < size <= MAX_TARGET:
+    if not 0 < len(target.encode()) <= MAX_TARGET:
         return f"The target of the link is empty, or longer than {MAX_TARGET} bytes."
     return "The target of the link contains a NUL." if "\0" in target else None
 
@@ -172,7 +168,7 @@ def in_encodings(name: str) -> set[str]:
 def oddly_spelled(folder: int) -> frozenset[str]:
     """Return the names in a folder that may be such spellings."""
     names = [entry.name for entry in entries(folder)]
-    return frozenset(name for name in names if "?" in name or not _is_utf8(name))
+    return frozenset(name for name in names if "?" in name or not is_text(name))
 
 
 def require_kept(folder: int, name: str) -> None:
@@ -193,10 +189,6 @@ def fold(name: str) -> str:
 
 def _composed(name: str) -> str:
     return unicodedata.normalize("NFC", name)
-
-
-def _is_utf8(name: str) -> bool:
-    return name.isascii() or not any("\udc80" <= char <= "\udcff" for char in name)
 
 
 def _looks(folder: int, name: str) -> tuple[int, int, int]:

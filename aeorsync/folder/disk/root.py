@@ -27,7 +27,7 @@ import os
 import re
 import stat
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final, Self
@@ -35,25 +35,21 @@ from typing import Final, Self
 from msgspec.structs import replace
 
 from aeorsync.core.chunks.chunking import PLAIN, Chunking
+from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.directory import Directory, Owner
+from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory, Handle, Owner
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import beneath, durable, mounts
 
-_OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _NAME: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
 _MOVED: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
-
-
 _UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
 _LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
-
-
 _LASTS_NS: Final = 600 * 1_000_000_000
 """So long the clock of a disk counts as known, for both clocks may be set."""
 
@@ -136,9 +132,9 @@ class SafeRoot:
     def has_modes(self) -> bool:
         """Whether the disk keeps permissions; others show every file as executable."""
         with self.folder() as top:
-            mode = top.mode(identity.FILE)
-        if mode is not None:
-            return not mode & 0o100  # this file was created without that bit
+            found = top.look(identity.FILE)
+        if found is not None and found.kind is Kind.FILE:
+            return not found.executable  # this file was created without that bit
         return not mounts.is_plain(mounts.kind(self._handle))
 
     @cached_property
@@ -149,10 +145,14 @@ class SafeRoot:
     @cached_property
     def has_sure_dates(self) -> bool:
         """Whether a file that looks as before has not changed, whatever a program dated."""
-        if mounts.is_linux(mounts.kind(self._handle)):
-            return True
-        with self.folder() as top:
-            return _are_dates_sure(top)
+        kind = mounts.kind(self._handle)
+        if mounts.is_linux(kind) or kind in _UNDATED:
+            return kind not in _UNDATED
+        with self.folder() as top, suppress(OSError), closing(top.stage()) as staged:
+            os.utime(staged.handle, ns=(_LONG_AGO_NS, _LONG_AGO_NS))
+            seen = os.stat(staged.name, dir_fd=top.handle)
+            return seen.st_ctime_ns != seen.st_mtime_ns
+        return False  # it cannot be found out
 
     def mark(self) -> RootId:
         """Make sure that the folder has an id by which it is recognised; return its identity."""
@@ -185,21 +185,25 @@ class SafeRoot:
         """
         with disk_errors(path):
             handle = self.walk(path)
-        try:
+        with handle:
             yield Directory(self.owner, handle, path)
-        finally:
-            os.close(handle)
 
-    def walk(self, path: str) -> int:
+    @contextmanager
+    def at(self, path: str) -> Iterator[tuple[Directory, str]]:
+        """Hold the folder of a path open, and yield it with the name; errors as `disk_errors`."""
+        with self.folder(local.parent(path)) as folder, disk_errors(path):
+            yield folder, local.name(path)
+
+    def walk(self, path: str) -> Handle:
         """Open a folder; the caller closes it."""
         handle = os.dup(self._handle)
         for component in path.split("/") if path else ():
             try:
-                below = os.open(component, _OPEN, dir_fd=handle)
+                below = os.open(component, OPEN_FOLDER, dir_fd=handle)
             finally:
                 os.close(handle)
             handle = below
-        return handle
+        return Handle(handle)
 
     def require_room(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
@@ -219,14 +223,12 @@ class SafeRoot:
         # Asked for each file that is placed, so the kernel walks the path where it can.
         quick = beneath.open_folder(self._handle, path)
         try:
-            handle = self.walk(path) if quick is None else quick
+            handle = self.walk(path) if quick is None else Handle(quick)
         except OSError:
             return False
-        try:
+        with handle:
             is_it = os.path.samestat(os.fstat(handle), folder)
             return is_it and (quick is not None or mounts.number(handle) == self._mount)
-        finally:
-            os.close(handle)
 
     def mounted(self) -> frozenset[str]:
         """Return the paths inside the folder at which something is mounted now."""
@@ -236,14 +238,9 @@ class SafeRoot:
 
     def is_elsewhere(self, path: str) -> bool:
         """Whether a folder is on another file system than the root."""
-        try:
-            handle = self.walk(path)
-        except OSError:
-            return False
-        try:
+        with suppress(OSError), self.walk(path) as handle:
             return os.fstat(handle).st_dev != self.owner.device
-        finally:
-            os.close(handle)
+        return False
 
     def is_there(self, path: str) -> bool:
         """Whether anything is at a path."""
@@ -266,11 +263,9 @@ class SafeRoot:
 
     def look(self, path: str) -> local.Fingerprint | None:
         """Return how an entry looks; None when nothing is there, or a special file."""
-        try:
-            with self.folder(local.parent(path)) as folder:
-                return folder.look(local.name(path)) if path else local.FOLDER
-        except LostError:
-            return None
+        with suppress(LostError), self.folder(local.parent(path)) as folder:
+            return folder.look(local.name(path)) if path else local.FOLDER
+        return None
 
 
 class disk_errors:  # noqa: N801 - used like a function, several times a file
@@ -290,17 +285,14 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
     def __enter__(self) -> None:
         pass
 
-    def __exit__(
-        self, _kind: type[BaseException] | None, error: BaseException | None, _trace: object
-    ) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if not isinstance(error, OSError) or isinstance(error, AeorError):
             return
         shown = local.printable(self._path) or "the folder"
         reason = error.strerror or str(error)
         if error.errno in _MOVED:
-            raise LostError(f"{shown} changed meanwhile ({reason}); it is looked at again") from (
-                error
-            )
+            text = f"{shown} changed meanwhile ({reason}); it is looked at again"
+            raise LostError(text) from error
         if error.errno in _NAME:
             raise BadNameError(f"this disk cannot hold the name {shown} ({reason})") from error
         raise DiskError(f"the disk refused {shown}: {reason}; what was there is kept") from error
@@ -313,33 +305,6 @@ def _umask() -> int:
         if found is not None:
             return int(found[1], 8)
     return 0o022
-
-
-def _are_dates_sure(top: Directory) -> bool:
-    """Whether a disk dates each change of a file, whatever programs do to its dates.
-
-    False where that cannot be found out.
-    """
-    if mounts.kind(top.handle) in _UNDATED:
-        return False
-    with suppress(OSError):
-        staged = top.stage()
-        try:
-            os.utime(staged.handle, ns=(_LONG_AGO_NS, _LONG_AGO_NS))
-            seen = os.stat(staged.name, dir_fd=top.handle)
-            return seen.st_ctime_ns != seen.st_mtime_ns
-        finally:
-            staged.close()
-    return False
-
-
-def _disk_time_ns(top: Directory) -> int:
-    """Return how a disk dates what happens now, in nanoseconds since the Unix epoch."""
-    staged = top.stage()
-    try:
-        return os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
-    finally:
-        staged.close()
 
 
 class DiskClock:
@@ -367,7 +332,9 @@ class DiskClock:
         now = self._clock.now_ns()
         if self._root.is_shared and (self._asked is None or abs(now - self._asked) > _LASTS_NS):
             with suppress(AeorError, OSError), self._root.folder() as top:
-                self._ahead = _disk_time_ns(top) - self._clock.now_ns()
+                with closing(top.stage()) as staged:
+                    dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
+                self._ahead = dated - self._clock.now_ns()
             # A disk that cannot be written to is asked again later, too.
             self._asked = now
         return now + self._ahead

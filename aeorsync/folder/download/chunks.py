@@ -18,11 +18,11 @@ from aeorsync.core.chunks.chunking import Chunking
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
+from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import Holder, read_place
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ChunkRange, name, places
-from aeorsync.folder.model.remote import Server
 from aeorsync.folder.model.steps import Download
 from aeorsync.runtime import bridge
 from aeorsync.runtime.compression import apply_delta, decompress
@@ -55,30 +55,18 @@ def chunk_ids(chunks: bytes) -> list[bytes]:
 
 def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
     """Return where chunks of a file may lie on the disk. Blocking."""
-    wanted = take.told
     found: ChunkLocations = {}
-    if take.was is not None and take.was.chunks and take.here == take.was.fingerprint:
-        found.update(
-            (place.id, ChunkLocation(take.path, place)) for place in places(take.was.chunks)
-        )
-    if wanted.size >= MIN_TWIN:
-        for path, agreed in ledger.by_content(wanted.content, limit=2):
+    if take.was is not None and take.here == take.was.fingerprint:
+        found = {place.id: ChunkLocation(take.path, place) for place in places(take.was.chunks)}
+    if take.told.size >= MIN_TWIN:
+        for path, agreed in ledger.by_content(take.told.content, limit=2):
             for place in places(agreed.chunks):
                 found.setdefault(place.id, ChunkLocation(path, place))
     return found
 
 
 class DamagedError(CorruptError):
-    """The server sent a chunk as it lies there, and it does not match its id."""
-
-
-async def fetch(server: Server, ids: Iterable[bytes], *, checked: bool = False) -> list[Chunk]:
-    """Fetch chunks; leave out those that the server does not have. See `Server.chunks`."""
-    wanted = list(dict.fromkeys(ids))
-    if not wanted:
-        return []
-    found = server.chunks(wanted, checked=checked)
-    return [chunk async for chunk in found if isinstance(chunk, Chunk)]
+    """A chunk is missing, or the server sent it as it lies there and it does not match its id."""
 
 
 def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
@@ -126,20 +114,11 @@ class ChunkSources:
                 if self._open:
                     # Files are read one after the other: keep only one open.
                     os.close(self._open.popitem()[1])
-                folder = self._held.folder_of(where.path)
-                with disk_errors(where.path):
-                    handle = folder.open(name(where.path))
+                handle = self._held.folder_of(where.path).open(name(where.path))
                 self._open[where.path] = handle
             return read_place(handle, where.place, self._chunking)[0]
         except (AeorError, OSError):
             return None
-
-
-class Came(NamedTuple):
-    """Fetched chunks, as they came or as the deltas made them, and the bytes that travelled."""
-
-    chunks: list[Chunk]
-    bytes: int
 
 
 def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
@@ -155,33 +134,36 @@ def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[by
     rest = take.told.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(fresh))
     found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(fresh))
-    return {name: bases for name, bases in found.items() if set(bases) <= set(on_disk)}
+    return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 
 
-async def fetch_with_deltas(
-    server: Server, root: SafeRoot, ids: Iterable[bytes], bases: Bases, on_disk: ChunkLocations
-) -> Came:
-    """Fetch chunks, some as deltas; leave out those that the server does not have.
+async def fetch(
+    work: PassContext,
+    ids: Iterable[bytes],
+    on_disk: ChunkLocations | None = None,
+    bases: Bases | None = None,
+    *,
+    checked: bool = False,
+) -> list[Chunk]:
+    """Fetch the chunks that are not ``on_disk``, without those that the server does not have.
 
-    ``bases`` are the delta bases by chunk id; ``on_disk`` says where on the disk they lie.
+    For ``bases``, which lie on the disk, and ``checked`` see `Server.chunks`.
     """
-    wanted = list(dict.fromkeys(ids))
+    on_disk, bases = on_disk or {}, bases or {}
+    wanted = [name for name in dict.fromkeys(ids) if name not in on_disk]
+    if not wanted:
+        return []
     known = {name: bases[name] for name in wanted if name in bases}
-    came = [chunk async for chunk in server.chunks(wanted, known)] if wanted else []
-    size = sum(len(chunk.stored) for chunk in came)
-    chunks = [chunk for chunk in came if isinstance(chunk, Chunk)]
-    deltas = [chunk for chunk in came if isinstance(chunk, Delta)]
-    if deltas:
-        made = await bridge.run(_make, root, deltas, known, on_disk)
-        chunks += made
-        done = {chunk.id for chunk in made}
-        rest = [delta.id for delta in deltas if delta.id not in done]
-        again = (
-            [one async for one in server.chunks(rest) if isinstance(one, Chunk)] if rest else []
-        )
-        chunks += again
-        size += sum(len(chunk.stored) for chunk in again)
-    return Came(chunks, size)
+    began = work.line.began()
+    came = [one async for one in work.server.chunks(wanted, known, checked=checked)]
+    size = sum(len(one.stored) for one in came)
+    work.line.took(size, began)
+    work.stats.bytes_received += size
+    chunks = [one for one in came if isinstance(one, Chunk)]
+    if deltas := [one for one in came if isinstance(one, Delta) and one.id in known]:
+        made = await bridge.run(_make, work.root, deltas, known, on_disk)
+        chunks += made + await fetch(work, {one.id for one in deltas} - {one.id for one in made})
+    return chunks
 
 
 def _make(

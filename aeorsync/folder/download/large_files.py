@@ -29,7 +29,6 @@ from aeorsync.folder.download.chunks import (
     bases_of,
     chunk_ids,
     fetch,
-    fetch_with_deltas,
     find_sources,
 )
 from aeorsync.folder.download.placing import Folders, NoFolderError, Placer, finish
@@ -93,17 +92,15 @@ class _Writing:
         return self.file.size - before
 
 
-class LargeDownload:
-    """Downloads a large file (`transfers.Transfer`).
+class _Download:
+    """Downloads a file in pieces.
 
     Attributes:
         done: Bytes that are here.
         work: The context of this transfer alone: its stats counts the bytes received.
     """
 
-    def __init__(self, work: PassContext, take: Download, *, resumes: bool = True) -> None:
-        """Prepare. Unless it ``resumes``, it neither takes up a partial file nor leaves one."""
-        self._resumes = resumes
+    def __init__(self, work: PassContext, take: Download) -> None:
         self.take = take
         self.done = 0
         self.work = work
@@ -133,7 +130,6 @@ class LargeDownload:
             writing = self._writing
             if writing is None:
                 writing = await bridge.run(self._begin)
-                self._bases = await bridge.run(bases_of, self.take, self._on_disk)
             async with self._order:
                 await self._order.wait_for(self._has_room)
             number, at = self._begun, self._next
@@ -152,22 +148,13 @@ class LargeDownload:
         return True
 
     async def finish(self) -> None:
-        """Check that the file is what the server says, and make it durable.
-
-        Raises:
-            CorruptError: It is something else.
-            DiskError: The disk refused.
-        """
+        """Check that the file is what the server says, and make it durable."""
         await bridge.run(self._check)
 
     def place(self, placer: Placer, take: Download) -> Agreed:
         """Put the file in its place. Blocking.
 
         ``take`` is the state that the path shall have; its content is that of this file.
-
-        Raises:
-            StaleError: The entry there is not as expected, or the downloaded file is gone.
-            DiskError: The disk refused.
         """
         writing = self._writing
         if writing is None or writing.file.handle < 0:
@@ -177,13 +164,12 @@ class LargeDownload:
             finish(folder, take, file)
             file.sync()
             interrupted.note_placing(self.work.ledger, [take])
-            expected = placer.make_room(folder, take)
-            here = folder.place(file, local.name(take.path), expected)
+            agreed = placer.place(folder, take, file, local.pack(writing.places))
             self._folders.sync()
-        return placer.agreed(here, take.told, local.pack(writing.places))
+        return agreed
 
     async def close(self) -> None:
-        """Close the file; if it was not placed, keep it for the next download."""
+        """Close the file."""
         await bridge.run_surely(self._close)
 
     def _has_room(self) -> bool:
@@ -191,27 +177,15 @@ class LargeDownload:
 
     async def _bring(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
-        try:
-            return await bridge.run(self._parts_of, ids, await self._fetch(ids))
-        except DamagedError:
-            chunks = await fetch(self.work.server, ids, checked=True)
-            return await bridge.run(self._parts_of, ids, chunks)
-
-    async def _fetch(self, ids: list[bytes]) -> list[Chunk]:
         work, on_disk = self.work, self._on_disk
-        began = work.line.began()
-        missing = [one for one in ids if one not in on_disk]
-        chunks, received = await fetch_with_deltas(
-            work.server, work.root, missing, self._bases, on_disk
-        )
-        work.line.took(received, began)
+        chunks = await fetch(work, ids, on_disk, self._bases)
         # Fetch the chunks that should be on the disk and are not.
-        fetched = {chunk.id for chunk in chunks}
-        hoped = [one for one in ids if one in on_disk and one not in fetched]
-        gone = await bridge.run(self._gone, hoped) if hoped else []
-        more = await fetch(work.server, gone)
-        work.stats.bytes_received += received + sum(len(one.stored) for one in more)
-        return chunks + more
+        if hoped := [one for one in ids if one in on_disk]:
+            chunks += await fetch(work, await bridge.run(self._gone, hoped))
+        try:
+            return await bridge.run(self._parts_of, ids, chunks)
+        except DamagedError:
+            return await bridge.run(self._parts_of, ids, await fetch(work, ids, checked=True))
 
     async def _append(self, writing: _Writing, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
@@ -227,48 +201,16 @@ class LargeDownload:
     # In threads
 
     def _begin(self) -> _Writing:
-        # Kept here, not by the caller: if that is cancelled meanwhile, `close` finds the file.
-        self._writing = writing = self._open()
+        self._on_disk = find_sources(self.work.ledger, self.take)
+        self._bases = bases_of(self.take, self._on_disk)
+        with disk_errors(self.path):
+            # Kept here, not by the caller: if that is cancelled meanwhile, `close` finds the file.
+            self._writing = writing = self._open(self._folders.of(self.path))
         return writing
 
-    def _open(self) -> _Writing:
-        work, take = self.work, self.take
-        self._on_disk = find_sources(work.ledger, take)
-        folder = self._folders.of(take.path)
-        with disk_errors(take.path):
-            parts = work.ledger.parts() if self._resumes else []
-            found = next((part for part in parts if part.path == take.path), None)
-            if found is not None:
-                resumed = self._resume(folder, found)
-                if resumed is not None:
-                    self.done, self._next = resumed.file.size, len(resumed.places)
-                    return resumed
-            work.root.require_room(take.path, self.size)
-            file = folder.stage()
-            try:
-                if self._resumes:
-                    work.ledger.begin_part(Part(take.path, file.name, take.told.content, b""))
-            except BaseException:
-                file.close()
-                raise
-            return _Writing(file)
-
-    def _resume(self, folder: Directory, part: Part) -> _Writing | None:
-        """Take up the file of an earlier download, as far as it is right."""
-        file = folder.restage(part.temp)
-        if file is None:
-            return None
-        try:
-            file.size = 0
-            writing = _Writing(file)
-            if part.content == self.take.told.content:
-                _recognise(writing, self._ids, self.work.root.chunking)
-            os.ftruncate(file.handle, file.size)
-            os.lseek(file.handle, file.size, os.SEEK_SET)
-        except BaseException:
-            file.close()
-            raise
-        return writing
+    def _open(self, folder: Directory) -> _Writing:
+        self.work.root.require_room(self.path, self.size)
+        return _Writing(folder.stage())
 
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
         with ChunkSources(self.work.root, chunks, self._on_disk) as sources:
@@ -296,29 +238,55 @@ class LargeDownload:
     def _close(self) -> None:
         writing, self._writing = self._writing, None
         if writing is not None:
-            file = writing.file
-            if not self._resumes:
-                file.close()
-            elif file.name and file.handle >= 0 and file.size and self._is_awaited():
-                os.close(file.handle)
-                file.handle = -1
-            else:
-                file.close()
-                with suppress(AeorError):
-                    self.work.ledger.end_part(self.path)
+            self._put_away(writing.file)
         self._folders.close()
+
+    def _put_away(self, file: Staged) -> None:
+        file.close()
+
+
+class LargeDownload(_Download):
+    """Travels beside the passes (`transfers.Transfer`); what has arrived is kept for the next."""
+
+    def _open(self, folder: Directory) -> _Writing:
+        ledger, content = self.work.ledger, self.take.told.content
+        part = next((part for part in ledger.parts() if part.path == self.path), None)
+        file = folder.restage(part.temp) if part else None
+        writing = super()._open(folder) if file is None else _Writing(file)
+        try:
+            if part is None or file is None:
+                ledger.begin_part(Part(self.path, writing.file.name, content))
+            else:
+                file.size = 0
+                if part.content == content:
+                    _recognise(writing, self._ids, self.work.root.chunking)
+                os.ftruncate(file.handle, file.size)
+                os.lseek(file.handle, file.size, os.SEEK_SET)
+        except BaseException:
+            writing.file.close()
+            raise
+        self.done, self._next = writing.file.size, len(writing.places)
+        return writing
+
+    def _put_away(self, file: Staged) -> None:
+        if file.name and file.handle >= 0 and file.size and self._is_awaited():
+            os.close(file.handle)
+            file.handle = -1
+        else:
+            file.close()
+            with suppress(AeorError):
+                self.work.ledger.end_part(self.path)
 
     def _is_awaited(self) -> bool:
         """Whether the server still shows this file, so that another download can resume it."""
-        row = self.work.ledger.change_of(self.path)
-        shown = None if row is None else decode(row)
+        shown = decode(self.work.ledger.change_of(self.path) or b"")
         return shown is not None and shown.content == self.take.told.content
 
 
 async def fetch_file(work: PassContext, placer: Placer, take: Download) -> Agreed | None:
     """Download a file of any size within a pass, and put it in its place; None if that failed."""
     # A partial file at this path would be that of a transfer beside the passes.
-    download = LargeDownload(work, take, resumes=False)
+    download = _Download(work, take)
     try:
         while await download.piece():
             pass

@@ -16,10 +16,9 @@ before durable (`pull`).
 import os
 import stat
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
-from typing import Final, Protocol, TypeVar
+from contextlib import closing, suppress
+from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
-import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.hashing import content_hash
@@ -40,7 +39,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Why
 from aeorsync.folder.model.local import Agreed, Content, Fingerprint
-from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import durable
@@ -73,19 +72,8 @@ class Step(Protocol):
 
 
 S = TypeVar("S", bound=Step)
-T = TypeVar("T")
-
-
-class Done(msgspec.Struct):
-    """The results of some steps.
-
-    Attributes:
-        settled: What is agreed now, by path; None for nothing.
-        lacking: Files of which chunks are missing or damaged.
-    """
-
-    settled: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
-    lacking: list[Download] = msgspec.field(default_factory=list)
+Settled: TypeAlias = dict[str, Agreed | None]
+"""What is agreed now, by path; None for nothing."""
 
 
 class Folders:
@@ -182,8 +170,8 @@ class Placer:
         for path in sorted(local.folders_above(take.path for take in takes)):
             if work.ledger.agreed(path) is None and work.root.is_there(path):
                 try:
-                    with work.root.folder(local.parent(path)) as above, disk_errors(path):
-                        above.require_exact(local.name(path), in_any_form=True)
+                    with work.root.at(path) as (above, name):
+                        above.require_exact(name, in_any_form=True)
                 except NameTakenError as error:
                     refused.add(path)
                     work.trouble(path, Why.CLASH, error.message)
@@ -193,156 +181,111 @@ class Placer:
             return takes
         return [take for take in takes if refused.isdisjoint(local.ways(take.path))]
 
-    def make_folders(self, takes: Iterable[Download]) -> Done:
+    def make_folders(self, takes: Iterable[Download]) -> Settled:
         """Create folders, the outer ones first, in place of files and symlinks."""
-        done = Done()
 
-        def make(folder: Directory, take: Download) -> None:
-            name = local.name(take.path)
+        def make(folders: Folders, take: Download) -> Settled:
+            folder, name = folders.of(take.path), local.name(take.path)
             if take.here is not None and take.here.kind is not Kind.DIRECTORY:
                 self._require_content(folder, take.path, take.here, take.held)
                 folder.remove(name, take.here)
             folder.make_folder(name, take.told.closed)
-            done.settled[take.path] = Agreed(local.FOLDER)
+            return {take.path: Agreed(local.FOLDER)}
 
-        self.each(takes, make)
-        return done
+        return self._each(takes, make)
 
-    def make_links(self, takes: Iterable[Download]) -> Done:
+    def make_links(self, takes: Iterable[Download]) -> Settled:
         """Create symlinks, in place of what is there."""
-        done = Done()
 
-        def make(folder: Directory, take: Download) -> None:
-            expected = self.make_room(folder, take)
-            staged = folder.stage_link(take.told.content.decode(), take.told.mtime_ns)
-            try:
+        def make(folders: Folders, take: Download) -> Settled:
+            folder, told = folders.of(take.path), take.told
+            expected = self._make_room(folder, take)
+            with closing(folder.stage_link(told.content.decode(), told.mtime_ns)) as staged:
                 here = folder.place(staged, local.name(take.path), expected)
-            finally:
-                staged.close()
-            done.settled[take.path] = self.agreed(here, take.told, b"")
+            return {take.path: self._agreed(here, told, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
-        self.each(takes, make, are_many=True)
-        return done
+        return self._each(takes, make, are_many=True)
 
-    def touch(self, takes: Sequence[Download]) -> Done:
+    def touch(self, takes: Sequence[Download]) -> Settled:
         """Set the times and the executable bit of files whose bytes are right."""
-        done = Done()
         syncs = are_few(len(takes))
 
-        def touch(folder: Directory, take: Download) -> None:
+        def touch(folders: Folders, take: Download) -> Settled:
+            folder = folders.of(take.path)
             if take.here is None or take.held is None:
                 raise StaleError("it is not there any more")
-            here = self._touch(folder, take, take.here, syncs=syncs)
-            # Setting the time hides a write just before it, so the next scan reads the file.
-            agreed = self.agreed(here, take.told, take.held.chunks)
-            done.settled[take.path] = replace(agreed, is_racy=True)
+            return {take.path: self._touch(folder, take, take.here, take.held.chunks, syncs=syncs)}
 
-        self.each(takes, touch, are_many=not syncs)
-        return done
+        return self._each(takes, touch, are_many=not syncs)
 
-    def move(self, moves: Sequence["Move"]) -> Done:
+    def move(self, moves: Sequence["Move"]) -> Settled:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
-        done = Done()
         syncs = are_few(len(moves))
-        folders = Folders(self._work.root, are_many=not syncs)
 
-        def move(step: Move) -> None:
-            take, source = step.take, step.source
+        def move(folders: Folders, step: Move) -> Settled:
+            source, take, chunks = step
             old, new = folders.of(source.path, makes=False), folders.of(take.path)
-            name = local.name(take.path)
-            with disk_errors(take.path):
-                held = Content(take.told.content, source.here.size, b"")
-                self._require_content(old, source.path, source.here, held)
-                old.move(local.name(source.path), new, name, source.here)
-                here = new.look(name)
-                if here is None:
-                    raise StaleError("it is not there any more")
-                told = take.told
-                is_touched = (here.mtime_ns, here.executable) != (told.mtime_ns, told.executable)
-                is_touched |= bool(told.closed)
-                if is_touched:
-                    here = self._touch(new, take, here, syncs=syncs)
-            done.settled[source.path] = None
-            agreed = self.agreed(here, take.told, step.chunks)
-            done.settled[take.path] = replace(agreed, is_racy=agreed.is_racy or is_touched)
+            told, name = take.told, local.name(take.path)
+            held = Content(told.content, source.here.size, b"")
+            self._require_content(old, source.path, source.here, held)
+            old.move(local.name(source.path), new, name, source.here)
+            here = new.look(name)
+            if here is None:
+                raise StaleError("it is not there any more")
+            if told.closed or (here.mtime_ns, here.executable) != (told.mtime_ns, told.executable):
+                agreed = self._touch(new, take, here, chunks, syncs=syncs)
+            else:
+                agreed = self._agreed(here, told, chunks)
+            return {source.path: None, take.path: agreed}
 
-        try:
-            for step in moves:
-                # If a move fails, the file is fetched, and the old one deleted.
-                self.attempt(step.path, move, step)
-            folders.sync()
-        finally:
-            folders.close()
-        return done
+        return self._each(moves, move, are_many=not syncs)
 
-    def remove(self, removes: Sequence[DeleteLocal]) -> Done:
+    def remove(self, removes: Sequence[DeleteLocal]) -> Settled:
         """Delete files and symlinks, then the folders that are empty by then, deepest first."""
-        done = Done()
         leaves = [step for step in removes if step.here.kind is not Kind.DIRECTORY]
         inner = [step for step in removes if step.here.kind is Kind.DIRECTORY]
         inner.sort(key=lambda step: step.path.split("/"), reverse=True)
 
-        def remove(folder: Directory, step: DeleteLocal) -> None:
-            name = local.name(step.path)
+        def remove(folders: Folders, step: DeleteLocal) -> Settled:
+            try:
+                folder, name = folders.of(step.path, makes=False), local.name(step.path)
+            except NoFolderError:
+                return {step.path: None}
             if step.here.kind is Kind.DIRECTORY:
                 if not folder.remove_folder(name):
                     text = "it is gone on the server; here it stays for what is in it"
                     self._work.trouble(step.path, Why.NOT_EMPTY, text)
-                    return
+                    return {}
             elif folder.look(name) is not None:
                 agreed = self._work.ledger.agreed(step.path)
-                held = None if agreed is None else agreed.held
-                self._require_content(folder, step.path, step.here, held)
+                self._require_content(
+                    folder, step.path, step.here, agreed.held if agreed else None
+                )
                 folder.remove(name, step.here)
-            done.settled[step.path] = None
+            return {step.path: None}
 
-        self.each(
-            [*leaves, *inner], remove, gone=lambda step: done.settled.update({step.path: None})
-        )
-        return done
+        return self._each([*leaves, *inner], remove)
 
-    # For all of these
+    def place(self, folder: Directory, take: Download, file: Staged, chunks: bytes) -> Agreed:
+        """Put a complete file in its place; the caller makes its name durable."""
+        here = folder.place(file, local.name(take.path), self._make_room(folder, take))
+        return self._agreed(here, take.told, chunks)
 
-    def each(
-        self,
-        steps: Iterable[S],
-        act: Callable[[Directory, S], None],
-        *,
-        gone: Callable[[S], None] | None = None,
-        are_many: bool = False,
-    ) -> None:
-        """Run ``act`` for some paths, then make their names durable.
-
-        Where something else is in the place of a step's folder, ``gone`` is called instead.
-        Without it that is a problem, and missing folders are made. For ``are_many`` see `Folders`.
-        """
-        folders = Folders(self._work.root, are_many=are_many)
-
-        def one(step: S) -> None:
-            with disk_errors(step.path):
-                try:
-                    folder = folders.of(step.path, makes=gone is None)
-                except NoFolderError:
-                    if gone is None:
-                        raise
-                    gone(step)
-                else:
-                    act(folder, step)
-
-        try:
+    def _each(
+        self, steps: Iterable[S], act: Callable[[Folders, S], Settled], *, are_many: bool = False
+    ) -> Settled:
+        """Run ``act`` for some paths, and go on after an error; then make the names durable."""
+        settled: Settled = {}
+        with closing(Folders(self._work.root, are_many=are_many)) as folders:
             for step in steps:
-                self.attempt(step.path, one, step)
+                try:
+                    with disk_errors(step.path):
+                        settled |= act(folders, step)
+                except AeorError as error:
+                    self.failed(step.path, error)
             folders.sync()
-        finally:
-            folders.close()
-
-    def attempt(self, path: str, act: Callable[[T], None], step: T) -> None:
-        """Run ``act`` for one path; report an error, and let the rest go on."""
-        try:
-            act(step)
-        except AeorError as error:
-            self.failed(path, error)
+        return settled
 
     def failed(self, path: str, error: AeorError) -> None:
         """Report why a path stays as it is; if it has changed, have it looked at again."""
@@ -359,11 +302,8 @@ class Placer:
         else:
             self._work.trouble(path, Why.DISK, error.message)
 
-    def make_room(self, folder: Directory, take: Download) -> Fingerprint | None:
-        """Return what is expected at a path that is about to be written.
-
-        A folder there is removed first.
-        """
+    def _make_room(self, folder: Directory, take: Download) -> Fingerprint | None:
+        """Return what is expected at a path that is about to be written; a folder there goes."""
         if take.here is None:
             return None
         if take.here.kind is not Kind.DIRECTORY:
@@ -376,42 +316,36 @@ class Placer:
         return None
 
     def _touch(
-        self, folder: Directory, take: Download, here: Fingerprint, *, syncs: bool
-    ) -> Fingerprint:
-        told = take.told
-        return folder.touch(
-            local.name(take.path),
-            here,
-            told.mtime_ns,
-            executable=told.executable,
-            closed=told.closed if self._work.root.has_modes else 0,
-            syncs=syncs,
+        self, folder: Directory, take: Download, here: Fingerprint, chunks: bytes, *, syncs: bool
+    ) -> Agreed:
+        told, name = take.told, local.name(take.path)
+        closed = told.closed if self._work.root.has_modes else 0
+        here = folder.touch(
+            name, here, told.mtime_ns, executable=told.executable, closed=closed, syncs=syncs
         )
+        # Setting the time hides a write just before it, so the next scan reads the file.
+        return replace(self._agreed(here, told, chunks), is_racy=True)
 
     def _require_content(
         self, folder: Directory, path: str, here: Fingerprint, held: Content | None
     ) -> None:
-        """Read a file before it goes, where its dates do not tell whether it has changed.
-
-        Raises:
-            ChangedError: It has another content than ``held``; the next pass reads it, too.
-        """
+        """Read a file before it goes, where its dates do not tell whether it has changed."""
         if here.kind is not Kind.FILE or held is None or self._work.root.has_sure_dates:
             return
-        if file_content.hash_of(folder, local.name(path)) != held.hash:
+        if file_content.content_of(folder, local.name(path), Kind.FILE) != held.hash:
             self._work.ledger.doubt([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
-    def agreed(self, here: Fingerprint, wanted: RemoteState, chunks: bytes) -> Agreed:
+    def _agreed(self, here: Fingerprint, wanted: RemoteState, chunks: bytes) -> Agreed:
         """Return the agreed state of an entry that was just put in its place."""
         base, version = wanted.base, wanted.version
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
-        is_racy = here.is_racy_when_placed(self._clock.now_ns())
+        is_racy = local.is_young(here.mtime_ns, self._clock.now_ns())
         return Agreed(here, wanted.mtime_ns, wanted.content, chunks, base, version, is_racy)
 
 
-class Move(msgspec.Struct, frozen=True):
+class Move(NamedTuple):
     """A file that is deleted at one path and appears at another, with its packed chunk list."""
 
     source: DeleteLocal
@@ -424,47 +358,46 @@ class Move(msgspec.Struct, frozen=True):
         return self.take.path
 
 
-class LackingError(StaleError):
-    """A chunk that should be at hand is missing."""
-
-
-class Ready(msgspec.Struct):
-    """A complete file under a temporary name."""
-
-    take: Download
-    file: Staged
-    chunks: bytes
-
-
 class Writing:
     """A batch of files on its way into the folder. For one thread at a time.
 
     Attributes:
         are_few: Whether each file is synced by itself. Else the caller syncs them all between
             `stage` and `place`, and again before anything is recorded.
+        lacking: Files of which chunks are missing or damaged.
     """
 
     def __init__(self, work: PassContext, placer: Placer, takes: Sequence[Download]) -> None:
         """Prepare; the caller calls `close`."""
         self.takes = takes
         self.are_few = are_few(len(takes))
-        self.done = Done()
+        self.settled: Settled = {}
+        self.lacking: list[Download] = []
         self._root = work.root
         self._placer = placer
         self._folders = Folders(work.root)
-        self._ready: list[Ready] = []
+        self._ready: list[tuple[Download, Staged, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are at hand, under temporary names."""
         with ChunkSources(self._root, chunks, on_disk) as sources:
-            stage = partial(self._stage, sources)
             for take in self.takes:
-                self._placer.attempt(take.path, stage, take)
+                try:
+                    self._stage(sources, take)
+                except DamagedError:
+                    self.lacking.append(take)
+                except AeorError as error:
+                    self._placer.failed(take.path, error)
 
     def place(self) -> None:
         """Put the files in their places."""
-        for ready in self._ready:
-            self._placer.attempt(ready.take.path, self._place, ready)
+        for take, file, chunks in self._ready:
+            try:
+                with disk_errors(take.path):
+                    folder = self._folders.of(take.path)
+                    self.settled[take.path] = self._placer.place(folder, take, file, chunks)
+            except AeorError as error:
+                self._placer.failed(take.path, error)
 
     def sync_names(self) -> None:
         """Make what `place` did durable."""
@@ -472,17 +405,13 @@ class Writing:
 
     def close(self) -> None:
         """Delete the files that were not placed, and close the folders."""
-        for ready in self._ready:
-            ready.file.close()
+        for _, file, _ in self._ready:
+            file.close()
         self._ready.clear()
         self._folders.close()
 
     def _stage(self, sources: ChunkSources, take: Download) -> None:
-        try:
-            data, packed = assemble(take, sources)
-        except (LackingError, DamagedError):
-            self.done.lacking.append(take)
-            return
+        data, packed = _assemble(take, sources)
         folder = self._folders.of(take.path)
         with disk_errors(take.path):
             file = folder.stage()
@@ -496,22 +425,14 @@ class Writing:
                 raise
             os.close(file.handle)  # it keeps its temporary name
             file.handle = -1
-        self._ready.append(Ready(take, file, packed))
-
-    def _place(self, ready: Ready) -> None:
-        take = ready.take
-        folder = self._folders.of(take.path)
-        with disk_errors(take.path):
-            expected = self._placer.make_room(folder, take)
-            here = folder.place(ready.file, local.name(take.path), expected)
-        self.done.settled[take.path] = self._placer.agreed(here, take.told, ready.chunks)
+        self._ready.append((take, file, packed))
 
 
-def assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
+def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     """Return the bytes of a file, checked, and its packed chunk list.
 
     Raises:
-        LackingError: A chunk is missing.
+        DamagedError: A chunk is missing or damaged.
         CorruptError: The whole is not what the server says.
     """
     parts, sizes = [], []
@@ -519,7 +440,7 @@ def assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     for wanted in chunk_ids(take.told.chunks):
         plain = sources.get(wanted)
         if plain is None:
-            raise LackingError("the server does not have all of it (any more)")
+            raise DamagedError("the server does not have all of it (any more)")
         size += len(plain)
         if size > take.told.size:
             raise CorruptError("the server names more chunks than the file has bytes")
@@ -549,23 +470,18 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     everything: what the server has under neither name goes as ever. After a crash in between, the
     next scan finds the folder under its new name, with equal contents.
     """
-    gone = {
-        step.path.casefold(): step.path for step in plan.remove if step.here.kind is Kind.DIRECTORY
-    }
+    gone = {step.path.casefold(): step.path for step in plan.remove if is_folder(step.here)}
     done = False
     for take in plan.take if gone else ():
         old, new = gone.get(take.path.casefold()), take.path
         is_new = take.told.kind == Kind.DIRECTORY and take.here is None
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
-        try:
-            with work.root.folder(local.parent(new)) as folder, disk_errors(new):
-                if names.respell(folder.handle, local.name(old), local.name(new)):
-                    folder.sync()
-                    _move_records(work.ledger, old, new)
-                    done = True
-        except LostError:
-            continue
+        with suppress(LostError), work.root.at(new) as (folder, name):
+            if names.respell(folder.handle, local.name(old), name):
+                folder.sync()
+                _move_records(work.ledger, old, new)
+                done = True
     return done
 
 

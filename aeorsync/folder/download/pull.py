@@ -17,11 +17,12 @@ durable. So an interrupted pull is resumed where it stopped.
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final
 
 from aeorsync.core.versions import Kind
+from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
@@ -31,18 +32,19 @@ from aeorsync.folder.download.chunks import (
     bases_of,
     chunk_ids,
     fetch,
-    fetch_with_deltas,
     find_sources,
 )
 from aeorsync.folder.download.large_files import OF_ONE_FILE, LargeDownload
-from aeorsync.folder.download.placing import MAX_HELD, Done, Move, Placer, Writing
+from aeorsync.folder.download.placing import MAX_HELD, Move, Placer, Settled, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side, Why
-from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
+from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.observe import interrupted
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
+from aeorsync.wire.deltas import Bases
 
 MAX_FILES: Final = 1000
 IN_FLIGHT: Final = 3
@@ -76,18 +78,12 @@ class _Pull:
         touched = self._work.urgency.touched
         touched.update(take.path for take in self._takes)
         touched.update(self._removes)
-        early: list[Download] = []
-        late: list[Download] = []
-        for take in self._takes:
-            is_folder = take.told.kind == Kind.DIRECTORY
-            was_folder = take.here is not None and take.here.kind is Kind.DIRECTORY
-            (late if was_folder and not is_folder else early).append(take)
-        folders = [take for take in early if take.told.kind == Kind.DIRECTORY]
-        for some in _twins_last(folders):
+        for some in _twins_last([take for take in self._takes if is_folder(take.told)]):
             await self._step(self._placer.make_folders, await self._in_reach(some))
-        await self._place_leaves([take for take in early if take.told.kind != Kind.DIRECTORY])
+        leaves = [take for take in self._takes if not is_folder(take.told)]
+        await self._place_leaves([take for take in leaves if not is_folder(take.here)])
         await self._remove()
-        await self._place_leaves(late)
+        await self._place_leaves([take for take in leaves if is_folder(take.here)])
 
     def _can_hold(self, take: Download) -> bool:
         flaw = names.flaw(take.path)
@@ -109,9 +105,7 @@ class _Pull:
         await self._step(self._placer.make_links, links)
         await self._files([take for take in takes if take.told.kind == Kind.FILE])
 
-    async def _step(
-        self, act: Callable[[Sequence[Download]], Done], takes: list[Download]
-    ) -> None:
+    async def _step(self, act: Callable[[list[Download]], Settled], takes: list[Download]) -> None:
         for at in range(0, len(takes), MAX_FILES):
             some = takes[at : at + MAX_FILES]
             await bridge.run(interrupted.note_placing, self._work.ledger, some)
@@ -124,9 +118,10 @@ class _Pull:
         moves = await bridge.run(self._find_moves, takes)
         for at in range(0, len(moves), MAX_FILES):
             some = moves[at : at + MAX_FILES]
-            done = await bridge.run(self._placer.move, some)
-            await bridge.run(self._work.record_agreed, done.settled)
-            here = [step for step in some if step.path in done.settled]
+            settled = await bridge.run(self._placer.move, some)
+            await bridge.run(self._work.record_agreed, settled)
+            # If a move fails, the file is fetched, and the old one deleted.
+            here = [step for step in some if step.path in settled]
             for step in here:
                 self._moved(step)
             if here:
@@ -144,8 +139,11 @@ class _Pull:
         moves = []
         for source in self._removes.values():
             agreed = self._work.ledger.agreed(source.path)
-            is_file = agreed is not None and source.here.kind is Kind.FILE
-            if agreed is not None and is_file and (waiting := wanted.get(agreed.content)):
+            if (
+                agreed
+                and source.here.kind is Kind.FILE
+                and (waiting := wanted.get(agreed.content))
+            ):
                 moves.append(Move(source, waiting.pop(0), agreed.chunks))
         return moves
 
@@ -227,31 +225,25 @@ class _Pull:
         )
 
     async def _place_large(self, download: LargeDownload, take: Download) -> None:
-        done = Done()
+        settled: Settled = {}
 
-        def place(take: Download) -> None:
-            done.settled[take.path] = download.place(self._placer, take)
+        def place() -> None:
+            try:
+                settled[take.path] = download.place(self._placer, take)
+            except AeorError as error:
+                self._placer.failed(take.path, error)
 
         try:
-            await bridge.run(self._placer.attempt, take.path, place, take)
+            await bridge.run(place)
         finally:
             await download.close()
-        await self._record([take], done)
+        await self._record([take], settled)
 
     async def _bulk(self, batch: list[Download], *, is_again: bool = False) -> None:
-        on_disk = {} if is_again else await bridge.run(self._find_local_chunks, batch)
-        ids = chunk_ids(b"".join([take.told.chunks for take in batch]))
-        bases = {} if not on_disk else await bridge.run(_bases, batch, on_disk)
-        wanted = [name for name in ids if name not in on_disk]
         work = self._work
-        began = work.line.began()
-        if is_again:
-            chunks = await fetch(work.server, wanted, checked=True)
-            size = sum(len(chunk.stored) for chunk in chunks)
-        else:
-            chunks, size = await fetch_with_deltas(work.server, work.root, wanted, bases, on_disk)
-        work.line.took(size, began)
-        work.stats.bytes_received += size
+        on_disk, bases = ({}, {}) if is_again else await bridge.run(self._find_local_chunks, batch)
+        ids = chunk_ids(b"".join([take.told.chunks for take in batch]))
+        chunks = await fetch(work, ids, on_disk, bases, checked=is_again)
         writing = Writing(self._work, self._placer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
@@ -262,12 +254,11 @@ class _Pull:
                 await self._put(writing)
         finally:
             await bridge.run_surely(writing.close)
-        done = writing.done
-        if done.lacking and not is_again:
-            await self._bulk(done.lacking, is_again=True)
+        if writing.lacking and not is_again:
+            await self._bulk(writing.lacking, is_again=True)
             return
         text = "the server does not have all of it (any more); it is tried again"
-        for take in done.lacking:
+        for take in writing.lacking:
             self._work.trouble(take.path, Why.MISSING_CONTENT, text)
 
     async def _put(self, writing: Writing) -> None:
@@ -290,9 +281,9 @@ class _Pull:
             await self._record_writing(self._placed.pop())
 
     async def _record_writing(self, writing: Writing) -> None:
-        lacking = {take.path for take in writing.done.lacking}
+        lacking = {take.path for take in writing.lacking}
         takes = [take for take in writing.takes if take.path not in lacking]
-        await self._record(takes, writing.done)
+        await self._record(takes, writing.settled)
 
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files for which the disk has room; report the others."""
@@ -301,31 +292,33 @@ class _Pull:
             return batch
         fitting: list[Download] = []
         size = 0
-
-        def fit(take: Download) -> None:
-            nonlocal size
-            self._work.root.require_room(take.path, size + take.told.size)
-            size += take.told.size
-            fitting.append(take)
-
         for take in batch:
-            self._placer.attempt(take.path, fit, take)
+            try:
+                self._work.root.require_room(take.path, size + take.told.size)
+            except AeorError as error:
+                self._placer.failed(take.path, error)
+            else:
+                size += take.told.size
+                fitting.append(take)
         return fitting
 
-    def _find_local_chunks(self, batch: list[Download]) -> ChunkLocations:
+    def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, Bases]:
         found: ChunkLocations = {}
         for take in batch:
             if take.was is not None or take.told.size >= MIN_TWIN:
-                found.update(find_sources(self._work.ledger, take))
-        return found
+                found |= find_sources(self._work.ledger, take)
+        bases: dict[bytes, tuple[bytes, ...]] = {}
+        for take in batch if found else ():
+            bases |= bases_of(take, found)
+        return found, bases
 
     # Deletions
 
     async def _remove(self) -> None:
-        removes: list[DeleteLocal] = list(self._removes.values())
-        done = await bridge.run(self._placer.remove, removes)
-        await bridge.run(self._work.record_agreed, done.settled)
-        for path in done.settled:
+        removes = list(self._removes.values())
+        settled = await bridge.run(self._placer.remove, removes)
+        await bridge.run(self._work.record_agreed, settled)
+        for path in settled:
             self._work.stats.deleted_local += 1
             self._work.report(Deleted(path, Side.LOCAL))
         if removes:
@@ -333,20 +326,20 @@ class _Pull:
 
     # What was done
 
-    async def _record(self, takes: list[Download], done: Done) -> None:
-        await bridge.run(self._record_done, takes, done)
+    async def _record(self, takes: list[Download], settled: Settled) -> None:
+        await bridge.run(self._record_done, takes, settled)
         size = 0
         for take in takes:
             size += 0 if take.is_held else take.told.size
-            if take.path in done.settled:
+            if take.path in settled:
                 self._work.stats.downloaded += 1
                 self._work.report(Downloaded(take.path, take.told.size, take.was is None))
         if takes:
             self._progress.add(len(takes), size)
 
-    def _record_done(self, takes: list[Download], done: Done) -> None:
+    def _record_done(self, takes: list[Download], settled: Settled) -> None:
         with self._work.ledger.transaction():
-            self._work.record_agreed(done.settled)
+            self._work.record_agreed(settled)
             # Of what was replaced at once, nothing is agreed any more: the note stays.
             ended = {take.path for take in takes} - self._placer.replaced
             self._work.ledger.journal.placing.remove(ended)
@@ -360,10 +353,3 @@ def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]
     for take in folders:
         parts[not twins.isdisjoint(local.ways(local.parent(take.path)))].append(take)
     return parts
-
-
-def _bases(batch: list[Download], on_disk: ChunkLocations) -> dict[bytes, tuple[bytes, ...]]:
-    found: dict[bytes, tuple[bytes, ...]] = {}
-    for take in batch:
-        found.update(bases_of(take, on_disk))
-    return found

@@ -115,7 +115,6 @@ class LedgerFile:
         self.lock = threading.RLock()
         self.moment = 0
         self._lasts = True
-        self.is_new = not path.exists()
         try:
             self._db = _open(path, only_reads=only_reads)
             self._others = self._data_version()

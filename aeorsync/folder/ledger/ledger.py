@@ -54,13 +54,11 @@ class Part(msgspec.Struct, frozen=True):
     Attributes:
         temp: Name of the temporary file, in the folder of ``path``.
         content: Hash of the whole file.
-        chunks: Packed list of all its chunks.
     """
 
     path: str
     temp: str
     content: bytes
-    chunks: bytes
 
 
 class Ledger(LedgerFile):
@@ -140,27 +138,18 @@ class Ledger(LedgerFile):
 
     def names(self, folder: str) -> list[str]:
         """Return the names of the entries of a folder, conflict copies included."""
-        number = self._folder(folder)
-        rows = self.select(
-            "SELECT name FROM entries WHERE folder = ?1 UNION SELECT name FROM copies"
-            " WHERE folder = ?1",
-            (number,),
-        )
+        text = "SELECT name FROM entries WHERE folder = ?1 UNION SELECT name FROM copies"
+        rows = self.select(f"{text} WHERE folder = ?1", (self._folder(folder),))
         return [row[0] for row in rows]
-
-    def children(self, folder: str) -> list[tuple[str, Agreed]]:
-        """Return what was agreed about the entries of one folder, by path, sorted by name."""
-        number = self._folder(folder)
-        rows = self.select("SELECT * FROM entries WHERE folder = ? ORDER BY name", (number,))
-        return [(local.join(folder, row[1]), _to_agreed(row[1:])) for row in rows]
 
     def below(self, folder: str = "") -> Iterator[tuple[str, Agreed]]:
         """Yield what was agreed below a folder, folder by folder; each before what is in it."""
-        for _, path in self._subtree(folder):
-            yield from self.children(path)
+        for number, path in self._subtree(folder):
+            rows = self.select("SELECT * FROM entries WHERE folder = ? ORDER BY name", (number,))
+            yield from [(local.join(path, row[1]), _to_agreed(row[1:])) for row in rows]
 
-    def by_content(self, content: bytes, limit: int = 8) -> list[tuple[str, Agreed]]:
-        """Return some files whose agreed content has this hash."""
+    def by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, Agreed]]:
+        """Return the files whose agreed content has this hash, or ``limit`` of them."""
         rows = self.select(
             "SELECT path, entries.* FROM entries JOIN folders ON id = folder"
             " WHERE kind = 2 AND content = ? LIMIT ?",
@@ -282,8 +271,8 @@ class Ledger(LedgerFile):
 
     def begin_part(self, part: Part) -> None:
         """Store that a download begins, in place of an earlier one at the path."""
-        text = "INSERT OR REPLACE INTO partials VALUES (?,?,?,?)"
-        self.write(text, [(part.path, part.temp, part.content, part.chunks)])
+        text = "INSERT OR REPLACE INTO partials VALUES (?,?,?,x'')"
+        self.write(text, [(part.path, part.temp, part.content)])
 
     def end_part(self, path: str) -> None:
         """Forget a download that is complete or was given up."""
@@ -291,8 +280,7 @@ class Ledger(LedgerFile):
 
     def parts(self) -> list[Part]:
         """Return the downloads that were begun and not ended."""
-        rows = self.select("SELECT path, temp, content, chunks FROM partials")
-        return [Part(*row) for row in rows]
+        return [Part(*row) for row in self.select("SELECT path, temp, content FROM partials")]
 
     # Folders have numbers, and many of these stay in memory.
 
@@ -312,14 +300,12 @@ class Ledger(LedgerFile):
             self._refresh()
             number = self._numbers.get(path)
             if number is None:
-                row = self._db.execute("SELECT id FROM folders WHERE path = ?", (path,)).fetchone()
-                if row is None and not make:
+                rows = self.select("SELECT id FROM folders WHERE path = ?", (path,))
+                if not (rows or make):
                     return -1
-                if row is None:
-                    text = "INSERT INTO folders (path) VALUES (?) RETURNING id"
-                    row = self._db.execute(text, (path,)).fetchone()
-                number = int(row[0])
-                self._numbers[path] = number
+                text = "INSERT INTO folders (path) VALUES (?) RETURNING id"
+                rows = rows or self._db.execute(text, (path,)).fetchall()
+                number = self._numbers[path] = int(rows[0][0])
                 if len(self._numbers) > _REMEMBERED:
                     self._numbers.popitem(last=False)
             if make:
@@ -348,21 +334,9 @@ class Ledger(LedgerFile):
 def _columns(entry: Agreed) -> tuple[object, ...]:
     """Return the columns of a path, after folder and name."""
     kind, size, disk_mtime, ctime, inode, executable = entry.fingerprint
-    return (
-        # SQLite takes plain numbers at once, and asks about members of an enum and booleans.
-        int(kind),
-        size,
-        disk_mtime,
-        ctime,
-        inode,
-        int(executable),
-        int(entry.is_racy),
-        entry.mtime_ns,
-        entry.content,
-        entry.base,
-        entry.version,
-        entry.chunks,
-    )
+    # SQLite takes plain numbers at once, and asks about members of an enum and booleans.
+    look = int(kind), size, disk_mtime, ctime, inode, int(executable), int(entry.is_racy)
+    return *look, entry.mtime_ns, entry.content, entry.base, entry.version, entry.chunks
 
 
 def _to_agreed(row: tuple[Any, ...]) -> Agreed:
@@ -383,5 +357,4 @@ def _to_copies(rows: Iterable[tuple[Any, ...]]) -> dict[str, Copy]:
 def _to_fingerprint(
     kind: int, size: int, mtime: int, ctime: int, inode: int, executable: int
 ) -> Fingerprint:
-    """Return the fingerprint that a row holds."""
     return Fingerprint(_KINDS[kind], size, mtime, ctime, inode, bool(executable))

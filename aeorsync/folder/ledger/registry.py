@@ -155,18 +155,15 @@ class FolderRecord:
 
     def _overwrite(self, note: Note) -> bool:
         """Write as much of a note as fits over the last one; False if that is too small."""
-        handle = os.open(self.folder / _NOTE, os.O_WRONLY | os.O_CLOEXEC)
-        try:
-            last = os.fstat(handle)
+        with (self.folder / _NOTE).open("r+b", buffering=0) as file:
+            last = os.fstat(file.fileno())
             listed = MAX_LISTED
             while len(data := _encoded(note, listed)) > last.st_blocks * _BLOCK:
                 if not listed:
                     return False
                 listed //= 2
             # Blanks cover the rest of the last note, so that no reader finds a part of it.
-            os.pwrite(handle, data.ljust(last.st_size), 0)
-        finally:
-            os.close(handle)
+            file.write(data.ljust(last.st_size))
         return True
 
     def forget(self) -> None:
@@ -198,17 +195,11 @@ class FolderRecord:
     def is_running(self) -> bool:
         """Whether a process syncs the folder now."""
         try:
-            handle = os.open(self.folder / "running", os.O_RDWR | os.O_CLOEXEC)
-        except OSError:
-            return False
-        try:
-            fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-        except OSError:
-            return False  # its disk knows no locks, so no process can sync the folder
-        finally:
-            os.close(handle)
+            with (self.folder / "running").open("r+b", buffering=0) as file:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except OSError as error:
+            # On a disk that knows no locks, no process can sync the folder.
+            return isinstance(error, BlockingIOError)
         return False
 
 

@@ -1,8 +1,9 @@
 """Events that a folder client reports while it works, and the outcome of a pass.
 
-A reporter is a function that takes one event. It is called in the event loop, in the order in
-which things happened, and must return at once. Paths are relative to the folder, without a leading
-slash. Bytes are those of files, not those that travelled, unless said otherwise.
+A reporter is a function that takes one event, and must return at once. It is called in the order
+in which things happened, in the event loop; only `Problem` and `Noted` may come from a thread.
+Paths are relative to the folder, without a leading slash. Bytes are those of files, not those that
+travelled, unless said otherwise.
 
     PassStarted  Progress*  Uploaded* Downloaded* Deleted* Moved* ...  PassEnded
     Waiting*                    at any time, whenever more or less is left

@@ -12,7 +12,6 @@ import os
 import stat
 import struct
 from collections.abc import Iterable, Iterator
-from enum import Enum
 from itertools import starmap
 from typing import Final, NamedTuple
 
@@ -98,13 +97,6 @@ class Fingerprint(NamedTuple):
         """
         return is_young(self.ctime_ns, now_ns)
 
-    def is_racy_when_placed(self, now_ns: int) -> bool:
-        """Whether a later write might leave the fingerprint of a just placed file as it is.
-
-        Placing the file changed its ctime. A write changes the mtime, so that one counts.
-        """
-        return is_young(self.mtime_ns, now_ns)
-
 
 def is_young(time_ns: int, since_ns: int) -> bool:
     """Whether something that happened later than ``since_ns`` may get this time.
@@ -160,6 +152,13 @@ def places(chunks: bytes) -> Iterator[ChunkRange]:
         start += size
 
 
+def state(kind: int, content: bytes, mtime_ns: int, *, executable: bool) -> State:
+    """Return what of an entry counts when both sides are compared."""
+    if kind == Kind.FILE:
+        return State(Kind.FILE, content, executable, mtime_ns)
+    return State(Kind.SYMLINK, content) if kind == Kind.SYMLINK else FOLDER_STATE
+
+
 class Agreed(msgspec.Struct, frozen=True):
     """What both sides last had at a path.
 
@@ -197,14 +196,8 @@ class Agreed(msgspec.Struct, frozen=True):
     @property
     def state(self) -> State:
         """For `core.reconcile`."""
-        match self.kind:
-            case Kind.DIRECTORY:
-                return FOLDER_STATE
-            case Kind.SYMLINK:
-                return State(Kind.SYMLINK, self.content)
-            case Kind.FILE:
-                executable = self.fingerprint.executable
-                return State(Kind.FILE, self.content, executable, self.mtime_ns)
+        look = self.fingerprint
+        return state(look.kind, self.content, self.mtime_ns, executable=look.executable)
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -268,39 +261,9 @@ class Found(msgspec.Struct, frozen=True):
     @property
     def state(self) -> State | None:
         """For `core.reconcile`."""
-        if self.fingerprint is None:
-            return None
-        match self.fingerprint.kind:
-            case Kind.DIRECTORY:
-                return FOLDER_STATE
-            case Kind.SYMLINK:
-                return State(Kind.SYMLINK, self.target.encode())
-            case Kind.FILE:
-                content = b"" if self.content is None else self.content.hash
-                return State(Kind.FILE, content, self.fingerprint.executable, self.mtime_ns)
-
-
-class Flaw(Enum):
-    """Why a path was left out; the value is its word for programs."""
-
-    UNREADABLE = "unreadable"
-    CHANGING = "changing"
-    SPECIAL = "special"
-    NAME = "name"
-    DISK = "disk"
-
-
-class Trouble(msgspec.Struct, frozen=True):
-    """A path that was left out; the rest went on, and nothing was lost.
-
-    Attributes:
-        path: The path, fit for print; empty for the folder as a whole.
-        message: What happened, what was kept, what to do.
-    """
-
-    path: str
-    flaw: Flaw
-    message: str
+        look = self.fingerprint
+        content = self.target.encode() if self.content is None else self.content.hash
+        return look and state(look.kind, content, self.mtime_ns, executable=look.executable)
 
 
 def inode(found: os.stat_result) -> int:

@@ -9,7 +9,7 @@ cannot be applied now (a name that the disk cannot hold, an excluded direction, 
 and is not forgotten. Paths are relative to the folder (`folder.model.local`).
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
@@ -19,10 +19,11 @@ from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.core.paths import literal
 from aeorsync.core.private.layout import is_sign
-from aeorsync.core.reconcile import FOLDER, State
+from aeorsync.core.reconcile import State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
-from aeorsync.folder.model.local import Agreed, Content, Fingerprint
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import Agreed, Content, Copy, Fingerprint
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
 from aeorsync.wire.deltas import Bases, Delta
@@ -32,11 +33,6 @@ from aeorsync.wire.sync import DiffReply, Held, SeenReply
 
 Chunks = bytes
 """Chunk ids, 32 bytes each, joined, in file order."""
-
-
-_encoder = msgspec.msgpack.Encoder()
-
-
 _KINDS: Final = {"file": Kind.FILE, "symlink": Kind.SYMLINK, "directory": Kind.DIRECTORY}
 
 
@@ -127,6 +123,10 @@ class Loser(msgspec.Struct, frozen=True, array_like=True, gc=False):
     updated: int
     closed: int = 0
 
+    def copy(self, path: str, look: Fingerprint) -> Copy:
+        """Return it as a conflict copy of a path."""
+        return Copy(path, self.version, self.etag, self.content, look)
+
 
 class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """What the server shows at a path.
@@ -156,13 +156,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def state(self) -> State:
         """For `core.reconcile`."""
-        match Kind(self.kind):
-            case Kind.DIRECTORY:
-                return FOLDER
-            case Kind.SYMLINK:
-                return State(Kind.SYMLINK, self.content)
-            case Kind.FILE:
-                return State(Kind.FILE, self.content, self.executable, self.mtime_ns)
+        return local.state(self.kind, self.content, self.mtime_ns, executable=self.executable)
 
     def agreed(self, here: Fingerprint, content: Content | None) -> Agreed:
         """Return the agreed state, given how the disk has it, and the content if it was read."""
@@ -201,6 +195,7 @@ class Scope(NamedTuple):
         return [escaped, f"{escaped}/**"]
 
 
+_encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(RemoteState)
 
 
@@ -222,10 +217,13 @@ def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | Non
     """
     found: dict[str, RemoteState | None] = {}
     changes = page.changes
-    for gone in (changes.files_deleted, changes.symlinks_deleted, changes.directories_deleted):
-        found.update((path, None) for path in _paths(gone, scope))
+    for gone in (*changes.files_deleted, *changes.symlinks_deleted, *changes.directories_deleted):
+        if (path := scope.relative(gone.path)) is not None:
+            found[path] = None
     # If a path changed its kind, the page has a deletion and an addition: the addition counts.
-    found.update(_folders(changes.directories_added, scope))
+    for folder in changes.directories_added:
+        if (path := scope.relative(folder.path)) is not None:
+            found[path] = RemoteState(Kind.DIRECTORY, closed=parse_closed(folder.mode))
     for file in (*changes.files_added, *changes.files_modified):
         path = scope.relative(file.path)
         if path == "" and is_sign(file.content_type):
@@ -233,8 +231,7 @@ def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | Non
         if path is not None:
             found[path] = _file(file)
     for link in (*changes.symlinks_added, *changes.symlinks_modified):
-        path = scope.relative(link.path)
-        if path is not None:
+        if (path := scope.relative(link.path)) is not None:
             found[path] = _link(link)
     top = found.pop("", None)
     if top is not None and top.kind != Kind.DIRECTORY:
@@ -242,18 +239,9 @@ def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | Non
     return found
 
 
-def _folders(some: Sequence[sync.FolderAdded], scope: Scope) -> Iterator[tuple[str, RemoteState]]:
-    for folder in some:
-        path = scope.relative(folder.path)
-        if path is not None:
-            yield path, RemoteState(Kind.DIRECTORY, closed=parse_closed(folder.mode))
-
-
-def _paths(some: Sequence[sync.PathOnly], scope: Scope) -> Iterator[str]:
-    for item in some:
-        path = scope.relative(item.path)
-        if path is not None:
-            yield path
+def is_folder(entry: RemoteState | Agreed | Fingerprint | None) -> bool:
+    """Whether there is an entry, and it is a folder."""
+    return entry is not None and entry.kind == Kind.DIRECTORY
 
 
 def state_of(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:

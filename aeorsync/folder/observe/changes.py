@@ -32,12 +32,9 @@ decides (`plan.deletion_limit`).
 """
 
 from contextlib import suppress
-from enum import Enum, auto
 from itertools import islice
 from pathlib import Path
 from typing import Final
-
-import msgspec
 
 from aeorsync.client.calls.changes import pages
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
@@ -53,13 +50,11 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.sync import DiffReply, Held
 
 _SOME: Final = 200
-
-
-class _PageNews(msgspec.Struct, frozen=True):
-    """All paths in a page, and those that are not as agreed."""
-
-    paths: list[str]
-    news: list[str]
+_OTHER: Final = (
+    "another cluster answers there than the one this folder was synced with. Nothing was changed."
+    " If it took that one's place for good: aeorsync sync forget FOLDER, then sync again; both"
+    " sides are joined then, and nothing is deleted"
+)
 
 
 class Observer:
@@ -97,12 +92,12 @@ class Observer:
                 listed, newly = set(), set()
                 is_doubtful = doubts and not (is_new or self._is_sure)
             resumes = listed is None and page.more
-            found = await bridge.run(
+            paths, news = await bridge.run(
                 self._note_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
             )
-            newly.update(found.news)
+            newly.update(news)
             if listed is not None:
-                listed.update(found.paths)
+                listed.update(paths)
             cursor = page.root_hash
             self._work.report(Progress(Phase.LISTING, len(newly), 0))
         newly.update(await bridge.run(self._note_end, listed, page.root_hash))
@@ -131,19 +126,41 @@ class Observer:
         return bool(was_noted)
 
     async def _begins_anew(self, cluster: str, cursor: str | None) -> bool:
-        """Find out which cluster answers; return whether the changes read so far are of no use."""
-        match = await _match_cluster(self._work, cluster)
+        """Find out which cluster answers; return whether the changes read so far are of no use.
+
+        ``cluster`` is empty from an old server.
+        """
+        known = await bridge.run(self._known_cluster, cluster) if cluster else None
+        is_renamed = known not in {None, cluster}
+        if is_renamed:
+            if known not in (await self._work.server.blob_config()).formerly:
+                raise OtherClusterError(_OTHER)
+            await bridge.run(self._rename, cluster)
         self._answers = cluster
-        self._is_sure = self._sends and match is not ClusterMatch.UNSURE
+        self._is_sure = self._sends and known is not None
         if self._is_sure and await bridge.run(self._end_doubt):
             # The changes that wait may come from another server.
             return cursor is not None
-        return match is ClusterMatch.RENAMED
+        return is_renamed
+
+    def _known_cluster(self, name: str) -> str | None:
+        """Return the cluster agreed with; if there is none, this one is it from now on."""
+        known = self._journal.cluster
+        if known is None:
+            self._journal.cluster = name
+        return known
+
+    def _rename(self, name: str) -> None:
+        """Store the new name; forget the ETags, which were signed with the old key."""
+        with self._ledger.transaction():
+            self._ledger.void_bases()
+            self._journal.tombstones.clear()
+            self._journal.cursor, self._journal.cluster = None, name
 
     def _note_page(
         self, page: DiffReply, *, is_new: bool, is_doubtful: bool, resumes: bool
-    ) -> "_PageNews":
-        """Store what a page reports.
+    ) -> tuple[list[str], list[str]]:
+        """Store what a page reports; return all its paths, and those that are not as agreed.
 
         ``is_new``: nothing was agreed yet. ``is_doubtful``: another server than before may have
         listed it. ``resumes``: a pass that breaks off can go on after it.
@@ -167,8 +184,8 @@ class Observer:
                     agreed = None
                 if self._is_known(path, agreed, state):
                     settled.append(path)
-                    continue
-                news[path] = remote.encode(state)
+                else:
+                    news[path] = remote.encode(state)
             if waits:
                 self._ledger.clear_pending(settled)
             self._ledger.postpone(news)
@@ -176,7 +193,7 @@ class Observer:
                 self._journal.doubt = True
             if resumes:
                 self._journal.cursor = page.root_hash
-        return _PageNews(list(found), list(news))
+        return list(found), list(news)
 
     def _is_reborn(self, path: str, agreed: Agreed, state: RemoteState) -> bool:
         """Whether a path exists again on the server after both sides had lost it.
@@ -235,10 +252,9 @@ class Observer:
             interrupted.recognise_sent(self._work, path, None)
         gone = [path for path, _ in self._ledger.below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
-        with self._ledger.transaction():
-            self._journal.made.clear()
-            self._ledger.clear_pending(stale)
-            self._ledger.postpone(dict.fromkeys(gone, b""))
+        self._journal.made.clear()
+        self._ledger.clear_pending(stale)
+        self._ledger.postpone(dict.fromkeys(gone, b""))
         return gone
 
 
@@ -273,54 +289,3 @@ def _some_held(ledger: Path) -> dict[str, Held]:
 def _name(ledger: Path, name: str) -> None:
     with Ledger(ledger) as opened:
         opened.journal.cluster = name
-
-
-class ClusterMatch(Enum):
-    """Whether the cluster that answers is the one agreed with."""
-
-    UNSURE = auto()
-    SAME = auto()
-    RENAMED = auto()
-
-
-async def _match_cluster(work: PassContext, name: str) -> ClusterMatch:
-    """Compare the cluster that answers with the one agreed with.
-
-    ``name`` is what the server calls its cluster; empty from an old one.
-
-    Raises:
-        OtherClusterError: It is another one; nothing was changed.
-    """
-    if not name:
-        return ClusterMatch.UNSURE
-    known = await bridge.run(_known, work.ledger, name)
-    if name == known:
-        return ClusterMatch.SAME
-    if known is None:
-        return ClusterMatch.UNSURE
-    config = await work.server.blob_config()
-    if known not in config.formerly:
-        raise OtherClusterError(
-            "another cluster answers there than the one this folder was synced with. Nothing was"
-            " changed. If it took that one's place for good: aeorsync sync forget FOLDER, then"
-            " sync again; both sides are joined then, and nothing is deleted"
-        )
-    await bridge.run(_rename, work, name)
-    return ClusterMatch.RENAMED
-
-
-def _known(ledger: Ledger, name: str) -> str | None:
-    """Return the name of the cluster agreed with; if there is none, this one is it from now on."""
-    known = ledger.journal.cluster
-    if known is None:
-        ledger.journal.cluster = name
-    return known
-
-
-def _rename(work: PassContext, name: str) -> None:
-    """Store the new name; forget the ETags, which were signed with the old key."""
-    with work.ledger.transaction():
-        work.ledger.void_bases()
-        work.ledger.journal.tombstones.clear()
-        work.ledger.journal.cursor = None
-        work.ledger.journal.cluster = name

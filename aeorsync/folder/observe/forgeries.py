@@ -22,13 +22,12 @@ from msgspec.structs import replace
 
 from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
 from aeorsync.core.private.seals import History, Marked, bare, covers, joined
-from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Why
 from aeorsync.folder.model.local import FOLDER, NOWHERE, Agreed
-from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.observe.unseen import SeenAnswer
 from aeorsync.runtime import bridge
 from aeorsync.wire.sync import FileAdded, LinkAdded
@@ -77,7 +76,7 @@ async def set_aside(
         work.rest.has_news = True
         await asyncio.sleep(PAUSE_S)
     # A folder that is gone, or a file now, would take along what has to stay in it.
-    above = {path for path in local.folders_above(forged) if not _is_folder(shown.get(path))}
+    above = {path for path in local.folders_above(forged) if not is_folder(shown.get(path))}
     return replace(answer, late=answer.late | forged.keys() | above)
 
 
@@ -139,7 +138,7 @@ async def _look_closer(
 ) -> None:
     """Ask again for seals that were missing, and for files that lost against a folder."""
     absolute = work.scope.absolute
-    paths = [path for path, why in forged.items() if why == NO_SEAL or _is_folder(shown[path])]
+    paths = [path for path, why in forged.items() if why == NO_SEAL or is_folder(shown[path])]
     there = await server.look_up(map(absolute, paths))
     for path in paths:
         entry = there.get(absolute(path))
@@ -149,7 +148,7 @@ async def _look_closer(
             agreed = await bridge.run(work.ledger.agreed, path)
             beside = (Marked.parse(one.version).history for one in entry.losers)
             held = Marked.parse(agreed.version if agreed else "").history
-            if _is_folder(shown[path]) and covers(joined((*beside, deleted.get(path, {}))), held):
+            if is_folder(shown[path]) and covers(joined((*beside, deleted.get(path, {}))), held):
                 del forged[path]
         elif forged[path] == NO_SEAL:
             state = remote.state_of(entry)
@@ -192,10 +191,9 @@ def _take_releases(
         for path in released:
             agreed, state = ledger.agreed(path), shown[path]
             marks = [*_marks(state), Marked.parse(agreed.version if agreed else "")]
+            history = joined(mark.history for mark in marks)
             for at, copy in ledger.copies_of(path).items():
-                if not covers(
-                    joined(m.history for m in marks), Marked.parse(copy.version).history
-                ):
+                if not covers(history, Marked.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
                     work.rest.again.add(at)
             if not sends:
@@ -203,8 +201,8 @@ def _take_releases(
                     ledger.record([(path, replace(agreed, version=""))])
                 continue
             text = bare(state.base) if state else ""
-            base = str(Marked(text, joined(mark.history for mark in marks)))
-            look = FOLDER if _is_folder(state) else NOWHERE
+            base = str(Marked(text, history))
+            look = FOLDER if is_folder(state) else NOWHERE
             ledger.record([(path, Agreed(look, content=_UNLIKE_ALL, base=base, is_racy=True))])
             ledger.clear_pending([path])
     return released
@@ -218,7 +216,3 @@ def _marks(state: RemoteState | None) -> list[Marked]:
 
 def _is_against_deletion(state: RemoteState | None) -> bool:
     return state is not None and any(loser.deleted for loser in state.losers)
-
-
-def _is_folder(state: RemoteState | None) -> bool:
-    return state is not None and state.kind == Kind.DIRECTORY

@@ -35,9 +35,9 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.file_content import read_fresh
+from aeorsync.folder.disk.file_content import content_of, read_fresh
 from aeorsync.folder.disk.names import is_misnamed
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import Agreed, Fingerprint
@@ -55,11 +55,6 @@ def note_commit(work: PassContext, sent: list[Sent]) -> str:
     op = f"{work.began_ns:016x}{work.stats.commits:06x}{randomness.token_hex(8)}"
     work.ledger.journal.sent.update({op: sent})
     return op
-
-
-def forget_commit(work: PassContext, op: str) -> None:
-    """Remove the note of a commit that was answered. Blocking."""
-    work.ledger.journal.sent.remove([op])
 
 
 async def ask_about_commits(work: PassContext) -> None:
@@ -149,12 +144,11 @@ def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None
     """Return how an entry looks, if a download may have put it there."""
     if names.flaw(path) is not None:
         return None
-    with suppress(AeorError), root.folder(local.parent(path)) as folder, disk_errors(path):
-        name = local.name(path)
+    with suppress(AeorError), root.at(path) as (folder, name):
         here = folder.look(name)
         if here is not None and here.kind == state.kind and not is_misnamed(folder.handle, name):
             if here.kind is Kind.SYMLINK:
-                return here if folder.read_link(name).encode() == state.content else None
+                return here if content_of(folder, name, here.kind) == state.content else None
             wanted = state.size, state.mtime_ns, state.executable
             return here if (here.size, here.mtime_ns, here.executable) == wanted else None
     return None

@@ -22,20 +22,24 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.private.layout import SIGN
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Problem, Why
 from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import DISK
 
 LINK: Final = "link"
 """What a place is that leads out of the folder; the others are `DISK` and those of `Own`."""
 _OLD_TEXT: Final = " is on another file system; sync that on its own"
-_KEYS: Final = "with keys in it, and is not fetched; remove it there, or move it out of this path"
+_KEYS: Final = (
+    "on the server belongs to aeorsync itself ({}), with keys in it, and is not fetched; remove it"
+    " there, or move it out of this path"
+)
 _OUT: Final = (
     "is a link to a place outside here, and a folder for others. The link stays here, and others"
     " keep their files. Sync the other place on its own, or put a folder there"
@@ -57,9 +61,11 @@ def look(root: SafeRoot, ledger: Ledger) -> dict[str, str]:
     journal = ledger.journal
     known = journal.places.all()
     # No ledger can hold other names, and they are left out for that anyway.
-    found = dict.fromkeys(filter(listing.is_text, root.mounted()), DISK)
+    found = dict.fromkeys(filter(names.is_text, root.mounted()), DISK)
     if not journal.knows_places:
-        found |= dict.fromkeys(_left_out_before(ledger), DISK)
+        # The other file systems that an older version met may be away by now.
+        told = journal.problems or []
+        found |= {path: DISK for path, _, text in told if text == path + _OLD_TEXT}
     note(ledger, {path: what for path, what in found.items() if path not in known})
     journal.knows_places = True
     back = [
@@ -144,12 +150,7 @@ def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
 
 def problems_there(found: Mapping[str, str]) -> list[Problem]:
     """Say of each folder of `own_there` why it is not fetched."""
-    return [
-        _problem(
-            path, Why.REMOTE_CHANGE, f"on the server belongs to aeorsync itself ({what}), {_KEYS}"
-        )
-        for path, what in found.items()
-    ]
+    return [_problem(path, Why.REMOTE_CHANGE, _KEYS.format(what)) for path, what in found.items()]
 
 
 def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[Problem]:
@@ -172,10 +173,7 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
 
 def _is_folder_for_others(ledger: Ledger, link: Found) -> bool:
     """Whether others have a folder where a symlink is here."""
-    if link.was is not None:
-        return link.was.kind is Kind.DIRECTORY
-    state = remote.decode(ledger.change_of(link.path) or b"")
-    return state is not None and state.kind == Kind.DIRECTORY
+    return is_folder(link.was or remote.decode(ledger.change_of(link.path) or b""))
 
 
 def _own(path: str, what: str) -> Problem:
@@ -191,19 +189,13 @@ def _problem(path: str, why: Why, text: str) -> Problem:
     return Problem(shown, why, f"{shown} {text}")
 
 
-def _left_out_before(ledger: Ledger) -> list[str]:
-    """Return the other file systems that an older version met: they may be away by now."""
-    told = ledger.journal.problems or []
-    return [path for path, _, text in told if text == path + _OLD_TEXT]
-
-
 def withhold_at_signs(work: PassContext, plan: Plan) -> None:
     """Take out of a plan what would go, in plain, where the server has a private folder. Blocking.
 
     The server would refuse most of it, but only after it has got the names and the bytes.
     """
     ledger = work.ledger
-    signs = {path for path, _ in ledger.by_content(_SIGN, limit=-1)}
+    signs = {path for path, _ in ledger.by_content(_SIGN)}
     if ledger.has_pending():
         for folder in local.folders_above(give.path for give in plan.give):
             state = remote.decode(ledger.change_of(folder) or b"")

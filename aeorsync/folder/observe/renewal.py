@@ -30,7 +30,6 @@ that is kept on two servers has two. A snapshot from the minute before the last 
 the present. Where the disk takes no marks, nothing can be told.
 """
 
-import os
 from collections.abc import Collection, Container, Iterable, Mapping
 from contextlib import suppress
 from enum import Enum
@@ -44,7 +43,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk import temp_names
+from aeorsync.folder.disk import identity, temp_names
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.root import SafeRoot
@@ -55,7 +54,7 @@ from aeorsync.folder.model.local import Agreed, Content, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState, Scope
 from aeorsync.runtime import bridge, randomness
-from aeorsync.runtime.disk import mounts, rename
+from aeorsync.runtime.disk import rename
 
 _ATTRIBUTE: Final = "user.aeorsync.generation."
 _FILE: Final = f"{temp_names.PREFIX}generation-"
@@ -191,10 +190,7 @@ async def give_way(
     """Agree on files as they are here, so that what the server has there is the newer state.
 
     The ``older`` files are taken out of ``founds``, unless they changed again. ``told`` are the
-    paths at which a change of the server waits.
-
-    Returns:
-        Changes that wait from now on: deletions that the server had no reason to tell.
+    paths at which a change of the server waits. Returns what `recall` does.
     """
     contents = await bridge.run(_read, work, {path: founds[path] for path in older})
     gone = {path: b"" for path in contents if path not in told}
@@ -289,7 +285,8 @@ def age_of(root: SafeRoot, ledger: Ledger, key: str) -> Age:
     if name != key:
         return Age.SAME  # nothing was agreed yet, or only before there were generations
     with root.folder() as top:
-        found, attribute = _read_generation(top.handle, key), _read_attribute(top.handle, key)
+        found = _read_generation(top.handle, key)
+        attribute = identity.read_attribute(top.handle, _ATTRIBUTE + key)
     if found in known:
         return Age.SAME
     # Who sees only a share of the disk has counted on its own, until now.
@@ -321,47 +318,18 @@ def _read_generation(folder: int, key: str) -> str:
     One machine may see a disk of Linux, and another one only a share of it, without attributes. So
     where there is a file, that counts for both.
     """
-    return _read_file(folder, key) or _read_attribute(folder, key)
+    return _read_file(folder, key) or identity.read_attribute(folder, _ATTRIBUTE + key)
 
 
 def _read_file(folder: int, key: str) -> str:
-    with suppress(OSError):
-        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-        handle = os.open(_FILE + key, flags, dir_fd=folder)
-        try:
-            return os.read(handle, _MOST).decode("ascii", "replace").strip()
-        finally:
-            os.close(handle)
-    return ""
-
-
-def _read_attribute(folder: int, key: str) -> str:
-    with suppress(OSError, AttributeError):
-        return os.getxattr(folder, _ATTRIBUTE + key).decode("ascii", "replace")
-    return ""
+    return identity.read_file(folder, _FILE + key, _MOST).strip()
 
 
 def _write_generation(top: Directory, key: str, generation: str) -> bool:
     """Write the generation where `identity` writes the id; return False if the disk takes none."""
-    data = generation.encode()
     with suppress(OSError):
-        takes = mounts.is_linux(mounts.kind(top.handle)) and not _read_file(top.handle, key)
-        if not (takes and _set_attribute(top, key, data)):
-            staged = top.stage()
-            try:
-                staged.write(data)
-                staged.sync()
-                rename.replace(top.handle, staged.name, top.handle, _FILE + key)
-                staged.name = ""
-            finally:
-                staged.close()
+        has_file = bool(_read_file(top.handle, key))
+        if has_file or not identity.write_attribute(top, _ATTRIBUTE + key, generation):
+            identity.write_file(top, _FILE + key, generation, rename.replace)
         top.sync()
     return _read_generation(top.handle, key) == generation
-
-
-def _set_attribute(top: Directory, key: str, data: bytes) -> bool:
-    try:
-        os.setxattr(top.handle, _ATTRIBUTE + key, data)
-    except (OSError, AttributeError):
-        return False
-    return True

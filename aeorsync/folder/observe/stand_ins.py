@@ -17,8 +17,9 @@ ledger notes it. When
 
 from contextlib import suppress
 
+from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.root import DiskError, LostError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Found
@@ -77,11 +78,7 @@ class StandIns:
         folder = local.parent(path)
         if folder not in self._odd:
             self._odd[folder] = frozenset()
-            with (
-                suppress(LostError, DiskError),
-                self._root.folder(folder) as opened,
-                disk_errors(folder),
-            ):
+            with suppress(AeorError), self._root.folder(folder) as opened, disk_errors(folder):
                 self._odd[folder] = names.oddly_spelled(opened.handle)
         odd = self._odd[folder]
         return bool(odd) and not odd.isdisjoint(names.in_encodings(local.name(path)))

@@ -34,7 +34,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.versions import Kind
-from aeorsync.errors import NotFoundError, StaleError, UnavailableError
+from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
@@ -50,8 +50,6 @@ _LATE: Final = (
     "this server has not heard yet from its cluster what was agreed on; both sides stay as they"
     " are, and it is looked at again"
 )
-
-
 _HIDDEN: Final = (
     "you may not see this on the server any more; it stays here as it is, and is sent nowhere"
 )
@@ -136,10 +134,8 @@ def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
     """Return the folders that the server shows, and that hold only what both sides had deleted."""
     if not ended:
         return set()
-    shown = {
-        path: state for path, row in rows.items() if (state := remote.decode(row)) is not None
-    }
-    folders = {path for path, state in shown.items() if state.kind == Kind.DIRECTORY}
+    shown = {path: remote.decode(row) for path, row in rows.items() if row}
+    folders = {path for path, state in shown.items() if remote.is_folder(state)}
     left = {way for path in shown.keys() - folders - set(ended) for way in local.ways(path)}
     gone = {way for path in ended for way in local.ways(path)}
     return (folders & gone) - left
@@ -174,9 +170,7 @@ def _is_asked(agreed: Agreed, row: bytes) -> bool:
 
 
 def _has(shown: RemoteState | None, version: str) -> bool:
-    if shown is None:
-        return False
-    return version == shown.version or any(loser.version == version for loser in shown.losers)
+    return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
 
 
 def as_found(work: PassContext, path: str, agreed: Agreed, answer: SeenAnswer) -> Found | None:
@@ -187,14 +181,12 @@ def as_found(work: PassContext, path: str, agreed: Agreed, answer: SeenAnswer) -
     look = agreed.fingerprint
     if path in answer.ended:
         return Found(path, None, agreed, was_asked_for=True)
-    if look.kind is Kind.DIRECTORY:
-        return Found(path, look, agreed)
-    if look.kind is Kind.SYMLINK:
+    if look.kind is not Kind.FILE:
         return Found(path, look, agreed, None, agreed.content.decode())
     try:
-        with work.root.folder(local.parent(path)) as folder:
-            seen, data = file_content.read_file(folder, local.name(path))
-    except (OSError, StaleError, UnavailableError):
+        with work.root.at(path) as (folder, name):
+            seen, data = file_content.read_file(folder, name)
+    except AeorError:
         work.rest.again.add(path)
         return None
     return Found(path, seen, agreed, data, is_racy=seen.is_racy(work.began_ns))

@@ -27,13 +27,12 @@ from aeorsync.folder.model.events import Problem, Why
 from aeorsync.folder.model.local import (
     NOWHERE,
     Agreed,
-    Content,
     Copy,
     Fingerprint,
     Found,
     folders_above,
 )
-from aeorsync.folder.model.remote import RemoteState
+from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import (
     DeleteLocal,
     DeleteRemote,
@@ -99,40 +98,33 @@ class Planner:
             reported = self._without_losers(path, reported)
         before = None if agreed is None else agreed.state
         here = before if found is None else found.state
-        there = (
-            before
-            if isinstance(reported, _Untold)
-            else None
-            if reported is None
-            else reported.state
-        )
+        known = None if isinstance(reported, _Untold) else reported
+        there = known.state if known else before if reported is UNTOLD else None
         if is_unseen:
             decision = restate(here, there, self._policy)
         else:
             decision = reconcile(before, here, there, self._policy)
-        if decision.verb is Verb.DELETE_REMOTE and not _was_deleted(agreed, found, reported):
-            is_told = isinstance(reported, RemoteState)
-            decision = taken_back(there if is_told else None, self._policy)
-        is_deleted = decision.verb is Verb.DOWNLOAD and self._is_deleted(path, reported)
+        if decision.verb is Verb.DELETE_REMOTE and not _was_deleted(agreed, found, known):
+            decision = taken_back(there if known else None, self._policy)
+        is_deleted = decision.verb is Verb.DOWNLOAD and self._is_deleted(path, known)
         if is_deleted:
             # This version was deleted here, as a copy, and the other one there: nothing is left.
-            reported, decision = None, reconcile(before, here, None, self._policy)
-        known = None if isinstance(reported, _Untold) else reported
+            known, decision = None, reconcile(before, here, None, self._policy)
         if decision.is_conflict and program_files.is_note(path):
             self._notes[path] = _Facts(agreed, found, known)
             return
         self._carry_out(path, decision, _Facts(agreed, found, known))
         if decision.verb is Verb.DOWNLOAD and known is not None:
-            reported = known = self._without_deleted(path, agreed, found, known)
+            known = self._without_deleted(path, agreed, found, known)
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report; a change that is kept out waits.
         is_done = is_shown and decision.verb not in {Verb.UPLOAD, Verb.KEEP}
-        if is_done and not (is_deleted or isinstance(reported, _Untold)):
-            self._plan.show[path] = reported
+        if is_done and not (is_deleted or reported is UNTOLD):
+            self._plan.show[path] = known
 
-    def _is_deleted(self, path: str, reported: RemoteState | _Untold | None) -> bool:
+    def _is_deleted(self, path: str, reported: RemoteState | None) -> bool:
         """Whether the server shows a version whose conflict copy was deleted here."""
-        if not isinstance(reported, RemoteState) or not reported.version:
+        if reported is None or not reported.version:
             return False
         return (path, reported.version) in self._deleted
 
@@ -148,8 +140,7 @@ class Planner:
             return reported
         deleted = [loser for loser in reported.losers if loser.version == agreed.version]
         for loser in deleted:
-            copy = Copy(path, loser.version, loser.etag, loser.content, agreed.fingerprint)
-            self._plan.edits.append(EditCopy(path, Found(path, None), copy))
+            self._give_up(path, loser, agreed.fingerprint)
         kept = tuple(loser for loser in reported.losers if loser not in deleted)
         return replace(reported, losers=kept)
 
@@ -160,9 +151,11 @@ class Planner:
         """
         if self._policy.direction is not Direction.PULL:
             for loser in reported.losers:
-                copy = Copy(path, loser.version, loser.etag, loser.content, NOWHERE)
-                self._plan.edits.append(EditCopy(path, Found(path, None), copy))
+                self._give_up(path, loser, NOWHERE)
         return replace(reported, losers=())
+
+    def _give_up(self, path: str, loser: Loser, look: Fingerprint) -> None:
+        self._plan.edits.append(EditCopy(path, Found(path, None), loser.copy(path, look)))
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
@@ -183,10 +176,9 @@ class Planner:
 
     def finish(self) -> Plan:
         """Return the plan; folders stay that are needed for what is in them."""
-        plan = self._plan
         self._choose_notes()
-        _keep_needed_folders(plan)
-        return plan
+        _keep_needed_folders(self._plan)
+        return self._plan
 
     def _carry_out(self, path: str, decision: Decision, facts: "_Facts") -> None:
         plan = self._plan
@@ -204,20 +196,15 @@ class Planner:
             case Verb.DELETE_REMOTE:
                 plan.drop.append(facts.drop(path, decision))
             case Verb.KEEP:
-                plan.problems.append(_kept(path, decision.reason))
+                assert decision.reason is not None, "what is kept has a reason"  # noqa: S101
+                plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
 
 
-def _was_deleted(
-    agreed: Agreed | None, found: Found | None, reported: RemoteState | _Untold | None
-) -> bool:
+def _was_deleted(agreed: Agreed | None, found: Found | None, reported: RemoteState | None) -> bool:
     """Whether the user has deleted just what the server has."""
-    versions = {agreed.version if agreed else ""}
-    if isinstance(reported, RemoteState):
-        versions.add(reported.version)
-    return is_deletion(
-        was_asked_for=found is not None and found.was_asked_for,
-        is_same_version=len(versions - {""}) <= 1,
-    )
+    versions = {one.version for one in (agreed, reported) if one and one.version}
+    was_asked_for = found is not None and found.was_asked_for
+    return is_deletion(was_asked_for=was_asked_for, is_same_version=len(versions) <= 1)
 
 
 class _Facts(NamedTuple):
@@ -256,12 +243,8 @@ class _Facts(NamedTuple):
     def take(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan wants to fetch what is not there"  # noqa: S101
-        return Download(path, reported, self.fingerprint, self.agreed, self._held())
-
-    def _held(self) -> Content | None:
-        if self.found is not None:
-            return self.found.content
-        return None if self.agreed is None else self.agreed.held
+        held = self.found.content if self.found else self.agreed.held if self.agreed else None
+        return Download(path, reported, self.fingerprint, self.agreed, held)
 
     def give(self, path: str, decision: Decision) -> Upload:
         found, base = self.found, self._base(decision.base)
@@ -305,12 +288,6 @@ class _Facts(NamedTuple):
             if not loser.deleted and (loser.kind, loser.content) == (agreed.kind, agreed.content)
         }
         return agreed.base if agreed.version in again else next(iter(again.values()), agreed.base)
-
-
-def _kept(path: str, reason: Reason | None) -> Problem:
-    assert reason is not None, "what is kept has a reason"  # noqa: S101
-    why, text = _TEXTS[reason]
-    return Problem(path, why, text)
 
 
 def _keep_needed_folders(plan: Plan) -> None:

@@ -23,7 +23,7 @@ has to stay gets a file of its own before that, so a crash in between loses noth
 import os
 import re
 from collections.abc import Iterable, Mapping
-from functools import partial
+from contextlib import closing
 from typing import Final
 
 from msgspec.structs import replace
@@ -32,7 +32,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
+from aeorsync.folder.disk.root import BadNameError, DiskError
 from aeorsync.folder.download.chunks import DamagedError, chunk_ids, fetch, unpack
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Why
@@ -69,7 +69,7 @@ async def meet(
     if not (founds and waiting):
         return waiting
     rows = dict(waiting)
-    heads = await bridge.run(partial(_find, work, founds, rows, is_behind=is_behind))
+    heads = await bridge.run(_find, work, founds, rows, is_behind=is_behind)
     for head in heads:
         try:
             older = await _Meeting(work, head, founds, rows).decide(writes=writes)
@@ -213,10 +213,8 @@ class _Meeting:
             if size > _MOST:
                 raise DiskError(f"{name} is too large")
             if size:
-                with disk_errors(path), self._work.root.folder(local.parent(path)) as folder:
-                    handle = folder.open(local.name(path))
-                    with os.fdopen(handle, "rb") as file:
-                        texts[name] = _text(file.read(_MOST))
+                with self._work.root.at(path) as (at, own), os.fdopen(at.open(own), "rb") as file:
+                    texts[name] = _text(file.read(_MOST))
         return texts
 
     async def _theirs(self, names: Iterable[str]) -> dict[str, str]:
@@ -226,7 +224,7 @@ class _Meeting:
             raise DamagedError("its lists of branches are too large")
         lists = {name: chunk_ids(state.chunks) for name, state in shown.items()}
         wanted = {one for ids in lists.values() for one in ids}
-        chunks = {one.id: one for one in await fetch(self._work.server, wanted, checked=True)}
+        chunks = {one.id: one for one in await fetch(self._work, wanted, checked=True)}
         if wanted - chunks.keys():
             raise DamagedError("the server does not have all of it yet")
         return await bridge.run(
@@ -249,19 +247,14 @@ class _Meeting:
             path = self._head + name
             if root.is_there(path):
                 continue  # an earlier pass has written it
-            with disk_errors(path):
-                for way in reversed(list(local.ways(local.parent(path)))):
-                    with root.folder(local.parent(way)) as above:
-                        above.make_folder(local.name(way))
-                with root.folder(local.parent(path)) as folder:
-                    staged = folder.stage()
-                    try:
-                        staged.write(f"{tip}\n".encode())
-                        staged.finish(self._work.began_ns, executable=False)
-                        staged.sync()
-                        placed = folder.place(staged, local.name(path), None)
-                    finally:
-                        staged.close()
+            for way in reversed(list(local.ways(local.parent(path)))):
+                with root.at(way) as (above, own):
+                    above.make_folder(own)
+            with root.at(path) as (folder, own), closing(folder.stage()) as staged:
+                staged.write(f"{tip}\n".encode())
+                staged.finish(self._work.began_ns, executable=False)
+                staged.sync()
+                placed = folder.place(staged, own, None)
             was = self._work.ledger.agreed(path)
             self._founds[path] = Found(path, placed, was, is_racy=True, is_unread=True)
         if tips:

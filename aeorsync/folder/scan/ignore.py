@@ -43,7 +43,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.directory import ChangedError, Directory
 from aeorsync.folder.disk.root import DiskError, LostError, SafeRoot
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Flaw, Trouble
+from aeorsync.folder.model.events import Problem, Why
 from aeorsync.folder.scan import patterns, program_files
 from aeorsync.folder.scan.patterns import Patterns
 from aeorsync.runtime.disk import encryption, leases
@@ -53,8 +53,6 @@ MAX_FILE: Final = 1 << 20
 """Bytes of one ignore file."""
 _MEANING: Final = b"3"
 """To be changed whenever a scan comes to treat the same patterns in another way."""
-
-
 _REMEMBERED: Final = 4096
 
 
@@ -79,10 +77,6 @@ class Apart(msgspec.Struct, frozen=True):
             elif below is not None:
                 below.append(rest)
         return cls({name: None if rest is None else cls.of(rest) for name, rest in names.items()})
-
-    def has(self, name: str) -> bool:
-        """Whether an entry of the folder is such a place."""
-        return name in self.inside and self.inside[name] is None
 
 
 _NOTHING: Final = Apart()
@@ -111,10 +105,9 @@ class _Level(NamedTuple):
 class _UnclearError(Exception):
     """An ignore file cannot be read for certain."""
 
-    def __init__(self, flaw: Flaw, reason: str) -> None:
+    def __init__(self, why: Why, reason: str) -> None:
         super().__init__(reason)
-        self.flaw = flaw
-        self.reason = reason
+        self.why = why
 
 
 class Ignore(msgspec.Struct, frozen=True):
@@ -145,7 +138,7 @@ class Ignore(msgspec.Struct, frozen=True):
     levels: tuple[_Level, ...]
     is_included: bool
     only: str | None
-    tell: Callable[[Trouble], None]
+    tell: Callable[[Problem], None]
     files: dict[str, str]
     copies: tuple[str, ...] = ()
     apart: Apart = _NOTHING
@@ -155,9 +148,9 @@ class Ignore(msgspec.Struct, frozen=True):
         cls,
         include: Sequence[str] = (),
         exclude: Sequence[str] = (),
-        tell: Callable[[Trouble], None] = lambda _: None,
+        tell: Callable[[Problem], None] = lambda _: None,
     ) -> Self:
-        """Return the rules of the options; `enter_top` adds the ignore file of the top folder."""
+        """Return the rules of the options; `with_file` adds the ignore file of the top folder."""
         salt = content_hash(_MEANING + repr((tuple(include), tuple(exclude))).encode())
         return cls(
             salt=salt if include or exclude else b"",
@@ -185,25 +178,21 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules of the top folder with some places in it that take no part."""
         return msgspec.structs.replace(self, apart=Apart.of(places))
 
-    def enter_top(self, folder: Directory) -> "Ignore":
-        """Return the rules of the top folder."""
-        return self._with_file(folder)
-
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a folder in this one; ``folder`` is None if it is not here."""
         is_in_git = self.is_in_git or name == program_files.GIT
         if not self.has_any and is_in_git is self.is_in_git:
-            return self if folder is None else self._with_file(folder)
+            return self if folder is None else self.with_file(folder)
         inner = msgspec.structs.replace(
             self,
             is_in_git=is_in_git,
             excluded=tuple(level.enter(name) for level in self.excluded),
             included=self.included and self.included.enter(name),
             levels=tuple(level.enter(name) for level in self.levels),
-            is_included=self.is_included or self._matches(name, is_folder=True),
+            is_included=self._is_wanted(name, is_folder=True),
             apart=self.apart.inside.get(name) or _NOTHING,
         )
-        return inner if folder is None else inner._with_file(folder)  # noqa: SLF001 - of this class
+        return inner if folder is None else inner.with_file(folder)
 
     def ignores(self, name: str, *, is_folder: bool) -> bool:
         """Whether an entry of this folder takes no part, with all that is in it.
@@ -211,7 +200,7 @@ class Ignore(msgspec.Struct, frozen=True):
         A folder that does not match ``--include`` is not ignored, since something in it may match:
         see `passes`.
         """
-        if temp_names.is_temp(name) or (self.apart.inside and self.apart.has(name)):
+        if temp_names.is_temp(name) or self.apart.inside.get(name, _NOTHING) is None:
             return True
         if not self.salt:
             return self._is_mark(name, is_folder=is_folder)
@@ -246,12 +235,12 @@ class Ignore(msgspec.Struct, frozen=True):
         return not is_folder and program_files.is_mark(name, is_in_git=self.is_in_git)
 
     def _is_wanted(self, name: str, *, is_folder: bool) -> bool:
-        return self.is_included or self._matches(name, is_folder=is_folder)
+        if self.is_included or self.included is None:
+            return True
+        return bool(self.included.verdict(name, is_folder=is_folder))
 
-    def _matches(self, name: str, *, is_folder: bool) -> bool:
-        return self.included is None or bool(self.included.verdict(name, is_folder=is_folder))
-
-    def _with_file(self, folder: Directory) -> "Ignore":
+    def with_file(self, folder: Directory) -> "Ignore":
+        """Return the rules with those of the folder's own ignore file."""
         only, excluded = None, self.excluded
         try:
             data = _read(folder, FILE_NAME)
@@ -260,19 +249,16 @@ class Ignore(msgspec.Struct, frozen=True):
             levels = (_Level(self._patterns(folder.path, data)), *self.levels)
             digest = content_hash(_MEANING + data)
             for path in self.copies:
-                if local.parent(path) == folder.path and (
-                    other := _read(folder, local.name(path))
-                ):
+                other = local.parent(path) == folder.path and _read(folder, local.name(path))
+                if other:
                     excluded = (_Level(self._patterns(folder.path, other)), *excluded)
                     digest = content_hash(digest + other)
         except _UnclearError as error:
-            self._tell(
-                folder.path, error.flaw, f": {error.reason}. Until then nothing there is synced"
-            )
+            self._tell(folder.path, error.why, f": {error}. Until then nothing there is synced")
             levels, digest = self.levels, b""
             # While it is half written it does not travel: elsewhere the missing patterns would let
             # files through.
-            only = "" if error.flaw is Flaw.CHANGING else FILE_NAME
+            only = "" if error.why is Why.CHANGING else FILE_NAME
         self.files[folder.path] = digest.hex()
         where = content_hash(folder.path.encode())
         salt = content_hash(self.salt + where + digest + repr(only).encode())
@@ -280,20 +266,20 @@ class Ignore(msgspec.Struct, frozen=True):
             self, salt=salt, excluded=excluded, levels=levels, only=only
         )
 
-    def _tell(self, folder: str, flaw: Flaw, what: str) -> None:
+    def _tell(self, folder: str, why: Why, what: str) -> None:
         """Report what is wrong with a folder's ignore file, as a trouble of the folder."""
         shown = local.printable(local.join(folder, FILE_NAME))
-        self.tell(Trouble(local.printable(folder), flaw, shown + what))
+        self.tell(Problem(local.printable(folder), why, shown + what))
 
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
             what = f", line {number}: {line!r:.80} can match nothing; the other lines hold"
-            self._tell(folder, Flaw.UNREADABLE, what)
+            self._tell(folder, Why.UNREADABLE, what)
 
         try:
             return patterns.parse(_lines(decode_text(data)), pass_over)
         except BadRequestError as error:
-            raise _UnclearError(Flaw.UNREADABLE, error.message) from error
+            raise _UnclearError(Why.UNREADABLE, error.message) from error
 
 
 class Selection:
@@ -341,7 +327,7 @@ class Selection:
     def _enter(self, folder: str, above: Ignore | None) -> Ignore | None:
         if not folder:
             with self._root.folder() as top:
-                return self._rules.enter_top(top)
+                return self._rules.with_file(top)
         name = local.name(folder)
         if above is None or above.ignores(name, is_folder=True):
             return None
@@ -382,31 +368,23 @@ def _lines(body: str) -> list[str]:
 def _read(folder: Directory, name: str) -> bytes | None:
     """Return the bytes of an ignore file; None when there is none."""
     try:
-        handle = folder.open(name)
+        with folder.open(name) as handle:
+            if leases.is_open_for_writing(handle):
+                what = "a program is writing it; save and close it there"
+                raise _UnclearError(Why.CHANGING, what)
+            data = os.pread(handle, MAX_FILE + 1, 0)
     except FileNotFoundError:
         return None
     except ChangedError as error:
         what = "it is no file; put the patterns themselves into one of that name"
-        raise _UnclearError(Flaw.UNREADABLE, what) from error
+        raise _UnclearError(Why.UNREADABLE, what) from error
     except PermissionError as error:
         what = "it may not be read; change its permissions"
-        raise _UnclearError(Flaw.UNREADABLE, what) from error
+        raise _UnclearError(Why.UNREADABLE, what) from error
     except OSError as error:
-        raise _unclear(error) from error
-    try:
-        if leases.is_open_for_writing(handle):
-            raise _UnclearError(Flaw.CHANGING, "a program is writing it; save and close it there")
-        data = os.pread(handle, MAX_FILE + 1, 0)
-    except OSError as error:
-        raise _unclear(error) from error
-    finally:
-        os.close(handle)
+        what = f"it cannot be read ({error.strerror or error}); see to the disk"
+        raise _UnclearError(Why.DISK, what) from error
     if len(data) > MAX_FILE:
         what = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"
-        raise _UnclearError(Flaw.UNREADABLE, what)
+        raise _UnclearError(Why.UNREADABLE, what)
     return data
-
-
-def _unclear(error: OSError) -> _UnclearError:
-    reason = error.strerror or str(error)
-    return _UnclearError(Flaw.DISK, f"it cannot be read ({reason}); see to the disk")

@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 
 from aeorsync.core.hashing import hasher
 from aeorsync.folder.disk import names, temp_names
+from aeorsync.folder.disk.names import is_text
 from aeorsync.runtime.disk.open_files import entries
 
 SLICE: Final = 4096
@@ -136,23 +137,9 @@ def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
 
 def _separate_broken(found: Listing, some: list[str]) -> None:
     """Move names that are not UTF-8 to ``broken``: no database and no server can hold them."""
-    text = "/".join(some)
-    if text.isascii():
-        return
-    try:
-        text.encode()
-    except UnicodeEncodeError:
+    if not is_text("/".join(some)):
         found.broken += [name for name in some if not is_text(name)]
         some[:] = [name for name in some if is_text(name)]
-
-
-def is_text(name: str) -> bool:
-    """Whether a name is UTF-8; if not, it has lone surrogates in it."""
-    try:
-        name.encode()
-    except UnicodeEncodeError:
-        return False
-    return True
 
 
 def _joined(some: list[str]) -> bytes:

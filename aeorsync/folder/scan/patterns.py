@@ -65,14 +65,8 @@ class Patterns:
     def verdict(self, folder: str, name: str, *, is_folder: bool) -> bool | None:
         """Whether the list takes an entry out (True), or back in; None when no pattern matches.
 
-        Args:
-            folder: The path from the folder of the list to that of the entry, with a slash at its
-                end.
-            name: Name of the entry.
-            is_folder: Whether it is a folder.
-
-        Raises:
-            UnicodeEncodeError: The name is not UTF-8.
+        ``folder`` leads from the folder of the list to that of the entry, and ends with a slash.
+        Raises `UnicodeEncodeError` for a name that is not UTF-8.
         """
         path = f"{folder}{name}\0" if is_folder else folder + name
         found = self._set.Match(path.encode())
@@ -80,14 +74,10 @@ class Patterns:
 
 
 def parse(lines: Iterable[str], pass_over: Callable[[int, str], None]) -> Patterns:
-    """Return the patterns of a list, one a line.
+    """Return the patterns of a list, one a line, without comments and line ends.
 
-    Args:
-        lines: The list, without comments and line ends.
-        pass_over: Takes the number and the text of each line that can match nothing.
-
-    Raises:
-        BadRequestError: There are more than can be used.
+    ``pass_over`` takes the number and the text of each line that can match nothing. Raises
+    `BadRequestError` if there are more than can be used.
     """
     found: list[tuple[bool, str]] = []
     stars = 0

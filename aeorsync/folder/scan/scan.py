@@ -13,7 +13,7 @@ it, so two scans of the same state report the same.
     ---------                       ----
     looks as its row                nothing, unless the row is racy: then as below
     a file, other times or inode    it is read; the same content means only that it was touched
-    a file, other size; a new one   it is read, at once or (``defers``) when it is sent
+    a file, other size; a new one   it is read when it is sent (`Found.is_unread`)
     a symlink, other times          its target is read
     gone, or of another kind now    everything agreed below it is gone as well
 
@@ -38,14 +38,15 @@ from msgspec.structs import replace
 
 from aeorsync.core import own_files
 from aeorsync.core.versions import Kind
+from aeorsync.errors import StaleError
 from aeorsync.folder import transfers
 from aeorsync.folder.disk import file_content, names
-from aeorsync.folder.disk.directory import ChangedError, Directory
-from aeorsync.folder.disk.file_content import ReadError
+from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint, Flaw, Found, Trouble
+from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, Look
@@ -58,9 +59,6 @@ DISK: Final = "disk"
 _BATCH: Final = 512
 _HELD: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
-_OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-
-
 Row: TypeAlias = tuple[Any, ...]
 """A row of `Ledger.rows` without its name."""
 Known: TypeAlias = dict[str, Row]
@@ -80,7 +78,14 @@ class _Frame(msgspec.Struct):
 
 
 class Scan:
-    """A scan of the whole folder, or of some paths. For one thread at a time; blocking."""
+    """A scan of the whole folder, or of some paths. For one thread at a time; blocking.
+
+    Attributes:
+        temps: Paths of the temporary files that the scan has met.
+        apart: Places that are not the folder's own (`observe.places`): `DISK`, or one of `Own`.
+        fresh: Paths that look different though their content and times are as agreed: the new
+            fingerprint, and whether it is racy.
+    """
 
     def __init__(
         self,
@@ -88,24 +93,19 @@ class Scan:
         ledger: Ledger,
         rules: Ignore,
         clock: WallClock,
-        tell: Callable[[Trouble], None],
-        *,
-        defers: bool = False,
+        tell: Callable[[Problem], None],
     ) -> None:
-        """Prepare; ``tell`` takes what has to be left out.
-
-        With ``defers``, files that certainly changed are left unread, for the upload to read them
-        (`Found.is_unread`).
-        """
+        """Prepare; ``tell`` takes what has to be left out."""
         self._root = root
         self._rules = rules
-        has_copies = bool(ledger.copies())
-        self._shared = ScanContext(ledger, clock, tell, has_copies=has_copies, defers=defers)
+        self._tell = tell
         self._seen: list[tuple[str, bytes]] = []
+        self.ledger = ledger
+        self.clock = clock
+        self.has_copies = bool(ledger.copies())
         self.temps: list[str] = []
-        """Paths of the temporary files that the scan has met."""
         self.apart: dict[str, str] = {}
-        """Places that are not the folder's own (`observe.places`): `DISK`, or one of `Own`."""
+        self.fresh: list[tuple[str, Fingerprint, bool]] = []
 
     def all(self) -> Iterator[Found]:
         """Yield everything that is not as agreed.
@@ -137,6 +137,21 @@ class Scan:
         self._root.check()
         self._flush()
 
+    def leave(self, path: str, why: Why, what: str) -> None:
+        """Report a path that is left out."""
+        shown = local.printable(path)
+        self._tell(Problem(shown, why, f"{shown or 'the folder'} {what}"))
+
+    def refuse(self, path: str, error: OSError) -> None:
+        """Report a path for which the system returned an error."""
+        if isinstance(error, PermissionError):
+            self.leave(path, Why.UNREADABLE, "may not be read; change its permissions")
+        elif isinstance(error, FileNotFoundError | NotADirectoryError):
+            self.leave(path, Why.CHANGING, "changed meanwhile; it is looked at again")
+        else:
+            reason = error.strerror or str(error)
+            self.leave(path, Why.DISK, f"cannot be read ({reason}); it was left as it is")
+
     def _folders_of(self, paths: Iterable[str]) -> dict[str, set[str]]:
         """Return the folders to compare, each with the names in it that are to be walked."""
         folders: dict[str, set[str]] = {}
@@ -161,7 +176,7 @@ class Scan:
 
     def _top(self) -> _Frame:
         with self._root.folder() as top, disk_errors(""):
-            rules = self._rules.enter_top(top)
+            rules = self._rules.with_file(top)
             return _Frame(Directory(top.owner, os.dup(top.handle), ""), rules)
 
     def _reach(self, path: str) -> _Frame | None:
@@ -201,22 +216,16 @@ class Scan:
         path = local.join(frame.folder.path, name)
         try:
             if frame.folder.handle < 0:
-                handle = self._root.walk(path)
+                handle: int = self._root.walk(path)
             else:
-                handle = os.open(name, _OPEN, dir_fd=frame.folder.handle)
+                handle = os.open(name, OPEN_FOLDER, dir_fd=frame.folder.handle)
         except OSError as error:
-            self._shared.refuse(path, error)
+            self.refuse(path, error)
             return None
         folder = Directory(frame.folder.owner, handle, path)
-        below = self._begin(frame, folder, name)
-        if below is None:
+        if os.fstat(handle).st_dev != folder.owner.device:
             os.close(handle)
-        return below
-
-    def _begin(self, frame: _Frame, folder: Directory, name: str) -> _Frame | None:
-        """Return the frame of an opened folder; None, and a report, when it takes no part."""
-        if os.fstat(folder.handle).st_dev != folder.owner.device:
-            self.apart[folder.path] = DISK
+            self.apart[path] = DISK
             return None
         return _Frame(folder, frame.rules.enter(name, folder))
 
@@ -233,10 +242,10 @@ class Scan:
                     return
                 found = listing.some(frame.folder.handle, some)
             except OSError as error:
-                self._shared.refuse(frame.folder.path, error)
+                self.refuse(frame.folder.path, error)
                 return
-            since = self._shared.clock.now_ns()
-            comparison = Comparison(self._shared, frame.folder, frame.rules, since)
+            since = self.clock.now_ns()
+            comparison = Comparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
             self._flush_if_many()
@@ -248,20 +257,20 @@ class Scan:
         folder, rules = frame.folder, frame.rules
         if self._is_locked(frame):
             return
-        since = self._shared.clock.now_ns()
+        since = self.clock.now_ns()
         try:
-            known = None if self._root.keeps_names else self._shared.ledger.names(folder.path)
+            known = None if self._root.keeps_names else self.ledger.names(folder.path)
             found = listing.read(folder.handle, known)
             digest = listing.digest(found, folder.handle, rules.salt)
         except OSError as error:
-            self._shared.refuse(folder.path, error)
+            self.refuse(folder.path, error)
             return
         if not own_files.NAMES.isdisjoint(found.others) and self._is_own(frame, found):
             return
         below = found.folders
         self.temps += [local.join(folder.path, name) for name in found.temps]
-        if digest != self._shared.ledger.seen(folder.path):
-            comparison = Comparison(self._shared, folder, rules, since)
+        if digest != self.ledger.seen(folder.path):
+            comparison = Comparison(self, folder, rules, since)
             yield from comparison.run(found)
             below = [name for name in below if name not in comparison.closed]
             if comparison.is_settled:
@@ -276,7 +285,7 @@ class Scan:
         if not encryption.is_locked(frame.folder.handle):
             return False
         what = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
-        self._shared.leave(frame.folder.path, Flaw.UNREADABLE, what)
+        self.leave(frame.folder.path, Why.UNREADABLE, what)
         return True
 
     def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
@@ -307,50 +316,17 @@ class Scan:
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
     def _flush_if_many(self) -> None:
-        if len(self._seen) + len(self._shared.fresh) >= _BATCH:
+        if len(self._seen) + len(self.fresh) >= _BATCH:
             self._flush()
 
     def _flush(self) -> None:
-        if not self._seen and not self._shared.fresh:
+        if not self._seen and not self.fresh:
             return
-        with self._shared.ledger.transaction(lasts=False):
-            for path, fingerprint, is_racy in self._shared.fresh:
-                self._shared.ledger.refresh(path, fingerprint, is_racy=is_racy)
-            self._shared.ledger.see(self._seen)
-        self._seen, self._shared.fresh = [], []
-
-
-class ScanContext(msgspec.Struct):
-    """What the comparisons of one scan share, and what they collect for the ledger.
-
-    Attributes:
-        tell: Takes what has to be left out.
-        defers: Whether files that certainly changed are left for the upload to read.
-        fresh: Paths that look different though their content and times are as agreed: the new
-            fingerprint, and whether it is racy.
-    """
-
-    ledger: Ledger
-    clock: WallClock
-    tell: Callable[[Trouble], None]
-    has_copies: bool
-    defers: bool = False
-    fresh: list[tuple[str, Fingerprint, bool]] = msgspec.field(default_factory=list)
-
-    def leave(self, path: str, flaw: Flaw, what: str) -> None:
-        """Report a path that is left out."""
-        shown = local.printable(path)
-        self.tell(Trouble(shown, flaw, f"{shown or 'the folder'} {what}"))
-
-    def refuse(self, path: str, error: OSError) -> None:
-        """Report a path for which the system returned an error."""
-        if isinstance(error, PermissionError):
-            self.leave(path, Flaw.UNREADABLE, "may not be read; change its permissions")
-        elif isinstance(error, FileNotFoundError | NotADirectoryError):
-            self.leave(path, Flaw.CHANGING, "changed meanwhile; it is looked at again")
-        else:
-            reason = error.strerror or str(error)
-            self.leave(path, Flaw.DISK, f"cannot be read ({reason}); it was left as it is")
+        with self.ledger.transaction(lasts=False):
+            for path, fingerprint, is_racy in self.fresh:
+                self.ledger.refresh(path, fingerprint, is_racy=is_racy)
+            self.ledger.see(self._seen)
+        self._seen, self.fresh = [], []
 
 
 class Comparison:
@@ -362,16 +338,15 @@ class Comparison:
         closed: Names of folders in it that take no part.
     """
 
-    def __init__(
-        self, shared: ScanContext, folder: Directory, rules: Ignore, since_ns: int
-    ) -> None:
+    def __init__(self, scan: Scan, folder: Directory, rules: Ignore, since_ns: int) -> None:
         """Take a folder that is held open; ``since_ns`` is when its listing began to be read."""
-        self._shared = shared
+        self._scan = scan
+        self._ledger = scan.ledger
         self._folder = folder
         self._rules = rules
         self._since = since_ns
-        has_copies = shared.has_copies and not rules.is_closed
-        self._copies = shared.ledger.copies_in(folder.path) if has_copies else {}
+        has_copies = scan.has_copies and not rules.is_closed
+        self._copies = scan.ledger.copies_in(folder.path) if has_copies else {}
         self.is_settled = True
         self.closed: set[str] = set()
 
@@ -379,12 +354,12 @@ class Comparison:
         """Yield what in the folder is not as agreed, sorted by name, slice by slice."""
         for name in found.broken:
             if not self._rules.ignores(name, is_folder=False):
-                self._leave(name, Flaw.NAME, "is left out: the name is not UTF-8")
+                self._leave(name, Why.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.others)
         for some, looks in found.slices(self._folder.handle):
             left -= len(some)
             last = some[-1] if left else None
-            rows = self._shared.ledger.rows(self._folder.path, first, last)
+            rows = self._ledger.rows(self._folder.path, first, last)
             known = {row[0]: row[1:] for row in rows}
             yield from self._others(some, looks, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
@@ -398,7 +373,7 @@ class Comparison:
 
     def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[Found]:
         """Yield which of some entries are not as agreed; ``found`` lists those that exist."""
-        known = {row[0]: row[1:] for row in self._shared.ledger.rows_of(self._folder.path, names)}
+        known = {row[0]: row[1:] for row in self._ledger.rows_of(self._folder.path, names)}
         yield from self._others(found.others, found.looks or [], known)
         yield from self._folders(found.folders, known)
         yield from self._gone(known)
@@ -419,7 +394,7 @@ class Comparison:
             else:
                 yield from self._other(path, name, look, row)
         if ignored and not self._rules.is_closed:
-            with self._shared.ledger.transaction():
+            with self._ledger.transaction():
                 for name, row in ignored:
                     self._forget(name, row)
 
@@ -427,57 +402,44 @@ class Comparison:
         """Yield a file, symlink or special file that does not look as its row, or has none."""
         copy = self._copies.pop(path, None)
         if look == GONE:
-            self._leave(name, Flaw.CHANGING, "is being changed; the next scan sees to it")
+            self._leave(name, Why.CHANGING, "is being changed; the next scan sees to it")
             return
         fingerprint = Fingerprint.of_look(*look)
         flaw = names.flaw(path) if row is None else None
         if fingerprint is None:
-            self._leave(name, Flaw.SPECIAL, "is left out: it is no file, folder or link")
+            self._leave(name, Why.SPECIAL, "is left out: it is no file, folder or link")
         elif flaw is not None:
-            self._leave(name, Flaw.NAME, f"is left out: {flaw}")
+            self._leave(name, Why.NAME, f"is left out: {flaw}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
-            was = self._shared.ledger.agreed(path) if is_known else None
+            was = self._ledger.agreed(path) if is_known else None
             if was is not None and was.fingerprint == fingerprint and not was.is_racy:
                 return
             if was is not None and was.kind is Kind.DIRECTORY:
                 yield from self._gone_below(path)
-            found = self._read(path, name, fingerprint, was, copy)
-            if found is not None:
-                yield self._found(found)
+            try:
+                if found := self._read(path, name, fingerprint, was, copy):
+                    yield self._found(found)
+            except OSError as error:
+                self._refuse(name, error)
+            except StaleError:
+                self._leave(name, Why.CHANGING, "is changing; the next scan sees to it")
 
     def _read(
         self, path: str, name: str, fingerprint: Fingerprint, was: Agreed | None, copy: Copy | None
     ) -> Found | None:
         """Read what may have changed, and return it if it did."""
-        try:
-            return self._reading(path, name, fingerprint, was, copy)
-        except OSError as error:
-            self.is_settled = False
-            self._shared.refuse(path, error)
-        except (ChangedError, ReadError):
-            self._leave(name, Flaw.CHANGING, "is changing; the next scan sees to it")
-        return None
-
-    def _reading(
-        self,
-        path: str,
-        name: str,
-        fingerprint: Fingerprint,
-        was: Agreed | None,
-        copy: Copy | None,
-    ) -> Found | None:
         is_link = fingerprint.kind is Kind.SYMLINK
         if copy is None and not is_link and self._may_wait(name, was, fingerprint):
             racy = fingerprint.is_racy(self._since)
             return Found(path, fingerprint, was, is_racy=racy, is_unread=True)
-        now = self._shared.clock.now_ns()
+        now = self._scan.clock.now_ns()
         if is_link:
             target = self._folder.read_link(name)
             if self._folder.look(name) != fingerprint:
-                raise ReadError
+                raise StaleError("it was replaced")
             if (flaw := names.target_flaw(target)) is not None:
-                self._leave(name, Flaw.NAME, f"is left out: {flaw}")
+                self._leave(name, Why.NAME, f"is left out: {flaw}")
                 return None
             found = Found(path, fingerprint, was, None, target, copy, fingerprint.is_racy(now))
             value = target.encode()
@@ -486,22 +448,20 @@ class Comparison:
             found = Found(path, fingerprint, was, data, "", copy, fingerprint.is_racy(now))
             value = data.hash
         if copy is not None and copy.content == value:
-            self._shared.ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
+            self._ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
             self.is_settled = False
             return None
         if copy is not None and copy.is_announced:
-            self._shared.ledger.drop_copy(path)
+            self._ledger.drop_copy(path)
             found = replace(found, copy=None)
         if was is not None and value == was.content and is_untouched(was, fingerprint):
-            self._shared.fresh.append((path, fingerprint, found.is_racy))
+            self._scan.fresh.append((path, fingerprint, found.is_racy))
             self.is_settled &= not found.is_racy
             return None
         return found
 
     def _may_wait(self, name: str, was: Agreed | None, now: Fingerprint) -> bool:
         """Whether the upload may read a file: it certainly changed, or it is large."""
-        if not self._shared.defers:
-            return False
         is_alike = was is not None and (was.kind, was.fingerprint.size) == (now.kind, now.size)
         if is_alike and now.size <= transfers.MOST:
             return False
@@ -522,9 +482,9 @@ class Comparison:
         flaw = names.flaw(path)
         if flaw is not None:
             self.closed.add(name)
-            self._leave(name, Flaw.NAME, f"is left out with all that is in it: {flaw}")
+            self._leave(name, Why.NAME, f"is left out with all that is in it: {flaw}")
             return
-        yield self._found(Found(path, FOLDER, self._shared.ledger.agreed(path)))
+        yield self._found(Found(path, FOLDER, self._ledger.agreed(path)))
 
     def _gone(self, known: Known) -> Iterator[Found]:
         for name, row in known.items():
@@ -538,7 +498,7 @@ class Comparison:
             if is_folder and self._rules.passes(name):
                 self._forget(name, row, below=False)
             else:
-                yield self._missing(path, self._shared.ledger.agreed(path))
+                yield self._missing(path, self._ledger.agreed(path))
             if is_folder:
                 yield from self._gone_below(path)
 
@@ -550,16 +510,15 @@ class Comparison:
             if names.is_respelled(self._folder.handle, name):
                 return True  # ``Docs`` was renamed to ``docs``, which this disk takes for one name
         except OSError as error:
-            self.is_settled = False
-            self._shared.refuse(local.join(self._folder.path, name), error)
+            self._refuse(name, error)
             return False
         text = "is there, though its folder does not list it; nothing is deleted"
-        self._leave(name, Flaw.DISK, text)
+        self._leave(name, Why.DISK, text)
         return False
 
     def _gone_below(self, path: str) -> Iterator[Found]:
         """Yield what was agreed in a folder that is gone; forget what is ignored by now."""
-        ledger, ignored = self._shared.ledger, list[str]()
+        ledger, ignored = self._ledger, list[str]()
         for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
             takes = self._took_part_in(folder)
             for below, was in entries:
@@ -582,7 +541,7 @@ class Comparison:
             if rules.ignores(name, is_folder=True):
                 return lambda *_: False
             rules, path = rules.enter(name, None), local.join(path, name)
-            if self._shared.ledger.agreed(local.join(path, FILE_NAME)) is not None:
+            if self._ledger.agreed(local.join(path, FILE_NAME)) is not None:
                 # Its patterns went with it, and may have taken back in what was agreed.
                 return lambda *_: True
         return lambda name, is_folder: rules.takes(name, is_folder=is_folder)
@@ -602,21 +561,21 @@ class Comparison:
     def _without(self, path: str, copy: Copy) -> Iterator[Found]:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_announced:
-            self._shared.ledger.drop_copy(path)
+            self._ledger.drop_copy(path)
             self.is_settled = False
         else:
             yield self._found(Found(path, None, copy=copy))
 
     def _forget(self, name: str, row: Row | None, *, below: bool = True) -> None:
         """Forget what was agreed about an entry that takes no part: it never seems deleted."""
-        if self._rules.is_closed:
-            # The entry takes no part only until the folder's ignore file can be read again.
+        # In a closed folder it takes no part only until the ignore file can be read again.
+        if row is None or self._rules.is_closed:
             return
         path = local.join(self._folder.path, name)
-        if row is not None and below:
-            self._shared.ledger.forget_below(path)
-        elif row is not None:
-            self._shared.ledger.forget([path])
+        if below:
+            self._ledger.forget_below(path)
+        else:
+            self._ledger.forget([path])
 
     def _missing(self, path: str, was: Agreed | None) -> Found:
         return self._found(Found(path, None, was, was_asked_for=True))
@@ -625,9 +584,13 @@ class Comparison:
         self.is_settled = False
         return found
 
-    def _leave(self, name: str, flaw: Flaw, what: str) -> None:
+    def _refuse(self, name: str, error: OSError) -> None:
         self.is_settled = False
-        self._shared.leave(local.join(self._folder.path, name), flaw, what)
+        self._scan.refuse(local.join(self._folder.path, name), error)
+
+    def _leave(self, name: str, why: Why, what: str) -> None:
+        self.is_settled = False
+        self._scan.leave(local.join(self._folder.path, name), why, what)
 
 
 def _is_as(row: Row, look: Look) -> bool:

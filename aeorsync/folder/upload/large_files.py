@@ -19,7 +19,8 @@ Each push hands its large files over and takes those back that have arrived (`La
 import asyncio
 import os
 from collections import deque
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from itertools import starmap
 from typing import Final
 
 from msgspec.structs import replace
@@ -36,14 +37,20 @@ from aeorsync.errors import (
     TooDeepError,
 )
 from aeorsync.folder.context import PassContext, ProgressCount
-from aeorsync.folder.disk.file_content import Cutting, Holder, has_still, read_edited, read_some
+from aeorsync.folder.disk.file_content import (
+    Cut,
+    Cutting,
+    read_edited,
+    read_some,
+    require_content,
+)
 from aeorsync.folder.disk.root import DiskError, disk_errors
 from aeorsync.folder.model.events import Why
-from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, name, places
+from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, places
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
-from aeorsync.folder.upload.recipes import Recipes, after, lacking
+from aeorsync.folder.upload.recipes import Recipes, lacking
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk
@@ -52,16 +59,6 @@ from aeorsync.wire.limits import MIB
 UNSYNCED: Final = 64 * MIB
 _SOME: Final = 32
 """Chunks that are read at a time."""
-
-
-def upload(work: PassContext, give: Upload) -> "LargeUpload":
-    """Prepare to send the chunks of a large file.
-
-    ``work`` is the context of this transfer alone: it counts the bytes sent.
-    """
-    return (
-        NewUpload(work, give) if give.is_unread and give.was is None else LargeUpload(work, give)
-    )
 
 
 async def send_file(work: PassContext, give: Upload, *, at_once: bool = False) -> None:
@@ -86,7 +83,7 @@ async def whole_files(work: PassContext, gives: Sequence[Upload]) -> AsyncIterat
         BadRequestError: A file has changed, or cannot be read; ``path`` says which.
     """
     for give in gives:
-        waiting = deque(places(give.content.chunks if give.content else b""))
+        waiting = deque(_places(give))
         while waiting:
             some = [waiting.popleft() for _ in range(min(len(waiting), _SOME))]
             try:
@@ -113,7 +110,7 @@ class LargeUpload:
         self.work = work
         self._at_once = at_once
         self._turn = asyncio.Lock()
-        self._delivery = _Delivery(work)
+        self._unsynced = 0
         self._recipes = Recipes(work)
         self._missing: deque[ChunkRange] | None = None
 
@@ -137,7 +134,7 @@ class LargeUpload:
             return False
         chunks = await bridge.run(read_some, self.work.root, self.give, some)
         chunks = await self._recipes.send([self.give], chunks)
-        await self._delivery.send(chunks, at_once=self._at_once, coming=self.size - self.done)
+        await self._send(chunks, self.size - self.done)
         self.done += sum(place.size for place in some)
         return True
 
@@ -147,13 +144,28 @@ class LargeUpload:
     async def close(self) -> None:
         """Do nothing: no file is held open."""
 
+    async def _send(self, chunks: list[Chunk], coming: int) -> None:
+        """Send some chunks; make all durable if `UNSYNCED` bytes are not.
+
+        See `client.SyncCalls.send_chunks` for ``coming``.
+        """
+        size = sum(len(chunk.stored) for chunk in chunks)
+        self._unsynced += size
+        is_due = self._at_once or self._unsynced >= UNSYNCED
+        if is_due:
+            self._unsynced = 0
+        began = self.work.line.began()
+        await self.work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
+        self.work.line.took(size, began)
+        self.work.stats.bytes_sent += size
+
     async def _look(self) -> deque[ChunkRange]:
         """Read the file if that was not done, and return the chunks that the server lacks."""
         if self.give.is_unread:
             may_grow = self.work.is_restless(self.path)
             content = await bridge.run(read_edited, self.work.root, self.give, may_grow=may_grow)
             self.give = self.give._replace(content=content, is_unread=False)
-        first = {place.id: place for place in after(self.give)}
+        first = {place.id: place for place in _places(self.give)}
         needed = await lacking(self.work, [self.give])
         missing = deque(place for one, place in first.items() if one in needed)
         self.done = self.size - sum(place.size for place in missing)
@@ -171,123 +183,72 @@ class LargeUpload:
 class NewUpload(LargeUpload):
     """Uploads a large file that the server has never had, while it is read."""
 
-    _reader: "_Reader | None" = None
+    def __init__(self, work: PassContext, give: Upload) -> None:
+        super().__init__(work, give)
+        self._handle = -1
+        self._may_grow = False
+        self._cutting: Cutting | None = None
+        self._chunks: Iterator[Cut] = iter(())
+        self._met: set[bytes] = set()
+        self._cut: list[bytes] = []
+        self._read = 0
 
     async def piece(self) -> bool:
         """Read the next piece, and send what the server lacks of it; return False at the end."""
         async with self._turn:
-            reader = self._reader
-            if reader is None:
-                reader = await bridge.run(self._open)
-            before = reader.size
-            window = await bridge.run(reader.window, self.work.line.portion)
-            size = reader.size - before
-        if not size:
-            return False
+            before = self._read
+            window = await bridge.run(self._window)
+            size = self._read - before
         if window:
-            await self._send(window, self.size - before)
+            needed = await self.work.server.check(list(window))
+            some = [(one, view) for one, view in window.items() if one in needed]
+            # If the server has some of these chunks, it may have later ones, too: announce none.
+            coming = self.size - before if len(some) == len(window) else 0
+            window.clear()
+            if some:
+                await self._send(await bridge.run(lambda: list(starmap(pack, some))), coming)
         self.done += size
-        return True
+        return size > 0
 
     async def finish(self) -> None:
         """Raise `StaleError` unless the file still holds what was read, or begins with it."""
-        if self._reader is not None:
-            content = await bridge.run(self._reader.end)
+        if self._cutting is not None:
+            content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
+            with disk_errors(self.path):
+                here, may_grow = self.give.here, self._may_grow
+                await bridge.run(require_content, self._handle, here, content, may_grow=may_grow)
             self.give = self.give._replace(content=content, is_unread=False)
         await self.close()
 
     async def close(self) -> None:
         """Close the file."""
-        if self._reader is not None:
-            await bridge.run_surely(self._reader.close)
+        handle, self._handle = self._handle, -1
+        if handle >= 0:
+            await bridge.run_surely(os.close, handle)
 
-    def _open(self) -> "_Reader":
-        # Kept here, not by the caller: if that is cancelled meanwhile, `close` finds the file.
-        self._reader = reader = _Reader(self.work, self.give)
-        return reader
-
-    async def _send(self, window: "dict[bytes, memoryview | bytes]", coming: int) -> None:
-        needed = await self.work.server.check(list(window))
-        some = [(one, view) for one, view in window.items() if one in needed]
-        # If the server has some of these chunks, it may have later ones, too: do not announce any.
-        is_all = len(some) == len(window)
-        window.clear()
-        if some:
-            chunks = await bridge.run(lambda: [pack(one, view) for one, view in some])
-            await self._delivery.send(chunks, coming=coming if is_all else 0)
-
-
-class _Reader:
-    """Reads a file piece by piece, ``size`` bytes so far. Blocking; for one thread at a time."""
-
-    def __init__(self, work: PassContext, give: Upload) -> None:
-        self.size = 0
-        self._give = give
-        self._may_grow = work.is_restless(give.path)
-        self._met: set[bytes] = set()
-        self._cut: list[bytes] = []
-        with Holder(work.root) as held:
-            folder = held.folder_of(give.path)
-            with disk_errors(give.path):
-                self._handle = folder.open_whole(name(give.path))
-        self._cutting = Cutting(self._handle, work.root.chunking, give.here.size)
-        self._chunks = self._cutting.chunks()
-
-    def window(self, limit: int) -> "dict[bytes, memoryview | bytes]":
-        """Return the next chunks, about ``limit`` bytes, without those that came before."""
+    def _window(self) -> dict[bytes, memoryview | bytes]:
+        """Return the next chunks, about a portion, without those that came before. Blocking."""
+        if self._cutting is None:
+            self._may_grow = self.work.is_restless(self.path)
+            with self.work.root.at(self.path) as (folder, name):
+                self._handle = folder.open_whole(name)
+            self._cutting = Cutting(self._handle, self.work.root.chunking, self.size)
+            self._chunks = self._cutting.chunks()
         found: dict[bytes, memoryview | bytes] = {}
-        stop = self.size + limit
-        with disk_errors(self._give.path):
+        stop = self._read + self.work.line.portion
+        with disk_errors(self.path):
             seen = os.fstat(self._handle)
-            if not seen.st_nlink or seen.st_size < self._give.here.size:
+            if not seen.st_nlink or seen.st_size < self.size:
                 raise StaleError("it changed while it was sent; it is looked at again")
             for chunk, size, view in self._chunks:
                 self._cut.append(REFERENCE.pack(chunk, size))
-                self.size += size
+                self._read += size
                 if chunk not in self._met:
                     self._met.add(chunk)
                     found[chunk] = view
-                if self.size >= stop:
+                if self._read >= stop:
                     break
         return found
-
-    def end(self) -> Content:
-        """Return the content that was read, if the file still has it."""
-        content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
-        with disk_errors(self._give.path):
-            here = self._give.here
-            if not has_still(self._handle, here, content, may_grow=self._may_grow):
-                raise StaleError("it changed while it was sent; it is looked at again")
-        return content
-
-    def close(self) -> None:
-        """Close the file."""
-        if self._handle >= 0:
-            os.close(self._handle)
-            self._handle = -1
-
-
-class _Delivery:
-    """Sends the chunks of one file, and now and then has the server make them durable."""
-
-    def __init__(self, work: PassContext) -> None:
-        self._work = work
-        self._unsynced = 0
-
-    async def send(self, chunks: list[Chunk], *, at_once: bool = False, coming: int = 0) -> None:
-        """Send some chunks; make all durable if ``at_once``, or if `UNSYNCED` bytes are not.
-
-        See `client.SyncCalls.send_chunks` for ``coming``.
-        """
-        size = sum(len(chunk.stored) for chunk in chunks)
-        self._unsynced += size
-        is_due = at_once or self._unsynced >= UNSYNCED
-        if is_due:
-            self._unsynced = 0
-        began = self._work.line.began()
-        await self._work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
-        self._work.line.took(size, began)
-        self._work.stats.bytes_sent += size
 
 
 class LargeUploads:
@@ -303,10 +264,6 @@ class LargeUploads:
         self.untouched: dict[str, Agreed | None] = {}
         self._work = work
         self._progress = progress
-
-    def portion(self) -> int:
-        """Return how many bytes of files one commit carries."""
-        return self._work.line.portion
 
     def is_large(self, path: str, size: int) -> bool:
         """Return whether a file travels beside the passes."""
@@ -350,10 +307,11 @@ class LargeUploads:
             tell_refused(work, give.path, error)
             return None
         if done is None:
+            kind = NewUpload if give.is_unread and give.was is None else LargeUpload
             lane.send(
                 give.path,
                 lambda running: _goes_on(running.give, give),
-                lambda: upload(work.apart(), give),
+                lambda: kind(work.apart(), give),
             )
             self._progress.leave_out(give.here.size)
         return done
@@ -362,12 +320,17 @@ class LargeUploads:
 def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
     """Report a file that the server does not accept."""
     # Without write permission the server answers as if the path did not exist.
-    is_hidden = isinstance(error, NotFoundError | DeniedError)
-    is_hidden = is_hidden and not isinstance(error, ReadOnlyError)
+    is_hidden = isinstance(error, NotFoundError | DeniedError) and not isinstance(
+        error, ReadOnlyError
+    )
     reason = "this key may not write there" if is_hidden else error.told or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; it is kept as it is here"
     work.trouble(path, Why.NAME if isinstance(error, TooDeepError) else Why.REFUSED, text)
+
+
+def _places(give: Upload) -> Iterator[ChunkRange]:
+    return places(give.content.chunks if give.content else b"")
 
 
 def _goes_on(one: Upload, other: Upload) -> bool:

@@ -61,7 +61,7 @@ from aeorsync.folder.model.events import (
     Uploaded,
     Why,
 )
-from aeorsync.folder.model.local import Content, folders_above, ids, is_inside
+from aeorsync.folder.model.local import Content, folders_above, ids, ways
 from aeorsync.folder.model.remote import RemoteState, Scope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Sent, Upload
 from aeorsync.folder.observe import interrupted, places
@@ -81,6 +81,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import print_mode
 from aeorsync.wire.limits import KIB
 
+MAX_CHANGES: Final = 2500
 AHEAD: Final = 2
 """Batches that are read while another one is committed."""
 UNASKED: Final = 64 * KIB
@@ -91,9 +92,6 @@ _SMALL: Final = 32 * KIB
 _COMES_AGAIN: Final = "this key may not delete it on the server, so it comes again"
 _HOLDS_MORE: Final = "it holds more on the server than takes part here, so it comes again, empty"
 _FAR_DATE: Final = "servers hold dates from 1823 to 2116; there it has the nearest of these"
-
-
-MAX_CHANGES: Final = 2500
 
 
 class Batch(msgspec.Struct):
@@ -115,6 +113,10 @@ class Batch(msgspec.Struct):
     def count(self) -> int:
         """How many changes the commit has."""
         return len(self.drops) + len(self.gives)
+
+    def drop_at(self, path: str) -> DeleteRemote | None:
+        """Return the deletion of a path, if it has one."""
+        return next((drop for drop in self.drops if drop.path == path), None)
 
     def add(self, other: "Batch") -> None:
         """Add the changes of another one."""
@@ -166,6 +168,7 @@ class _Push:
         self._denied: set[str] = set()  # what cannot be deleted from here
         self._needed: set[str] = set()
         total = len(plan.give) + len(plan.drop)
+        self._paths = {give.path for give in plan.give} | {drop.path for drop in plan.drop}
         self._moves = plan.moves()
         self._progress = ProgressCount(Phase.PUSH, work.report, total, plan.unsent(self._moves))
         self._whole: set[str] = set()
@@ -178,7 +181,7 @@ class _Push:
 
     async def run(self) -> None:
         self._cursor = await bridge.run(self._known_cursor)
-        waiting = _batches(self._plan, self._moves, self._large)
+        waiting = self._batches()
         ahead: deque[asyncio.Task[_Ready]] = deque()
         try:
             while True:
@@ -210,10 +213,21 @@ class _Push:
             if self._large.untouched:
                 await bridge.run(self._work.record_seen, self._large.untouched)
 
+    def _batches(self) -> Iterator[Batch]:
+        """Yield the changes of the plan, commit by commit."""
+        batch, room = Batch(), self._work.line.portion
+        for change in _changes(self._plan, self._moves, self._large):
+            is_much = change.size > 0 and batch.size + change.size > room
+            if (is_much and batch.count) or batch.count >= MAX_CHANGES:
+                yield batch
+                batch, room = Batch(), self._work.line.portion
+            batch.add(change)
+        if batch.count:
+            yield batch
+
     def _refuse_rest(self, error: ReadOnlyError) -> None:
         """Report all that was not sent, since the server takes changes from nobody."""
-        left = {give.path for give in self._plan.give} | {drop.path for drop in self._plan.drop}
-        left -= self._work.stats.solved
+        left = self._paths - self._work.stats.solved
         self._large.put_back(left)
         for path in sorted(left):
             tell_refused(self._work, path, error)
@@ -236,10 +250,8 @@ class _Push:
 
     def _known_cursor(self) -> str | None:
         """Return the cursor, if the server has only our next commits to report on these paths."""
-        gives, drops = self._plan.give, self._plan.drop
-        paths = {give.path for give in gives} | {drop.path for drop in drops}
         ledger = self._work.ledger
-        if ledger.journal.sent or not paths.isdisjoint(ledger.conflicted()):
+        if ledger.journal.sent or not self._paths.isdisjoint(ledger.conflicted()):
             # A cursor after the next commit would skip the report of one that was never answered.
             return None
         return ledger.journal.cursor
@@ -255,8 +267,7 @@ class _Push:
             async with turn:
                 fresh, keys = await bridge.run(self._read, unread)
             self._modes |= fresh.modes
-            for key in keys:
-                self._work.trouble(key.path, key.why, key.message)
+            self._work.troubles(keys)
             batch = batch.without(*(key.path for key in keys))
             batch = self._without(batch, fresh.spoiled).having(fresh.contents)
         files = [give for give in batch.gives if give.content is not None]
@@ -269,11 +280,10 @@ class _Push:
         else:
             wanted = {name for give in new if give.content for name in ids(give.content.chunks)}
         async with turn:
-            read = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
-        chunks = read.chunks
+            chunks, spoiled = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
         if batch.size > UNASKED and any(give.was for give in files):
             chunks = await Recipes(self._work).send(files, chunks)
-        return self._without(batch, read.spoiled), chunks
+        return self._without(batch, spoiled), chunks
 
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
         """Read files, and find the keys among them that must not travel."""
@@ -304,14 +314,14 @@ class _Push:
                     chunks,
                     partial(whole_files, self._work, whole) if whole else None,
                 )
-            except FullError as error:
-                await bridge.run(interrupted.forget_commit, self._work, op)
-                batch, chunks = self._without_files(batch, error), []
             except AeorError as error:
                 if not _is_refusal(error):
                     raise  # it may be written all the same; by its note the next pass finds out
-                await bridge.run(interrupted.forget_commit, self._work, op)
-                batch = self._without_refused(batch, error)
+                await bridge.run(self._work.ledger.journal.sent.remove, [op])
+                if isinstance(error, FullError):
+                    batch, chunks = self._without_files(batch, error), []
+                else:
+                    batch = self._without_refused(batch, error)
             else:
                 size = sum(len(chunk.stored) for chunk in chunks)
                 self._work.line.took(size, began)
@@ -323,11 +333,7 @@ class _Push:
                 return
 
     def _without_refused(self, batch: Batch, error: AeorError) -> Batch:
-        """Report the path that the server refused, and return the rest of the batch.
-
-        Raises:
-            AeorError: The server refused the whole batch, or does not say which path.
-        """
+        """Report the path that the server refused, and return the rest; raise if none is named."""
         named = None if isinstance(error, ReadOnlyError) else error.path
         path = None if named is None else self._work.scope.relative(named)
         left = batch if path is None else batch.without(path)
@@ -336,7 +342,7 @@ class _Push:
         if self._bring_whole(batch, path, error):
             return batch
         self._refuse(batch, path, error)
-        if any(drop.path == path for drop in batch.drops):
+        if batch.drop_at(path):
             self._needed |= folders_above([path])
             left = self._without_needed(left)
         if self._refused < MAX_REFUSED:
@@ -353,11 +359,7 @@ class _Push:
         return batch.without(*needed) if needed else batch
 
     def _without_files(self, batch: Batch, error: FullError) -> Batch:
-        """Report the files that the server has no room for; return the rest, which needs none.
-
-        Raises:
-            FullError: There is no file in the batch.
-        """
+        """Report the files that the server has no room for; return the rest, which needs none."""
         files = (give.path for give in batch.gives if give.content is not None)
         paths = [path for path in files if path not in batch.moves]
         if not paths:
@@ -464,30 +466,24 @@ class _Push:
 
     def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
         self._refused += 1
-        is_folder = any(drop.path == path and drop.kind is Kind.DIRECTORY for drop in batch.drops)
-        if is_folder and isinstance(error, BadRequestError):
-            self._keep_folder(path)
+        drop = batch.drop_at(path)
+        self._work.rest.has_news = True
+        if drop and drop.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
+            # It is not empty there. If looking at it again changed nothing, it stays.
+            self._work.rest.again.add(path)
+            if path in self._work.tries:
+                self._denied.add(path)
+                self._work.report(Noted(path, _HOLDS_MORE))
             return
-        is_denied = isinstance(error, NotFoundError | DeniedError)
-        if is_denied and any(drop.path == path for drop in batch.drops):
+        if drop and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
             self._work.report(Noted(path, _COMES_AGAIN))
         stats = self._work.stats
-        self._work.rest.has_news = True
         if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
             stats.retried.add(path)
             self._look_again(batch, path)
         tell_refused(self._work, path, error)
-
-    def _keep_folder(self, path: str) -> None:
-        """Look again at a folder that is not empty there; if that changed nothing, it stays."""
-        work = self._work
-        work.rest.has_news = True
-        work.rest.again.add(path)
-        if path in work.tries:
-            self._denied.add(path)
-            work.report(Noted(path, _HOLDS_MORE))
 
     def _look_again(self, batch: Batch, path: str) -> None:
         """Have the next pass look at a path, and at the path it was moved from."""
@@ -499,29 +495,11 @@ class _Push:
             self._work.trouble(path, Why.REFUSED, text)
 
 
-def _batches(
-    plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
-) -> Iterator[Batch]:
-    """Yield the changes of a plan, commit by commit.
-
-    ``moves`` are those of `Plan.moves`; ``large`` takes the files that are too large for a commit.
-    """
-    batch, room = Batch(), large.portion()
-    for change in _changes(plan, moves, large):
-        is_much = change.size > 0 and batch.size + change.size > room
-        if (is_much and batch.count) or batch.count >= MAX_CHANGES:
-            yield batch
-            batch, room = Batch(), large.portion()
-        batch.add(change)
-    if batch.count:
-        yield batch
-
-
 def _changes(
     plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
 ) -> Iterator[Batch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
-    blocking, other = _drops(plan)
+    blocking, drops = _drops(plan)
     yield from (Batch([drop]) for drop in blocking)
     gone = {drop.path for drop in blocking}
     for give in plan.give:
@@ -537,27 +515,20 @@ def _changes(
         elif (there := large.arrived(give)) is not None:
             yield Batch(gives=[there])
     gone.update(was.path for was in moves.values())
-    yield from (Batch([drop]) for drop in other if drop.path not in gone)
+    yield from (Batch([drop]) for drop in drops if drop.path not in gone)
 
 
 def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
-    """Return the deletions, deepest first: those that are in the way, and the rest."""
-    drops = list(plan.drop)
-    folders_that_go = []
+    """Return the deletions, deepest first: those that are in the way, and all of them."""
+    drops, turned = list(plan.drop), set[str]()
     for give in plan.give:
         was = give.was
         if was and (was.kind is Kind.DIRECTORY) != (give.here.kind is Kind.DIRECTORY):
             drops.append(DeleteRemote(give.path, was, was.base))
-            folders_that_go.append(give.path)
+            turned.add(give.path)
     drops.sort(key=lambda drop: drop.path.split("/"), reverse=True)
-    if not folders_that_go:
-        return [], drops
-    in_the_way = [drop for drop in drops if _is_below(drop.path, folders_that_go)]
-    return in_the_way, [drop for drop in drops if not _is_below(drop.path, folders_that_go)]
-
-
-def _is_below(path: str, folders: list[str]) -> bool:
-    return any(is_inside(path, folder) for folder in folders)
+    blocking = [drop for drop in drops if turned and not turned.isdisjoint(ways(drop.path))]
+    return blocking, drops
 
 
 def _request(
@@ -572,28 +543,20 @@ def _request(
     bits = modes or {}
     files, links, folders = [], [], []
     for give in batch.gives:
-        match give.here.kind:
+        path, here, shown = absolute(give.path), give.here, give.shown
+        match here.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(is_executable=True, closed=closed_by(bits.get(give.path, RUN)))
-                folders.append(CommitFolder(path=absolute(give.path), mode=mode))
+                folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
-                links.append(
-                    CommitLink(
-                        path=absolute(give.path),
-                        target=give.target,
-                        base=give.base,
-                        mtime_ns=give.here.mtime_ns,
-                    )
-                )
+                links.append(_link(path, give.target, give.base, here.mtime_ns))
             case Kind.FILE:
-                files.append(commit_file(absolute(give.path), give, bits.get(give.path)))
-        if give.shown is not None:
-            # Written last, so that readers go on seeing it.
-            path = absolute(give.path)
-            if give.shown.kind == Kind.FILE:
-                files.append(_file_again(path, give.shown))
-            else:
-                links.append(_link_again(path, give.shown))
+                files.append(commit_file(path, give, bits.get(give.path)))
+        # Written last, so that readers go on seeing it.
+        if shown is not None and shown.kind == Kind.FILE:
+            files.append(_file_again(path, shown))
+        elif shown is not None:
+            links.append(_link(path, shown.content.decode(), shown.base, shown.mtime_ns))
     deletes = [_delete(absolute(drop.path), drop) for drop in batch.drops]
     return CommitRequest(
         deletes=deletes,
@@ -608,20 +571,16 @@ def _request(
 
 def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
     """Return a file's part of the request; without permission bits where the disk has none."""
-    content = give.content
     # No content means that only the times or the executable bit changed.
-    if content is not None:
-        chunks, name, size = content.chunks, content.hash, content.size
-    elif give.was is not None:
-        chunks, name, size = give.was.chunks, give.was.content, give.was.fingerprint.size
-    else:
+    content = give.content or (give.was.held if give.was else None)
+    if content is None:
         raise StaleError(f"{path} has not been read")
     return CommitFile(
         path=path,
-        chunks=[name.hex() for name in ids(chunks)],
+        chunks=[name.hex() for name in ids(content.chunks)],
         content_type=give.media_type,
-        content_hash=name.hex(),
-        size=size,
+        content_hash=content.hash.hex(),
+        size=content.size,
         base=give.base,
         mtime_ns=give.here.mtime_ns,
         executable=None if mode is None else give.here.executable,
@@ -629,9 +588,8 @@ def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
     )
 
 
-def _link_again(path: str, shown: RemoteState) -> CommitLink:
-    target = shown.content.decode()
-    return CommitLink(path=path, target=target, base=shown.base, mtime_ns=shown.mtime_ns)
+def _link(path: str, target: str, base: str | None, mtime_ns: int) -> CommitLink:
+    return CommitLink(path=path, target=target, base=base, mtime_ns=mtime_ns)
 
 
 def _file_again(path: str, shown: RemoteState) -> CommitFile:
@@ -660,6 +618,8 @@ def _may_be_key(give: Upload, batch: Batch) -> bool:
 
 def _is_refusal(error: AeorError) -> bool:
     """Whether an error says for sure that a commit was not carried out."""
+    if isinstance(error, FullError):
+        return True
     if isinstance(error, UnauthorizedError | UnavailableError | UnconfirmedError):
         return False
     return error.path is not None or isinstance(error, ReadOnlyError)

@@ -5,7 +5,7 @@ parts (`core.chunks.signature`), and sends recipes that make the new chunks from
 where that takes far fewer bytes than the chunks themselves.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from aeorsync.client.calls.uploading import plain_of
@@ -13,7 +13,7 @@ from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import write_steps
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.download.chunks import MIN_TWIN
-from aeorsync.folder.model.local import REFERENCE, ChunkRange, ids, places
+from aeorsync.folder.model.local import REFERENCE, ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
 from aeorsync.wire.deltas import MAX_DESCRIBED, Bases, Delta
@@ -71,11 +71,6 @@ def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
         own = ids(content.chunks)
         names.update(own if was is None else set(own).difference(ids(was.chunks)))
     return names
-
-
-def after(give: Upload) -> Iterator[ChunkRange]:
-    """Return the chunks of the new content."""
-    return places(give.content.chunks if give.content is not None else b"")
 
 
 def _bases(gives: Iterable[Upload], wanted: set[bytes]) -> Bases:

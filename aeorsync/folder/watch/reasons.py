@@ -28,7 +28,6 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, Report, Why
-from aeorsync.folder.model.local import Trouble
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.observe import places
@@ -51,8 +50,6 @@ MAX_AGAIN_S: Final = 30.0
 _REFUSED_S: Final = 5.0
 _MAX_REFUSED_S: Final = 300.0
 """Seconds between two tries of what the disk refused, at first and at most."""
-
-
 CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
 """Reported by the client when it loses the server; a pass that waits to try again waits on."""
@@ -254,17 +251,13 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
     def rules() -> Skip:
         return Selection(root, given.without(ledger.journal.places.all())).ignores
 
-    def tell(trouble: Trouble) -> None:
-        report(Problem(trouble.path, Why(trouble.flaw.value), trouble.message))
-
-    return Watch(root, rules, tell, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
+    return Watch(root, rules, report, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
 
 
 async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Reasons) -> None:
     """Tell what happens in the folder, until cancelled."""
     while True:
-        changed = await watch.changed()
-        paths = None if changed.is_everything else changed.paths
+        paths = await watch.changed()
         if paths:
             # Each pass writes to the ledger, which may lie in the folder.
             apart = await bridge.run(ledger.journal.places.all)

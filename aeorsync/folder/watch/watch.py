@@ -33,14 +33,12 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
-from types import TracebackType
 from typing import Final, Protocol, Self, TypeAlias
 
-from aeorsync.folder.disk import temp_names
+from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Flaw, Trouble
-from aeorsync.folder.scan import listing
+from aeorsync.folder.model.events import Problem, Why
 from aeorsync.folder.scan.ignore import FILE_NAME
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk import inotify
@@ -61,8 +59,6 @@ _LIMITED: Final = (
     "not every folder can be watched; all are looked at every {poll:g} s instead, which is slower."
     " Nothing is missed. To watch all, allow more: sysctl fs.inotify.{limit}"
 )
-
-
 _MASK: Final = (
     Mask.MODIFY
     | Mask.ATTRIB
@@ -82,14 +78,6 @@ _FIRST_MS: Final = 2
 _GATHER_MS: Final = 10
 """The same while events go on: waking up for every one would slow the other threads down."""
 _REST_MS: Final = 50
-
-
-@dataclass(frozen=True, slots=True)
-class Changed:
-    """What may have changed: some paths, a folder found for all that is in it, or anything."""
-
-    paths: frozenset[str] = frozenset()
-    is_everything: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,9 +120,6 @@ class Skip(Protocol):
         """Whether a path takes no part."""
 
 
-Deliver: TypeAlias = Callable[[list[Piece]], None]
-
-
 class Feed:
     """Delivers events of inotify."""
 
@@ -164,7 +149,7 @@ class Feed:
         for handle in (self._queue, self._wake, self._waker):
             os.close(handle)
 
-    def run(self, deliver: Deliver) -> None:
+    def run(self, deliver: Callable[[list[Piece]], None]) -> None:
         """Deliver news until stopped; blocking."""
         self._add("")
         deliver([(FileChange.LIMITED if self._is_limited else FileChange.WATCHING, "")])
@@ -208,7 +193,7 @@ class Feed:
             yield from self._entry(local.join(folder, event.name), mask)
 
     def _entry(self, path: str, mask: Mask) -> Iterator[Piece]:
-        is_text = listing.is_text(path)
+        is_text = names.is_text(path)
         if mask & Mask.MODIFY:
             # An ignored log is written to all day.
             if is_text and not self._skip(path, is_folder=False):
@@ -242,12 +227,8 @@ class Feed:
             path = left.pop()
             if path and self._skip(path, is_folder=True):
                 continue
-            with suppress(OSError):
-                handle = self._root.walk(path)
-                try:
-                    left += [local.join(path, name) for name in self._add_one(handle, path)]
-                finally:
-                    os.close(handle)
+            with suppress(OSError), self._root.walk(path) as handle:
+                left += [local.join(path, name) for name in self._add_one(handle, path)]
 
     def _add_one(self, handle: int, path: str) -> list[str]:
         """Watch one folder; return the names of the folders in it."""
@@ -264,7 +245,7 @@ class Feed:
         if path:
             self._inside.setdefault(local.parent(path), set()).add(path)
         folders = [one.name for one in entries(handle) if one.is_dir(follow_symlinks=False)]
-        return [name for name in folders if listing.is_text(name)]
+        return [name for name in folders if names.is_text(name)]
 
     def _drop(self, path: str) -> None:
         """Stop watching a folder and all below it."""
@@ -295,8 +276,8 @@ class Watch:
         self,
         root: SafeRoot,
         rules: Callable[[], Skip],
-        tell: Callable[[Trouble], None],
-        pace: Pace | None = None,
+        tell: Callable[[Problem], None],
+        pace: Pace,
     ) -> None:
         """Prepare; ``tell`` takes what cannot be watched, in the loop.
 
@@ -306,7 +287,7 @@ class Watch:
         self._root = root
         self._rules = rules
         self._tell = tell
-        self._pace = pace or Pace()
+        self._pace = pace
         self._rescan = self._pace.rescan
         self._woken = asyncio.Event()
         self._ready = asyncio.Event()
@@ -326,14 +307,15 @@ class Watch:
         self._began = self._last = self._looked = 0.0
 
     async def __aenter__(self) -> Self:
-        """Begin: changes from here on are reported.
-
-        Raises:
-            UnavailableError: The folder cannot be watched at all.
-        """
+        """Begin: changes from here on are reported."""
         self._loop = asyncio.get_running_loop()
         self._looked = self._loop.time()
-        self._feed: Feed | None = self._open()
+        self._feed: Feed | None = None
+        try:
+            self._feed = Feed(self._root, self._rules)
+        except OSError as error:
+            if error.errno == errno.EMFILE:  # or the process has too many open files
+                self._scarce = "max_user_instances"
         self._thread = threading.Thread(target=self._run, name="aeorsync-watch", daemon=True)
         self._thread.start()
         await self._ready.wait()
@@ -342,49 +324,35 @@ class Watch:
             self._rescan = min(self._rescan, soon)
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        """End."""
+    async def __aexit__(self, *_: object) -> None:
         if self._feed is not None:
             self._feed.stop()
         await bridge.run(self._thread.join)
         if self._feed is not None:
             self._feed.close()
 
-    async def changed(self) -> Changed:
-        """Wait for the next burst, and return what may have changed; a cancel loses nothing."""
+    async def changed(self) -> frozenset[str] | None:
+        """Wait for the next burst, and return its paths, None for all; a cancel loses nothing."""
         while True:
             now = self._loop.time()
             self._report_settled(now)
             if now >= self._due(now):
                 return self._take(now)
-            await self._wait(now)
+            self._woken.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(min([self._due(now), *self._writing.values()])):
+                    await self._woken.wait()
 
     def written(self) -> Collection[str]:
         """Return the paths that are being written to now, and are reported later."""
         return self._writing.keys()
 
-    def _open(self) -> Feed | None:
-        try:
-            return Feed(self._root, self._rules)
-        except OSError as error:
-            # EMFILE may also mean that the process has too many open files.
-            self._scarce = "max_user_instances" if error.errno == errno.EMFILE else self._scarce
-            return None
-
     def _run(self) -> None:
         """Deliver the feed's news; runs in the thread."""
-        if self._feed is None:
-            self._deliver([(FileChange.LIMITED, "")])
-            return
-        try:
-            self._feed.run(self._deliver)
-        except Exception:  # noqa: BLE001 - whatever it is, scans of the whole folder find the changes
-            self._deliver([(FileChange.LIMITED, "")])
+        if self._feed is not None:
+            with suppress(Exception):  # whatever it is, scans of the whole folder find the changes
+                return self._feed.run(self._deliver)
+        return self._deliver([(FileChange.LIMITED, "")])
 
     def _deliver(self, news: list[Piece]) -> None:
         self._loop.call_soon_threadsafe(self._note, news)
@@ -428,7 +396,7 @@ class Watch:
     def _limit(self) -> None:
         if not self._is_limited and inotify.available():
             text = _LIMITED.format(poll=self._pace.poll, limit=self._scarce)
-            self._tell(Trouble("", Flaw.DISK, text))
+            self._tell(Problem("", Why.DISK, text))
         self._is_limited = True
         self._ready.set()
 
@@ -463,19 +431,9 @@ class Watch:
             due = min(due, self._last + wait, self._began + _LONGEST * quiet)
         return max(now, due)
 
-    async def _wait(self, now: float) -> None:
-        until = min([self._due(now), *self._writing.values()])
-        self._woken.clear()
-        try:
-            async with asyncio.timeout(max(0.0, until - now)):
-                await self._woken.wait()
-        except TimeoutError:
-            return
-
-    def _take(self, now: float) -> Changed:
-        everything = self._is_everything or not self._paths
-        changed = Changed(frozenset(self._paths), is_everything=everything)
-        if everything:
+    def _take(self, now: float) -> frozenset[str] | None:
+        changed = frozenset(self._paths) or None  # there are none if everything may have changed
+        if changed is None:
             self._looked = now
         self._paths, self._is_everything = set(), False
         self._firm.clear()

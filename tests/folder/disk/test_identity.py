@@ -3,6 +3,7 @@
 import os
 import shutil
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -93,6 +94,12 @@ def test_the_file_of_the_id_takes_no_part(world: World) -> None:
         assert folder.remove_folder("sub")
 
 
+@pytest.mark.usefixtures("stick")
+def test_a_stick_that_refuses_permissions_gets_its_id(ledger: Ledger, folder: Path) -> None:
+    with patch.object(os, "fchmod", side_effect=PermissionError):
+        assert sync(ledger, folder).mark
+
+
 def test_where_nothing_can_be_written_the_numbers_have_to_do(
     ledger: Ledger, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,7 +108,7 @@ def test_where_nothing_can_be_written_the_numbers_have_to_do(
         raise OSError(30, "Read-only file system")
 
     monkeypatch.setattr(os, "setxattr", refuse)
-    monkeypatch.setattr(identity, "_give_file", refuse)
+    monkeypatch.setattr(identity, "write_file", refuse)
     assert sync(ledger, folder).mark == ""
     assert sync(ledger, folder).mark == ""
     replug(ledger)

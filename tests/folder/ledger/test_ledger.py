@@ -32,14 +32,12 @@ def file(data: bytes = b"bytes") -> Agreed:
 def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
     link = Agreed(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
     ledger.record([("a", Agreed(FOLDER)), ("a/file", file()), ("a/link", link)])
-    assert ledger.is_new
     ledger.close()
     with Ledger(ledger.path) as again:
-        assert not again.is_new
         assert again.agreed("a/file") == file()
         assert again.agreed("a/link") == link
         assert again.agreed("nothing/here") is None
-        assert again.children("a") == [("a/file", file()), ("a/link", link)]
+        assert list(again.below("a")) == [("a/file", file()), ("a/link", link)]
         assert [path for path, _ in again.below()] == ["a", "a/file", "a/link"]
         assert again.count() == 2
 
@@ -106,7 +104,7 @@ def test_copies_parts_and_changes_are_kept(ledger: Ledger) -> None:
     assert ledger.copies() == ledger.copies_in("a") == {"a/file (conflict)": copy}
     assert ledger.copies_of("a/file") == {"a/file (conflict)": copy}
     assert ledger.copies_in("b") == ledger.copies_of("b") == {}
-    part = Part("a/large", ".aeorsync-tmp-x", b"hash", b"chunks")
+    part = Part("a/large", ".aeorsync-tmp-x", b"hash")
     ledger.begin_part(part)
     assert ledger.parts() == [part]
     ledger.end_part("a/large")
@@ -126,6 +124,19 @@ def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:
     ledger.path.write_bytes(data)
     with pytest.raises(CorruptError, match="move it away"):
         Ledger(ledger.path)
+
+
+def test_a_ledger_that_is_damaged_further_in_says_so_too(ledger: Ledger) -> None:
+    ledger.record([("a/file", file())])
+    [(page,)] = ledger.select(
+        "SELECT rootpage FROM sqlite_schema WHERE name LIKE '%index_folders%'"
+    )
+    ledger.close()
+    with ledger.path.open("r+b") as damaged:
+        damaged.seek((page - 1) * 4096)
+        damaged.write(bytes(4096))
+    with Ledger(ledger.path) as again, pytest.raises(CorruptError):
+        again.agreed("a/file")
 
 
 def test_a_ledger_that_the_disk_refuses_is_not_called_damaged(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.folder.context import PassContext, agreed_by
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.download.placing import Done
+from aeorsync.folder.download.placing import Settled
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.local import Agreed
 from aeorsync.folder.model.options import Options
@@ -81,7 +81,7 @@ def test_what_was_placed_and_not_written_down_is_in_no_conflict_with_what_comes_
 ) -> None:
     whole = _Pull._record_done
 
-    def refused(self: _Pull, takes: list[Download], done: Done) -> None:
+    def refused(self: _Pull, takes: list[Download], done: Settled) -> None:
         if any(take.told.kind == kind for take in takes):
             raise REFUSED
         whole(self, takes, done)
@@ -122,6 +122,15 @@ def test_a_name_that_waits_since_the_disk_takes_it_for_another_is_not_what_lies_
     assert len(list(b.path.glob("[Nn]ote"))) == 1
     sync(b, a)
     assert a.names == ["Note", "note"]
+
+
+def test_a_link_here_that_is_not_utf_8_stays_where_the_server_has_one(
+    a: Person, b: Person
+) -> None:
+    (a.path / "link").symlink_to("plain")
+    (b.path / "link").symlink_to("caf\udce9")
+    sync(a, b)
+    assert [one.path for one in b.sync().problems] == ["link"]
 
 
 def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(

@@ -10,7 +10,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.local import Trouble
+from aeorsync.folder.model.events import Problem
 from aeorsync.folder.watch import watch as watch_module
 from aeorsync.folder.watch.watch import FEW, FileChange, Pace, Watch
 from aeorsync.runtime.disk import inotify, mounts
@@ -23,7 +23,7 @@ OFTEN = Pace(quiet=0.03, rescan=100.0, poll=0.05)
 @asynccontextmanager
 async def watching(root: SafeRoot, pace: Pace = SLOW, says: str = "") -> AsyncIterator[Watch]:
     """Watch all but ``skipped``; one trouble is told if it ``says`` something, else none."""
-    troubles: list[Trouble] = []
+    troubles: list[Problem] = []
     async with Watch(
         root, lambda: lambda path, **_: path == "skipped", troubles.append, pace
     ) as watch:
@@ -36,7 +36,7 @@ async def told(watch: Watch, *paths: str) -> set[str]:
     found: set[str] = set()
     async with asyncio.timeout(10):
         while not found >= set(paths):
-            found |= (await watch.changed()).paths
+            found |= await watch.changed() or set()
     return found
 
 
@@ -159,7 +159,7 @@ async def test_a_file_that_stays_open_is_told_once_it_is_still_or_every_few_seco
             await told(watch, "log")
             writing = asyncio.create_task(write_on())
             for _ in range(2):
-                assert (await asyncio.wait_for(watch.changed(), 5)).paths == {"log"}
+                assert await asyncio.wait_for(watch.changed(), 5) == {"log"}
             writing.cancel()
 
 
@@ -211,7 +211,7 @@ async def test_very_much_at_once_is_the_whole_folder(
         for number in range(60):
             (root.path / str(number)).touch()
         async with asyncio.timeout(60):
-            while not (await watch.changed()).is_everything:
+            while await watch.changed() is not None:
                 pass
 
 
@@ -227,12 +227,12 @@ async def test_a_kernel_that_lost_count_means_the_whole_folder(
     async with watching(root) as watch:
         monkeypatch.setattr(inotify, "read", lossy)
         write(root, "file")
-        assert (await watch.changed()).is_everything
+        assert await watch.changed() is None
 
 
 async def test_the_whole_folder_is_looked_at_from_time_to_time(root: SafeRoot) -> None:
     async with watching(root, Pace(quiet=0.03, rescan=0.1)) as watch:
-        assert (await watch.changed()).is_everything
+        assert await watch.changed() is None
 
 
 UNSEEN = {
@@ -264,4 +264,4 @@ async def test_where_changes_may_go_unseen_it_looks_often_and_names_a_limit_that
     monkeypatch.setattr(watch_module, "_REST", 0)
     async with watching(root, OFTEN, says=limit) as watch, asyncio.timeout(10):
         for _ in range(3):
-            assert (await watch.changed()).is_everything
+            assert await watch.changed() is None
