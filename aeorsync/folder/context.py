@@ -12,7 +12,7 @@ from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, Why
 from aeorsync.folder.model.local import Agreed
-from aeorsync.folder.model.remote import Scope, Server
+from aeorsync.folder.model.remote import Scope, Server, is_folder
 from aeorsync.folder.model.steps import Sent
 from aeorsync.folder.transfers import Line, Traffic
 from aeorsync.wire.blobs import CommitReply
@@ -262,7 +262,9 @@ class PassContext(msgspec.Struct):
         with self.ledger.transaction(lasts=False):
             self.stats.solved.update(settled)
             for path in self.stats.problems.keys() & settled.keys():
-                if not _is_unread_folder(self.stats.problems[path], settled[path]):
+                # Both sides may have a folder now, and still nobody knows what is in it here.
+                is_unread = self.stats.problems[path].why is Why.UNREADABLE
+                if not (is_unread and is_folder(settled[path])):
                     del self.stats.problems[path]
             if self.ledger.has_pending():
                 self.ledger.clear_pending(settled.keys() - self.shows)
@@ -270,9 +272,7 @@ class PassContext(msgspec.Struct):
             were = [(path, was) for path in gone if (was := self.ledger.agreed(path)) is not None]
             self.ledger.journal.tombstones.add(were, self.began_ns)
             self.ledger.forget(gone)
-            self.ledger.record(
-                (path, agreed) for path, agreed in settled.items() if agreed is not None
-            )
+            self.ledger.record((path, one) for path, one in settled.items() if one is not None)
 
 
 def agreed_by(
@@ -291,8 +291,3 @@ def agreed_by(
         base, version = (one.etag or "", one.version) if one else ("", "")
         found[row.path] = row.agreed(base, version, is_racy=is_racy)
     return found
-
-
-def _is_unread_folder(problem: Problem, agreed: Agreed | None) -> bool:
-    """Whether both sides have a folder now, and nobody knows what is in it here."""
-    return problem.why is Why.UNREADABLE and agreed is not None and agreed.kind is Kind.DIRECTORY

@@ -13,7 +13,7 @@ intervals; the paths that changed meanwhile are kept.
 """
 
 import asyncio
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
@@ -176,10 +176,18 @@ class FolderSync:
 
     def status(self) -> Status:
         """Return the state of the folder, read from its ledger."""
-        if self._pair is not None:
-            return read_status(self._pair.ledger)
-        with Ledger(self.ledger) as ledger:
-            return read_status(ledger)
+        with nullcontext(self._pair.ledger) if self._pair else Ledger(self.ledger) as ledger:
+            copies: dict[str, list[str]] = {path: [] for path in ledger.journal.conflicts.all()}
+            for path, copy in sorted(ledger.copies().items()):
+                copies.setdefault(copy.path, []).append(path)
+            return Status(
+                tuple(Conflicted(path, tuple(beside)) for path, beside in sorted(copies.items())),
+                tuple(
+                    Problem(at, Why(why), text) for at, why, text in ledger.journal.problems or []
+                ),
+                ledger.count_pending(),
+                ledger.journal.ended or 0,
+            )
 
     # A single run
 
@@ -423,19 +431,3 @@ async def _pause(reasons: Reasons, seconds: float) -> None:
 
 def _now() -> float:
     return asyncio.get_running_loop().time()
-
-
-def read_status(ledger: Ledger) -> Status:
-    """Return the state of a folder, read from its ledger."""
-    journal = ledger.journal
-    copies: dict[str, list[str]] = {path: [] for path in journal.conflicts.all()}
-    for path, copy in ledger.copies().items():
-        copies.setdefault(copy.path, []).append(path)
-    return Status(
-        conflicts=tuple(
-            Conflicted(path, tuple(sorted(beside))) for path, beside in sorted(copies.items())
-        ),
-        problems=tuple(Problem(at, Why(why), text) for at, why, text in journal.problems or []),
-        waiting=ledger.count_pending(),
-        last_pass=journal.ended or 0,
-    )

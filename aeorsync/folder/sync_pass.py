@@ -158,11 +158,7 @@ class Pass:
     async def run(self) -> Rest:
         """Look at both sides and make them equal; return what is left.
 
-        Raises:
-            MassDeletionError: The pass would delete more than `Options.max_delete` allows;
-                nothing was changed.
-            AeorError: The folder is gone, or the server cannot be reached, or refuses. What was
-                done is recorded.
+        Raises as `FolderSync.run_once` does.
         """
         traffic, rest = self._pair.traffic, self._work.rest
         arrived = traffic.take()
@@ -315,12 +311,9 @@ class Pass:
         if looked is None:
             traffic.downloads.keep({take.path for take in plan.take})
         elif self._look.remote and traffic.downloads:
-            paths = [one.path for one in traffic.downloads]
-            traffic.downloads.keep(await bridge.run(self._waiting_at, paths))
-
-    def _waiting_at(self, paths: list[str]) -> set[str]:
-        """Return those paths at which a change of the server waits."""
-        return {path for path in paths if self._ledger.change_of(path) is not None}
+            paths, change_of = [one.path for one in traffic.downloads], self._ledger.change_of
+            waiting = await bridge.run(lambda: {at for at in paths if change_of(at) is not None})
+            traffic.downloads.keep(waiting)
 
     def _record_equal(self, plan: Plan) -> None:
         """Record paths at which both sides are equal."""
@@ -456,7 +449,9 @@ class Pass:
         for path, copy in copies.items():
             planner.add_copy(founds.pop(path), copy)
         self._add_gone_copies(planner, waiting, copies)
-        for path, row in (*waiting, *self._lost_edits(waiting, answer.unseen)):
+        # Our own edits that the server has never seen count as if it had deleted the paths.
+        lost = (self._work.undone & answer.unseen).difference(path for path, _ in waiting)
+        for path, row in (*waiting, *((path, b"") for path in sorted(lost))):
             if path in left or path in copies:
                 continue
             found = founds.pop(path, None)
@@ -484,15 +479,11 @@ class Pass:
         A pass over some paths may not have looked for these copies.
         """
         copies = {at: copy for at, copy in self._ledger.copies().items() if at not in known}
-        if not copies:
-            return
-        rows = dict(waiting)
+        rows = dict(waiting) if copies else {}
         for at, copy in copies.items():
-            shown = remote.decode(rows[copy.path]) if copy.path in rows else None
-            is_shown = (
-                shown is not None and copy.version == shown.version and not copy.is_announced
-            )
-            if is_shown and self._work.root.look(at) is None:
+            shown = remote.decode(rows.get(copy.path, b""))
+            is_shown = shown is not None and copy.version == shown.version
+            if is_shown and not copy.is_announced and self._work.root.look(at) is None:
                 planner.add_copy(Found(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, founds: dict[str, Found]) -> frozenset[str]:
@@ -502,13 +493,6 @@ class Pass:
         for path in recognised:
             founds.pop(path, None)
         return recognised
-
-    def _lost_edits(
-        self, waiting: list[tuple[str, bytes]], unseen: frozenset[str]
-    ) -> list[tuple[str, bytes]]:
-        """Return our own edits that the server has never seen, as if it had deleted the paths."""
-        lost = (self._work.undone & unseen) - {path for path, _ in waiting}
-        return [(path, b"") for path in sorted(lost)]
 
     def _finish(self, planner: Planner) -> Plan:
         plan = planner.finish()
@@ -597,7 +581,4 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     }
     # A file that could not be read is reported when it is sent.
     known |= read_fresh(root, some, keeps=False).contents
-    plan.give = [
-        give._replace(content=known[give.path], is_unread=False) if give.path in known else give
-        for give in plan.give
-    ]
+    plan.give = [give.having(known.get(give.path)) for give in plan.give]

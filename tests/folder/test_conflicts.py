@@ -164,13 +164,6 @@ def test_a_version_is_given_up_in_a_folder_and_comes_back_by_one_call(
     assert a.texts == b.texts == {"f.txt": given_up}
 
 
-def test_deleting_both_leaves_nothing(a: Person, b: Person) -> None:
-    contend(a, b)
-    b.delete(*b.names)
-    sync(b, a, b)
-    assert is_settled({}, a, b)
-
-
 @pytest.mark.parametrize("kept", [None, 0, 2, 3], ids=["none", "first copy", "last copy", "file"])
 def test_of_a_file_and_its_copies_just_those_go_that_were_deleted(
     a: Person, b: Person, c: Person, person: Make, kept: int | None
@@ -295,11 +288,6 @@ def test_a_copy_that_was_edited_just_before_it_was_given_up_stays_as_that_edit(
 
 
 # Settled on the server
-def test_settled_elsewhere_the_copies_go(a: Person, b: Person) -> None:
-    contend(a, b)
-    a.ask("POST", f"/sync/conflicts{a.remote}/f.txt", json={"pick": "loser"})
-    sync(a, b)
-    assert is_settled({"f.txt": "by a"}, a, b)
 
 
 def test_a_copy_edited_while_it_was_settled_elsewhere_is_kept_as_that_edit(

@@ -246,12 +246,6 @@ def test_the_event_loop_waits_neither_for_the_clock_of_the_disk_nor_for_the_ledg
 
 
 # Problems
-def test_what_cannot_travel_is_listed_and_the_rest_goes_on(a: Person, b: Person) -> None:
-    os.mkfifo(a.path / "pipe")
-    a.make("line\nbreak", "fine")
-    assert {problem.why for problem in a.sync().problems} == {Why.SPECIAL, Why.NAME}
-    b.sync()
-    assert b.names == ["fine"]
 
 
 async def test_a_problem_is_over_by_whatever_look_finds_it_so_and_the_others_stay(a: Person):

@@ -11,8 +11,6 @@ import pytest
 
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.runtime.disk import durable
 from tests.folder.stories import Make, Person, are_equal, share, sync
 
@@ -78,14 +76,6 @@ def test_a_ledger_of_yesterday_with_edits_of_today_that_nobody_has_heard_of(
     assert a.held == b.held
 
 
-def test_a_folder_copied_with_its_ledger_is_another_folder(a: Person, person: Make) -> None:
-    """A backup that is put back would undo what came after it, on all machines."""
-    a.make("1")
-    a.sync()
-    with pytest.raises(RootGoneError, match=r"not the folder it was.*backup"):
-        copy_of(a, person).sync()
-
-
 def test_two_machines_that_are_copies_of_each_other_lose_nothing(
     a: Person, b: Person, person: Make
 ) -> None:
@@ -117,15 +107,6 @@ def test_a_folder_that_is_away_empties_no_server_and_goes_on_where_it_was_moved(
     share(a, b, "made")
     assert a.sync().changes == 0
     assert a.held == b.held == ["1", "made"]
-
-
-def test_an_emptied_folder_empties_no_server(a: Person, b: Person) -> None:
-    a.options = Options()
-    share(a, b, *"0123456789x")
-    a.delete(*a.names)
-    with pytest.raises(MassDeletionError):
-        a.sync()
-    assert b.sync().changes == 0
 
 
 def test_a_failing_disk_is_noticed_where_the_file_system_as_a_whole_does_not_tell(

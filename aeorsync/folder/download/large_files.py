@@ -76,8 +76,8 @@ class _Writing:
     whole: blake3 = field(default_factory=hasher)
     places: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def take(self, found: _Parts, limit: int) -> int:
-        """Append some chunks; return their bytes. The file may have ``limit`` bytes in all."""
+    def take(self, found: _Parts, limit: int) -> None:
+        """Append some chunks. The file may have ``limit`` bytes in all."""
         before = self.file.size
         for name, plain in found:
             if plain is None:
@@ -89,7 +89,6 @@ class _Writing:
             self.places.append((name, len(plain)))
         # Write it out from now on: the sync at the end has to wait only for the last piece.
         durable.start_writing(self.file.handle, before, self.file.size - before)
-        return self.file.size - before
 
 
 class _Download:
@@ -131,7 +130,9 @@ class _Download:
             if writing is None:
                 writing = await bridge.run(self._begin)
             async with self._order:
-                await self._order.wait_for(self._has_room)
+                await self._order.wait_for(
+                    lambda: self._is_broken or self._begun - self._written < AHEAD
+                )
             number, at = self._begun, self._next
             ids = self._ids[at : at + max(1, self.work.line.portion // _CHUNK)]
             self._begun += 1
@@ -172,9 +173,6 @@ class _Download:
         """Close the file."""
         await bridge.run_surely(self._close)
 
-    def _has_room(self) -> bool:
-        return self._is_broken or self._begun - self._written < AHEAD
-
     async def _bring(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
         work, on_disk = self.work, self._on_disk
@@ -193,8 +191,9 @@ class _Download:
             await self._order.wait_for(lambda: self._written == number or self._is_broken)
             if self._is_broken:
                 return
-            size = await bridge.run(self._write, writing, found)
-            self.done += size
+            with disk_errors(self.path):
+                await bridge.run(writing.take, found, self.size)
+            self.done = writing.file.size
             self._written += 1
             self._order.notify_all()
 
@@ -215,10 +214,6 @@ class _Download:
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
         with ChunkSources(self.work.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
-
-    def _write(self, writing: _Writing, found: _Parts) -> int:
-        with disk_errors(self.path):
-            return writing.take(found, self.size)
 
     def _gone(self, names: list[bytes]) -> list[bytes]:
         with ChunkSources(self.work.root, (), self._on_disk) as sources:

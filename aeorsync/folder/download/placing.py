@@ -131,10 +131,9 @@ class Folders:
             self._require_folders(path)
             if not makes or not isinstance(error, FileNotFoundError):
                 raise
-            names = path.split("/")
-            for depth in range(len(names)):
-                with self._root.folder("/".join(names[:depth])) as folder:
-                    folder.make_folder(names[depth])
+            for way in sorted(local.ways(path)):
+                with self._root.folder(local.parent(way)) as folder:
+                    folder.make_folder(local.name(way))
                     folder.sync()
             return self._root.walk(path)
 
@@ -375,7 +374,7 @@ class Writing:
         self.lacking: list[Download] = []
         self._root = work.root
         self._placer = placer
-        self._folders = Folders(work.root)
+        self.folders = Folders(work.root)
         self._ready: list[tuple[Download, Staged, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
@@ -394,25 +393,21 @@ class Writing:
         for take, file, chunks in self._ready:
             try:
                 with disk_errors(take.path):
-                    folder = self._folders.of(take.path)
+                    folder = self.folders.of(take.path)
                     self.settled[take.path] = self._placer.place(folder, take, file, chunks)
             except AeorError as error:
                 self._placer.failed(take.path, error)
-
-    def sync_names(self) -> None:
-        """Make what `place` did durable."""
-        self._folders.sync()
 
     def close(self) -> None:
         """Delete the files that were not placed, and close the folders."""
         for _, file, _ in self._ready:
             file.close()
         self._ready.clear()
-        self._folders.close()
+        self.folders.close()
 
     def _stage(self, sources: ChunkSources, take: Download) -> None:
         data, packed = _assemble(take, sources)
-        folder = self._folders.of(take.path)
+        folder = self.folders.of(take.path)
         with disk_errors(take.path):
             file = folder.stage()
             try:

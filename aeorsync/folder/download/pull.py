@@ -41,21 +41,19 @@ from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.observe import interrupted
+from aeorsync.folder.transfers import IN_FLIGHT
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.deltas import Bases
 
 MAX_FILES: Final = 1000
-IN_FLIGHT: Final = 3
 
 
 async def pull(work: PassContext, plan: Plan, clock: WallClock) -> None:
     """Carry out the downloads and the local deletions of a plan.
 
-    Raises:
-        AeorError: The server cannot be reached, or refuses altogether. What has its place in the
-            folder is recorded.
+    If the server cannot be reached, or refuses altogether, what has its place is recorded.
     """
     await _Pull(work, plan, clock).run()
 
@@ -115,7 +113,7 @@ class _Pull:
 
     async def _move(self, takes: list[Download]) -> list[Download]:
         """Move the files that need not be fetched, and return the rest."""
-        moves = await bridge.run(self._find_moves, takes)
+        moves, stats = await bridge.run(self._find_moves, takes), self._work.stats
         for at in range(0, len(moves), MAX_FILES):
             some = moves[at : at + MAX_FILES]
             settled = await bridge.run(self._placer.move, some)
@@ -123,7 +121,11 @@ class _Pull:
             # If a move fails, the file is fetched, and the old one deleted.
             here = [step for step in some if step.path in settled]
             for step in here:
-                self._moved(step)
+                del self._removes[step.source.path]
+                stats.moved += 1
+                stats.downloaded += 1
+                stats.deleted_local += 1
+                self._work.report(Moved(step.source.path, step.path, Side.LOCAL))
             if here:
                 self._progress.add(2 * len(here), sum(step.take.told.size for step in here))
         moved = {step.path for step in moves if step.source.path not in self._removes}
@@ -146,14 +148,6 @@ class _Pull:
             ):
                 moves.append(Move(source, waiting.pop(0), agreed.chunks))
         return moves
-
-    def _moved(self, step: Move) -> None:
-        del self._removes[step.source.path]
-        stats = self._work.stats
-        stats.moved += 1
-        stats.downloaded += 1
-        stats.deleted_local += 1
-        self._work.report(Moved(step.source.path, step.path, Side.LOCAL))
 
     # Files
 
@@ -265,7 +259,7 @@ class _Pull:
         """Put the staged files in their places; many are recorded together with the next batch."""
         if writing.are_few:
             await bridge.run(writing.place)
-            await bridge.run(writing.sync_names)
+            await bridge.run(writing.folders.sync)
             await self._record_writing(writing)
             return
         await self._sync_placed()

@@ -9,13 +9,13 @@ once or not at all.
 import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, Self
 
 from aeorsync.errors import AeorError, CorruptError, UnavailableError
 
-_BUSY_MS: Final = 10_000
+_BUSY_S: Final = 10.0
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_VERSION: Final = 2
@@ -117,7 +117,7 @@ class LedgerFile:
         self._lasts = True
         try:
             self._db = _open(path, only_reads=only_reads)
-            self._others = self._data_version()
+            self._others = self.select("PRAGMA data_version")
             self._inode = path.stat().st_ino if path.exists() else 0  # it may be in memory
         except sqlite3.OperationalError as error:
             raise UnavailableError(f"{path} cannot be opened: {error}") from error
@@ -150,13 +150,9 @@ class LedgerFile:
     def hear_others(self) -> None:
         """Find out whether another process has written, so that all is read again."""
         with self.lock:
-            others = self._data_version()
+            others = self.select("PRAGMA data_version")
             self.moment += others != self._others
             self._others = others
-
-    def _data_version(self) -> int:
-        """Return a number that changes when another connection has written."""
-        return int(self.select("PRAGMA data_version")[0][0])
 
     def close(self) -> None:
         """Close the file."""
@@ -220,12 +216,13 @@ def _open(path: Path, *, only_reads: bool) -> sqlite3.Connection:
     """Open the file of a ledger, and create it when it does not exist; its writes are durable."""
     db = sqlite3.connect(
         f"{path.absolute().as_uri()}?mode=ro" if only_reads else path,
-        timeout=_BUSY_MS / 1000,
+        timeout=_BUSY_S,
         isolation_level=None,
         check_same_thread=False,
         uri=only_reads,
     )
-    try:
+    with ExitStack() as on_error:
+        on_error.callback(db.close)
         db.execute("PRAGMA synchronous=FULL")
         version = db.execute("PRAGMA user_version").fetchone()[0]
         if version == 0 and not only_reads:
@@ -233,14 +230,8 @@ def _open(path: Path, *, only_reads: bool) -> sqlite3.Connection:
             db.executescript(
                 f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
             )
-        _require_version(path, db)
-    except BaseException:
-        db.close()
-        raise
+        elif version not in {SCHEMA_VERSION, PRIVATE_VERSION}:
+            raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
+        db.execute("SELECT count(*) FROM notes").fetchone()
+        on_error.pop_all()
     return db
-
-
-def _require_version(path: Path, db: sqlite3.Connection) -> None:
-    if db.execute("PRAGMA user_version").fetchone()[0] not in {SCHEMA_VERSION, PRIVATE_VERSION}:
-        raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
-    db.execute("SELECT count(*) FROM notes").fetchone()

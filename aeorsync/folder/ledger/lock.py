@@ -68,13 +68,7 @@ class KeeperLock:
     """
 
     def __init__(self, folder: Path, place: str) -> None:
-        """Take the lock. Blocking.
-
-        ``place`` names the cluster and the path on it.
-
-        Raises:
-            BusyError: Somebody keeps the folder equal to this place already.
-        """
+        """Take the lock, or raise `BusyError`. ``place`` names cluster and path. Blocking."""
         self._handle = -1
         digest = content_hash(place.encode(errors="surrogateescape"))
         self._start = int.from_bytes(digest[:8]) % _PLACES * _SPACE

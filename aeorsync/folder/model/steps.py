@@ -67,6 +67,10 @@ class Upload(NamedTuple):
     media_type: str | None = None
     shown: RemoteState | None = None
 
+    def having(self, content: Content | None) -> "Upload":
+        """Return it with the content that was read meanwhile, if any was."""
+        return self if content is None else self._replace(content=content, is_unread=False)
+
 
 class DeleteLocal(NamedTuple):
     """Delete an entry in the folder."""

@@ -76,7 +76,10 @@ class Observer:
         newly = await self._read_changes(await bridge.run(lambda: self._journal.cursor))
         if self._has_lost_deletions:
             newly |= await self._read_changes(None, doubts=False)
-        await bridge.run(interrupted.forget_unarrived, self._work)
+        if self._work.sent:
+            # All changes were read: what was not recognised in them never arrived.
+            await bridge.run(self._journal.sent.clear)
+            self._work.sent.clear()
         return newly
 
     async def _read_changes(self, cursor: str | None, *, doubts: bool = True) -> set[str]:
@@ -119,12 +122,6 @@ class Observer:
             self._journal.policies = policies or None
         return True
 
-    def _end_doubt(self) -> bool:
-        """Remove the note that another server may answer; return whether there was one."""
-        was_noted = self._journal.doubt
-        self._journal.doubt = None
-        return bool(was_noted)
-
     async def _begins_anew(self, cluster: str, cursor: str | None) -> bool:
         """Find out which cluster answers; return whether the changes read so far are of no use.
 
@@ -138,7 +135,8 @@ class Observer:
             await bridge.run(self._rename, cluster)
         self._answers = cluster
         self._is_sure = self._sends and known is not None
-        if self._is_sure and await bridge.run(self._end_doubt):
+        if self._is_sure and await bridge.run(lambda: bool(self._journal.doubt)):
+            await bridge.run(setattr, self._journal, "doubt", None)
             # The changes that wait may come from another server.
             return cursor is not None
         return is_renamed

@@ -109,7 +109,7 @@ def _judge(
     is_new, tombstones = ledger.is_empty(), ledger.journal.tombstones
     has_tombstones = bool(tombstones)
     for path, state in shown.items():
-        marks = _marks(state)
+        marks, losers = _marks(state), state.losers if state else ()
         if flaw := next((mark.flaw for mark in marks if mark.flaw), ""):
             forged[path] = flaw
         if flaw or path in excused:
@@ -121,7 +121,7 @@ def _judge(
         gone = deleted.get(path, {})
         if not covers(joined((there, gone)), here):
             forged[path] = _OLDER if there else _DROPPED
-        elif there and not covers(here, there) and not _is_against_deletion(state):
+        elif there and not covers(here, there) and not any(one.deleted for one in losers):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = joined((gone, Marked.parse(tombstone.version).history))
             if covers(gone, there):
@@ -212,7 +212,3 @@ def _marks(state: RemoteState | None) -> list[Marked]:
     if state is None:
         return []
     return [Marked.parse(text) for text in (state.version, *(x.version for x in state.losers))]
-
-
-def _is_against_deletion(state: RemoteState | None) -> bool:
-    return state is not None and any(loser.deleted for loser in state.losers)

@@ -96,13 +96,6 @@ def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> No
                 return
 
 
-def forget_unarrived(work: PassContext) -> None:
-    """Forget the commits that never arrived, once all changes were read. Blocking."""
-    if work.sent:
-        work.ledger.journal.sent.clear()
-        work.sent.clear()
-
-
 def note_placing(ledger: Ledger, takes: Iterable[Download]) -> None:
     """Note the paths whose agreed versions are about to be replaced. Blocking."""
     paths = [take.path for take in takes if take.was is not None and not take.is_held]

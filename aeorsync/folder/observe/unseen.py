@@ -28,7 +28,6 @@ What is missing here was not deleted: it comes again.
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from collections.abc import Set as AbstractSet
 from typing import Final
 
 import msgspec
@@ -89,10 +88,8 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     try:
         reply = await work.server.seen({absolute(path): one for path, one in held.items()})
     except NotFoundError as error:
-        text = (
-            "the server cannot say which versions it has seen: it is too old. Nothing was changed"
-        )
-        raise UnavailableError(text) from error
+        text = "the server cannot say which versions it has seen: it is too old"
+        raise UnavailableError(f"{text}. Nothing was changed") from error
     stands = held.keys() & set(map(relative, reply.stands)) - ended.keys()
     hidden = held.keys() & set(map(relative, reply.hidden))
     if hidden:
@@ -107,7 +104,8 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     for path in sorted(late):
         work.trouble(path, Why.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
-    await bridge.run(_store_gone, work, over)
+    await bridge.run(work.ledger.postpone, dict.fromkeys(over, b""))  # it knows that they are gone
+    work.rest.again |= over
     ended = {path: one for path, one in ended.items() if path in unheard}
     emptied = _emptied(rows, ended)
     ended |= dict.fromkeys(emptied, Agreed(FOLDER))
@@ -122,12 +120,6 @@ def _is_over(row: bytes, version: str) -> bool:
     """Whether the server shows no more than a version that is past, and deletions."""
     shown = remote.decode(row)
     return shown is not None and shown.version == version and all(x.deleted for x in shown.losers)
-
-
-def _store_gone(work: PassContext, paths: AbstractSet[str]) -> None:
-    """Store that these paths are gone: we deleted them, and the server knows that."""
-    work.ledger.postpone(dict.fromkeys(paths, b""))
-    work.rest.again |= paths
 
 
 def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:

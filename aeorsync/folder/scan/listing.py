@@ -12,6 +12,8 @@ from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, TypeAlias
 
+import msgspec
+
 from aeorsync.core.hashing import hasher
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.names import is_text
@@ -32,7 +34,7 @@ _FORM: Final = 2
 _look: Final = operator.attrgetter("st_mode", "st_size", "st_mtime_ns", "st_ctime_ns", "st_ino")
 
 
-class Listing:
+class Listing(msgspec.Struct):
     """The entries of one folder; all lists are sorted.
 
     Attributes:
@@ -44,14 +46,11 @@ class Listing:
         looks: The stats of ``others``; None when these are too many for one slice.
     """
 
-    __slots__ = ("broken", "folders", "looks", "others", "temps")
-
-    def __init__(self) -> None:
-        self.folders: list[str] = []
-        self.others: list[str] = []
-        self.temps: list[str] = []
-        self.broken: list[str] = []
-        self.looks: list[Look] | None = None
+    folders: list[str] = []
+    others: list[str] = []
+    temps: list[str] = []
+    broken: list[str] = []
+    looks: list[Look] | None = None
 
     def slices(self, handle: int) -> Iterator[tuple[list[str], list[Look]]]:
         """Yield the names of ``others`` with their stats, in slices; `GONE` for a missing one."""

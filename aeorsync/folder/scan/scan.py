@@ -248,7 +248,7 @@ class Scan:
             comparison = Comparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
-            self._flush_if_many()
+            self._flush(_BATCH)
         frame.rest = iter(self._taking_part(frame, below))
 
     def _visit(self, frame: _Frame, depth: int) -> Iterator[Found]:
@@ -275,7 +275,7 @@ class Scan:
             below = [name for name in below if name not in comparison.closed]
             if comparison.is_settled:
                 self._seen.append((folder.path, digest))
-            self._flush_if_many()
+            self._flush(_BATCH)
         frame.rest = iter(self._taking_part(frame, below))
         if depth > _HELD:
             frame.close()
@@ -315,12 +315,8 @@ class Scan:
             return folders
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
-    def _flush_if_many(self) -> None:
-        if len(self._seen) + len(self.fresh) >= _BATCH:
-            self._flush()
-
-    def _flush(self) -> None:
-        if not self._seen and not self.fresh:
+    def _flush(self, least: int = 1) -> None:
+        if len(self._seen) + len(self.fresh) < least:
             return
         with self.ledger.transaction(lasts=False):
             for path, fingerprint, is_racy in self.fresh:

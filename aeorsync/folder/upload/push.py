@@ -137,12 +137,7 @@ class Batch(msgspec.Struct):
 
     def having(self, contents: Mapping[str, Content]) -> "Batch":
         """Return the batch with the contents of files that were read meanwhile."""
-        gives = [
-            give._replace(content=contents[give.path], is_unread=False)
-            if give.path in contents
-            else give
-            for give in self.gives
-        ]
+        gives = [give.having(contents.get(give.path)) for give in self.gives]
         return Batch(self.drops, gives, self.size, self.moves)
 
 
@@ -153,9 +148,7 @@ _Ready = tuple[Batch, list[Chunk]]
 async def push(work: PassContext, plan: Plan) -> None:
     """Upload what a plan gives to the server, and delete what it drops there.
 
-    Raises:
-        AeorError: The server cannot be reached, or refuses altogether. What was committed is
-            recorded.
+    If the server cannot be reached, or refuses altogether, what was committed is recorded.
     """
     await _Push(work, plan).run()
 
@@ -326,7 +319,7 @@ class _Push:
                 size = sum(len(chunk.stored) for chunk in chunks)
                 self._work.line.took(size, began)
                 self._work.stats.bytes_sent += size
-                self._take_cursor(reply)
+                self._take_reply(reply)
                 await self._recorded()
                 recording = self._record(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
@@ -395,17 +388,6 @@ class _Push:
         if recording is not None:
             await recording
 
-    def _take_cursor(self, reply: CommitReply) -> None:
-        """Take the cursor from the reply, if this commit is all that happened on the server."""
-        work = self._work
-        is_all = not any(work.scope.relative(path) for path in reply.above)
-        self._cursor = (reply.root_hash or None) if is_all else None
-        if self._cursor is None:
-            # The cursor lies before this commit, so an older copy of the server, which lacks the
-            # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
-            work.rest.has_news = True
-            self._expect_more(reply)
-
     def _bring_whole(self, batch: Batch, path: str, error: AeorError) -> bool:
         """Have the next commit send a file's chunks whole; return False if one has.
 
@@ -419,16 +401,20 @@ class _Push:
         self._whole.add(path)
         return is_new
 
-    def _expect_more(self, reply: CommitReply) -> None:
-        """Look again at paths that are in conflict now, and keep the server's changes of them.
-
-        The version we sent may have existed before, if an earlier run was killed before it
-        recorded its commit. Then nothing changed on the server, and it reports nothing.
-        """
+    def _take_reply(self, reply: CommitReply) -> None:
+        """Take the cursor from the reply, if this commit is all that happened on the server."""
         work = self._work
+        is_all = not any(work.scope.relative(path) for path in reply.above)
+        self._cursor = (reply.root_hash or None) if is_all else None
+        if self._cursor is not None:
+            return
+        # The cursor lies before this commit, so an older copy of the server, which lacks the
+        # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
+        work.rest.has_news = True
+        # Conflicts are looked at again: if an earlier run was killed before it recorded the same
+        # version, nothing has changed on the server, and it reports nothing.
         for done in (*reply.files, *reply.links, *reply.deletes):
-            path = work.scope.relative(done.path) if done.conflict else None
-            if path is not None:
+            if done.conflict and (path := work.scope.relative(done.path)) is not None:
                 work.rest.again.add(path)
                 work.shows.add(path)
 

@@ -29,7 +29,7 @@ _PATIENCE_S: Final = 0.5
 """A shorter pass is not reported as something that waits."""
 _BYTES_S: Final = 1.0
 _NAMED: Final = 20
-_LANES: Final = {Phase.PUSH: Delay.SENDING, Phase.PULL: Delay.FETCHING}
+_DELAYS: Final = {Phase.PUSH: Delay.SENDING, Phase.PULL: Delay.FETCHING}
 
 
 class ProgressMeter:
@@ -101,19 +101,19 @@ class ProgressMeter:
             self._report(now)
 
     def _count(self) -> Waiting:
-        late = sorted(self._late(), key=lambda one: one.done - one.size)
-        large = len(self._traffic.uploads) + len(self._traffic.downloads)
-        waiting = len(self._reasons) + len(self._written())
+        late = [
+            Late(one.path, _DELAYS[phase], one.done, one.size)
+            for phase, lane in self._lanes()
+            for one in lane
+        ]
+        late += [Late(path, Delay.WRITING) for path in self._written()]
+        late.sort(key=lambda one: one.done - one.size)
+        waiting = len(self._reasons) + len(late)
         if self._began is not None:
             is_long = asyncio.get_running_loop().time() - self._began >= _PATIENCE_S
             waiting += max(sum(self._left.values()), int(is_long))
         left = sum(one.size - one.done for one in late)
-        return Waiting(large + waiting, left, tuple(late[:_NAMED]))
-
-    def _late(self) -> Iterator[Late]:
-        for phase, lane in self._lanes():
-            yield from (Late(one.path, _LANES[phase], one.done, one.size) for one in lane)
-        yield from (Late(path, Delay.WRITING) for path in self._written())
+        return Waiting(waiting, left, tuple(late[:_NAMED]))
 
     def _lanes(self) -> Iterator[tuple[Phase, list[Transfer]]]:
         yield Phase.PUSH, list(self._traffic.uploads)

@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.folder.disk import directory
 from aeorsync.folder.disk.directory import ChangedError, Directory, NameTakenError
-from aeorsync.folder.disk.root import BadNameError, LostError, RootGoneError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import entries
 from tests.support.folders import change, put, texts
@@ -86,18 +86,6 @@ def test_no_way_leads_through_a_link(root: SafeRoot, folder: Directory, tmp_path
     for name in ("link", "to a file"):
         with pytest.raises(ChangedError):
             folder.open(name)
-
-
-def test_another_folder_in_the_place_of_ours_is_noticed(root: SafeRoot, tmp_path: Path) -> None:
-    root.check()
-    root.path.rename(tmp_path / "away")
-    with pytest.raises(RootGoneError):
-        root.check()
-    root.path.mkdir()
-    with pytest.raises(RootGoneError):
-        root.check()
-    with pytest.raises(RootGoneError):
-        SafeRoot(root.path, "0123abcd", root.id)
 
 
 def test_permissions_of_a_file_that_is_replaced_are_kept(

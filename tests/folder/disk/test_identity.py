@@ -76,7 +76,7 @@ def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, folder: Path) -
     folder.rename(folder.with_name("original"))
     shutil.copytree(folder.with_name("original"), folder)
     assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.mark
-    with pytest.raises(RootGoneError, match="copy"):
+    with pytest.raises(RootGoneError, match=r"not the folder it was.*backup"):
         sync(ledger, folder)
 
 

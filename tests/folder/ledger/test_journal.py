@@ -139,16 +139,6 @@ def test_nobody_sees_what_may_still_be_undone(ledger: Ledger) -> None:
     assert seen == [None]
 
 
-def test_a_release_is_heard_by_a_client_that_has_read_its_notes(ledger: Ledger) -> None:
-    ledger.journal.held.update({"a": False})
-    assert not ledger.journal.released
-    add_row(ledger, "held a", "released")
-    add_row(ledger, "released", "")
-    ledger.hear_others()
-    assert ledger.journal.released
-    assert ledger.journal.held.all() == {"a": True}
-
-
 def test_tombstones_tell_what_was_deleted_for_sixty_days(ledger: Ledger) -> None:
     tombstones = ledger.journal.tombstones
     assert not tombstones

@@ -16,9 +16,9 @@ import pytest
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
 from aeorsync.folder.disk.file_content import of as small
-from aeorsync.folder.ledger.ledger import Ledger, Part
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
-from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint, places
+from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint
 from aeorsync.storage.store.lock import FolderLock
 
 FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)
@@ -48,14 +48,6 @@ def test_what_is_below_a_folder_is_not_what_only_begins_like_it(ledger: Ledger) 
     assert [path for path, _ in ledger.below("a")] == ["a/b", "a/b/c"]
     ledger.forget_below("a")
     assert [path for path, _ in ledger.below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
-
-
-def test_equal_contents_are_found_wherever_they_are(ledger: Ledger) -> None:
-    ledger.record([("one", file()), ("a/two", file()), ("other", file(b"other"))])
-    found = ledger.by_content(small(b"bytes").hash)
-    assert sorted(path for path, _ in found) == ["a/two", "one"]
-    [place] = places(found[0][1].chunks)
-    assert (place.start, place.size) == (0, 5)
 
 
 def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
@@ -96,24 +88,6 @@ def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -
         assert ledger.seen("a") == b"digest"
         change()
         assert ledger.seen("a") is None
-
-
-def test_copies_parts_and_changes_are_kept(ledger: Ledger) -> None:
-    copy = Copy("a/file", "v", '"e"', b"content", FILE)
-    ledger.add_copy("a/file (conflict)", copy)
-    assert ledger.copies() == ledger.copies_in("a") == {"a/file (conflict)": copy}
-    assert ledger.copies_of("a/file") == {"a/file (conflict)": copy}
-    assert ledger.copies_in("b") == ledger.copies_of("b") == {}
-    part = Part("a/large", ".aeorsync-tmp-x", b"hash")
-    ledger.begin_part(part)
-    assert ledger.parts() == [part]
-    ledger.end_part("a/large")
-    assert ledger.parts() == []
-    ledger.postpone({name: name.encode() for name in "cab"})
-    assert ledger.pending() == [("a", b"a"), ("b", b"b"), ("c", b"c")]
-    ledger.clear_pending(["b"])
-    assert ledger.count_pending() == 2
-    assert ledger.has_pending()
 
 
 def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:

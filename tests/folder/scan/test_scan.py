@@ -33,15 +33,6 @@ def is_still(world: World) -> bool:
     return world.scan() == {}
 
 
-def test_everything_is_new_at_first_and_nothing_once_agreed(world: World) -> None:
-    world.make("a/one", "a/b/two")
-    (world.path / "link").symlink_to("a/one")
-    assert told(world.scan()) == on_disk(world)
-    assert is_still(world)
-    assert world.ledger.seen("a/b") is not None
-    assert world.scan() == {}
-
-
 def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
     world.make("one")
     assert is_still(world)

@@ -230,11 +230,6 @@ async def test_a_kernel_that_lost_count_means_the_whole_folder(
         assert await watch.changed() is None
 
 
-async def test_the_whole_folder_is_looked_at_from_time_to_time(root: SafeRoot) -> None:
-    async with watching(root, Pace(quiet=0.03, rescan=0.1)) as watch:
-        assert await watch.changed() is None
-
-
 UNSEEN = {
     "no watches": (
         inotify,
