@@ -1,17 +1,19 @@
 """A client that is killed at any moment goes on where it was: nothing lost, nothing twice."""
 
+import os
 import random
 import signal
 import subprocess
 import sys
 import time
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.leftovers import end_needless, sweep
-from aeorsync.folder.ledger.ledger import Part
+from aeorsync.folder.ledger.ledger import Ledger, Part
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal
 from tests.support.cycles import noise
@@ -115,6 +117,14 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
     assert sweep(world.root, world.ledger, scan.temps, SystemClock()) == []
     assert {path.name for path in world.path.iterdir()} == {kept, foreign, odd}
     assert world.scan() == {}
+
+
+def test_a_staged_file_that_may_not_be_deleted_holds_nothing_up(a: Person) -> None:
+    a.sync()
+    with Ledger(a.ledger) as ledger:
+        a.make(temp_names.staged(ledger.journal.tag), "new")
+    with patch.object(os, "unlink", side_effect=PermissionError):
+        assert a.sync().uploaded == 1
 
 
 def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> None:

@@ -77,7 +77,8 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Probl
     if seen is None:
         return None
     if temp.role == "s" or (temp.role == "x" and temp.inode == seen.inode):
-        os.unlink(name, dir_fd=folder.handle)
+        with suppress(OSError):  # it only takes room; a file of the user would seem deleted
+            os.unlink(name, dir_fd=folder.handle)
         return None
     was = next((row for row in ledger.rows(folder.path) if row[5] == seen.inode), None)
     wanted = _NAMELESS if was is None else was[0]

@@ -138,10 +138,11 @@ class Feed:
         self._numbers: dict[str, int] = {}
         self._inside: dict[str, set[str]] = {}
         """Watched folders, by the folder that holds them: they move away with it."""
-        self._is_limited = False
+        self._is_limited = self._is_stopped = False
 
     def stop(self) -> None:
         """Make `run` return soon; from any thread."""
+        self._is_stopped = True
         os.write(self._waker, b"x")
 
     def close(self) -> None:
@@ -223,7 +224,7 @@ class Feed:
     def _add(self, path: str) -> None:
         """Watch a folder and all below it; each is watched before it is listed."""
         left = [path]
-        while left:
+        while left and not self._is_stopped:
             path = left.pop()
             if path and self._skip(path, is_folder=True):
                 continue
@@ -318,7 +319,11 @@ class Watch:
                 self._scarce = "max_user_instances"
         self._thread = threading.Thread(target=self._run, name="aeorsync-watch", daemon=True)
         self._thread.start()
-        await self._ready.wait()
+        try:
+            await self._ready.wait()
+        except asyncio.CancelledError:
+            await self.__aexit__()
+            raise
         if self._root.is_shared:
             soon = max(self._pace.poll, _REST * (self._loop.time() - self._looked))
             self._rescan = min(self._rescan, soon)

@@ -2,6 +2,8 @@
 
 import asyncio
 import errno
+import threading
+import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -228,6 +230,17 @@ async def test_a_kernel_that_lost_count_means_the_whole_folder(
         monkeypatch.setattr(inotify, "read", lossy)
         write(root, "file")
         assert await watch.changed() is None
+
+
+async def test_who_is_stopped_while_the_folders_are_walked_leaves_no_thread(
+    root: SafeRoot,
+) -> None:
+    write(root, "slow/file")
+    rules = Mock(return_value=lambda *_, **__: time.sleep(0.3))
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0.05), Watch(root, rules, print, SLOW):
+            pass
+    assert "aeorsync-watch" not in {thread.name for thread in threading.enumerate()}
 
 
 UNSEEN = {
