@@ -176,6 +176,7 @@ def test_a_folder_that_only_pushes_takes_nothing(a: Person, b: Person) -> None:
     outcome = b.sync()
     assert (outcome.downloaded, b.texts) == (0, {"f": "f"})
     assert {problem.path for problem in outcome.problems} == {"f", "new"}
+    assert b.status().waiting == 2
 
 
 def test_deletions_may_be_kept_from_travelling(a: Person, b: Person) -> None:
