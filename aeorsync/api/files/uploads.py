@@ -246,12 +246,10 @@ async def store(
     the version, and whatever else belongs into the same commit; it also runs before a long body is
     sent, to refuse it in time.
     """
-    repository = call.node.repository
     body = Body(call, headers)
     if body.size > SMALL or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` need not send what would be refused.
-        await bridge.run(repository.store.room.require, body.size)
-        await _foresee(call, statement, around)
+        await _foresee(call, statement, around, body.size)
     head, get_content = await received(call, body)
     operation = _operation(call, statement, around, get_content, statement.kind(head))
     whole = partial(
@@ -276,10 +274,11 @@ async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]
     return head, lambda: content
 
 
-async def _foresee(call: Call, statement: Statement, around: Around) -> None:
+async def _foresee(call: Call, statement: Statement, around: Around, size: int) -> None:
     """Refuse a file whose body is still to come, if it would be refused afterwards."""
     operation = _operation(call, statement, around, lambda: NO_CONTENT, "")
     try:
+        await bridge.run(call.node.repository.store.room.require, size)
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
     except AeorError:
         # What is in the way may be this very file, if the request is a repeated one.

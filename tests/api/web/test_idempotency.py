@@ -1,6 +1,7 @@
 """Who did not hear an answer sends the request again, under its id, and gets the first one."""
 
 import asyncio
+import random
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -11,6 +12,7 @@ from aeorsync.api.web import endpoint
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.kept_answers import LIFE_MS
 from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.wire.headers import REPEAT_HEADER
 from tests.api.asking import problem, put
 from tests.api.conflicted import conflict, conflicts
 from tests.api.conftest import EACH_STORE, Browser
@@ -271,3 +273,21 @@ def test_a_repeat_settles_no_conflict_that_came_since(
     assert conflicts(call) == ["/c/a", "/c/new"]
     undo = {"undo": {"/c/b": first.json()["items"][1]["version"]}}
     assert same(call, "POST", "/sync/conflicts", name="u", json=undo).json()["items"][0]["version"]
+
+
+@pytest.mark.parametrize("trouble", ["full", "read-only"])
+def test_a_file_that_was_stored_gets_its_answer_though_no_other_is_taken_by_now(
+    call: Browser, monkeypatch: pytest.MonkeyPatch, trouble: str
+) -> None:
+    body = random.Random(1).randbytes(3_000_000)
+    first = again(call, "PUT", "/files/a", content=body)
+    if trouble == "full":
+        room = call.repository.store.room
+        monkeypatch.setattr(room, "_spare", lambda _: 0)
+        monkeypatch.setattr(room, "_credit", 0)
+    else:
+        call.here.node.member.refusal = AsyncMock(return_value="it takes nothing")
+    assert again(call, "PUT", "/files/a", content=body).content == first.content
+    for headers in ({}, {REPEAT_HEADER: "true"}):
+        other = again(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
+        assert other.status_code == (507 if trouble == "full" else 403)
