@@ -1,6 +1,7 @@
 """Makes the web server of a node, and the sockets at which it listens.
 
-Its connections are those of `server.http1`. Each address of the host gets a socket.
+Its connections are those of `server.http1`. Each address of the host gets a socket. Connections
+over TLS are accepted here, since the event loop would allow any number of unfinished handshakes.
 """
 
 import asyncio
@@ -25,7 +26,7 @@ from aeorsync.errors import StartupError
 from aeorsync.runtime.log import get_logger
 from aeorsync.server.addresses import spellings
 from aeorsync.server.endpoints import endpoints
-from aeorsync.server.http1 import BoundedProtocol
+from aeorsync.server.http1 import IDLE_SECONDS, BoundedProtocol, most_connections
 from aeorsync.storage.data_folder import DataFolder
 
 DRAIN_SECONDS = 20
@@ -36,6 +37,8 @@ BACKLOG = 1024
 _TLS_CLOSING_SECONDS = 86_400
 """How long the end of an answer may take over TLS. Clients that do not read are cut off long
 before; the usual 30 s would cut off slow ones, too."""
+_SPARE_HANDSHAKES = 32
+"""Handshakes beyond the limit of connections: they replace idle ones, or learn of the limit."""
 _CANCEL_SECONDS = 5
 _LOOK_SECONDS = 0.05
 _ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
@@ -49,27 +52,62 @@ class WebServer:
     def __init__(self, config: uvicorn.Config) -> None:
         self.config = config
         self.state = ServerState()
-        self._servers: list[asyncio.Server] = []
+        self._connect = partial(BoundedProtocol, config, self.state, {})
+        self._closers: list[Callable[[], object]] = []
+        self._handshakes: dict[asyncio.Task[None], float] = {}  # since when; oldest first
 
     async def start(self, listeners: Iterable[socket.socket]) -> None:
         """Answer at copies of the sockets: clients that connect after `stop` wait at these."""
-        connect = partial(BoundedProtocol, self.config, self.state, {})
+        loop = asyncio.get_running_loop()
         for listener in listeners:
-            server = await asyncio.get_running_loop().create_server(
-                connect,
-                sock=listener.dup(),
-                backlog=BACKLOG,
-                ssl=self.config.ssl,
-                ssl_shutdown_timeout=_TLS_CLOSING_SECONDS if self.config.ssl else None,
+            copy = listener.dup()
+            if self.config.ssl is None:
+                server = await loop.create_server(self._connect, sock=copy, backlog=BACKLOG)
+                self._closers.append(server.close)
+            else:
+                copy.settimeout(0)
+                copy.listen(BACKLOG)
+                self._closers.append(loop.create_task(self._accept(copy)).cancel)
+
+    async def _accept(self, listener: socket.socket) -> None:
+        loop = asyncio.get_running_loop()
+        with listener:
+            while True:
+                await self._await_room()
+                try:
+                    wire, _ = await loop.sock_accept(listener)
+                except OSError:  # too many open files, or the client has left
+                    await asyncio.sleep(_LOOK_SECONDS)
+                else:
+                    handshake = loop.create_task(self._shake_hands(wire))
+                    self._handshakes[handshake] = loop.time()
+                    handshake.add_done_callback(self._handshakes.pop)
+
+    async def _await_room(self) -> None:
+        """Wait until another handshake may begin; the oldest gives way after `IDLE_SECONDS`."""
+        while len(self._handshakes) >= max(
+            most_connections() - len(self.state.connections), _SPARE_HANDSHAKES
+        ):
+            oldest, since = next(iter(self._handshakes.items()))
+            if since + IDLE_SECONDS <= asyncio.get_running_loop().time():
+                oldest.cancel()
+            await asyncio.wait([oldest], timeout=_LOOK_SECONDS)
+
+    async def _shake_hands(self, wire: socket.socket) -> None:
+        with contextlib.suppress(OSError):  # it speaks no TLS, does not trust us, or has left
+            await asyncio.get_running_loop().connect_accepted_socket(
+                self._connect, wire, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
             )
-            self._servers.append(server)
 
     async def stop(self) -> None:
         """Take no more connections, and end when all requests are answered, or cut off."""
-        if not self._servers:
+        if not self._closers:
             return
-        while self._servers:
-            self._servers.pop().close()
+        while self._closers:
+            self._closers.pop()()
+        if self._handshakes:
+            for late in (await asyncio.wait(self._handshakes, timeout=IDLE_SECONDS))[1]:
+                late.cancel()
         connections, tasks = cast("set[BoundedProtocol]", self.state.connections), self.state.tasks
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_SECONDS):

@@ -56,7 +56,7 @@ class Site:
         asyncio.get_running_loop().call_later(seconds, self.may_answer.set)
 
     async def connect(
-        self, sent: bytes = b"", **more: int
+        self, sent: bytes = b"", **more: Any
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port, **more)
         writer.write(sent)

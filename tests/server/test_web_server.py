@@ -20,6 +20,7 @@ from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import bridge
 from aeorsync.server import http1, web_server
 from aeorsync.server.web_server import listen
+from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 from tests.server.site import GET, Site, serving, statuses
 from tests.support.certificates import Authority
@@ -155,3 +156,21 @@ async def test_a_slow_reader_over_tls_gets_the_end_of_a_last_answer(tmp_path: Pa
     with patch("asyncio.constants.SSL_SHUTDOWN_TIMEOUT", 0.1):
         async with serving(long, ssl_certfile=cert, ssl_keyfile=key) as site:
             assert (await asyncio.to_thread(read_late, site.port)).endswith(b"end")
+
+
+async def test_handshakes_that_never_end_count_as_connections_and_keep_nobody_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority = Authority(tmp_path, "ours")
+    _, cert, _, key = authority.issue("127.0.0.1")
+    monkeypatch.setattr(limits, "MAX_CONNECTIONS", 40)
+    async with serving(Response(b"short"), ssl_certfile=cert, ssl_keyfile=key) as site:
+        silent = [await site.connect() for _ in range(60)]
+        reader, writer = await site.connect(GET % 1, ssl=load_trust(authority.file))
+        assert statuses(await reader.read(12)) == [200]
+        writer.transport.abort()
+        await asyncio.sleep(0.1)
+        assert sum(not one.at_eof() for one, _ in silent) <= 40
+    await until(lambda: all(one.at_eof() for one, _ in silent))  # a stop ends the others
+    for _, one in silent:
+        one.close()
