@@ -184,7 +184,9 @@ async def test_while_starting_only_health_answers() -> None:
     assert body["elapsed_ms"] > 0
     for method, url in (("GET", "/files/a"), ("PUT", "/files/a"), ("GET", "/no"), ("GET", "/")):
         other = await client.request(method, url)
-        assert (other.status_code, set(other.json())) == (503, set(body)), url
+        told = other.json()
+        assert (told.pop("code"), told.pop("error")) == ("SERVICE_UNAVAILABLE", body["message"])
+        assert (other.status_code, set(told)) == (503, set(body)), url
 
 
 async def test_a_page_that_listens_while_a_node_starts_or_stops_comes_again(call: Browser) -> None:

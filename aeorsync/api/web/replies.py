@@ -350,6 +350,8 @@ class StartingReply(msgspec.Struct, frozen=True):
         progress: 0 to 1.
         eta: Always None: nobody knows.
         elapsed_ms: Milliseconds since ``started_at``.
+        error: As in every refusal; only with status 503.
+        code: The same.
     """
 
     status: Literal["starting"]
@@ -361,3 +363,5 @@ class StartingReply(msgspec.Struct, frozen=True):
     progress: float
     eta: None
     elapsed_ms: int
+    error: str | UnsetType = UNSET
+    code: str | UnsetType = UNSET

@@ -13,6 +13,7 @@ from collections.abc import AsyncGenerator
 from contextlib import suppress
 from datetime import UTC, datetime
 
+from msgspec import UNSET
 from starlette.responses import Response
 
 from aeorsync import __version__
@@ -20,6 +21,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Endpoint, answer
 from aeorsync.api.web.replies import StartingReply
 from aeorsync.api.web.sse import EMPTY, EventStream
+from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 
 PULSE_S = 2
@@ -79,6 +81,8 @@ class StartupGate:
             progress=self._progress,
             eta=None,
             elapsed_ms=int((self._wall.monotonic() - self._began) * 1000),
+            error=UNSET if is_health else self._message,
+            code=UNSET if is_health else UnavailableError.code,
         )
         return answer(reply, 200 if is_health else 503)
 
