@@ -13,6 +13,7 @@ import asyncio
 import inspect
 import io
 import os
+import select
 import stat
 from collections.abc import (
     AsyncIterable,
@@ -45,7 +46,8 @@ Source: TypeAlias = (
 _END: Final = object()
 """Comes after the last item of an iterator."""
 _LOOK_S: Final = 0.2
-"""How often a thread that waits for an asynchronous source looks whether it still has to."""
+"""How often a thread that waits for a silent source looks whether it still has to."""
+_PIPE_BYTES: Final = 1 << 16
 
 
 class _Readable(Protocol):
@@ -115,12 +117,13 @@ def opened(source: Source) -> Iterator[LocalFile]:
         with _on_disk(source) as file:
             facts = os.fstat(file.fileno())
             # A pipe has no size, and can be read only once.
-            yield LocalFile(file, facts if stat.S_ISREG(facts.st_mode) else None, str(source))
+            known = facts if stat.S_ISREG(facts.st_mode) else None
+            yield LocalFile(_cancellable(file), known, str(source))
     elif (read := getattr(source, "read", None)) is not None:
         if inspect.iscoroutinefunction(read):
             yield LocalFile(_Pieces(_awaited(_pieces_of(read))), None, "the stream")
         else:
-            yield LocalFile(source, None, "the stream")  # type: ignore[arg-type]  # it has `read`
+            yield LocalFile(_cancellable(source), None, "the stream")  # type: ignore[arg-type]  # it has `read`
     elif isinstance(source, AsyncIterable):
         yield LocalFile(_Pieces(_awaited(aiter(source))), None, "the iterator")
     elif (body := _body(source)) is not None:
@@ -139,6 +142,25 @@ def _on_disk(source: str | PathLike[str]) -> BinaryIO:
         if isinstance(source, str):
             error.add_note("A text is the name of a file; to store the text, give text.encode().")
         raise
+
+
+def _cancellable(file: _Readable) -> _Readable:
+    """Return a pipe or terminal so that its silence does not hold up a cancelled caller.
+
+    Only plain files will do: one that wraps another may end while its descriptor is silent.
+    """
+    raw = file.raw if type(file) is io.BufferedReader else file
+    if type(raw) is not io.FileIO or raw.seekable() or not os.get_blocking(raw.fileno()):
+        return file
+    read, poll = getattr(file, "read1", file.read), select.poll()
+    poll.register(raw, select.POLLIN)
+
+    def piece() -> bytes:
+        while not poll.poll(_LOOK_S * 1000):
+            bridge.wait_for_end()
+        return read(_PIPE_BYTES)
+
+    return _Pieces(iter(piece, b""))
 
 
 def _body(source: object) -> bytes | None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import anyio
 import pytest
 
-from aeorsync.client import Client
+from aeorsync.client import AsyncClient, Client
 from tests.client.conftest import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
@@ -119,3 +119,18 @@ def test_a_text_is_the_name_of_a_file(client: Client) -> None:
     with pytest.raises(FileNotFoundError) as caught:
         client.put("/wrong", "text")
     assert "text.encode()" in caught.value.__notes__[0]
+
+
+async def test_a_put_from_a_silent_pipe_can_be_cancelled(node: NodeProcess) -> None:
+    out, into = os.pipe()
+    with os.fdopen(out, "rb") as pipe, os.fdopen(into, "wb", 0) as feed:
+        feed.write(b"a beginning")
+        async with AsyncClient(node.url, node.key) as client:
+            putting = asyncio.create_task(client.put("/silent", pipe))
+            await asyncio.sleep(0.3)
+            putting.cancel()
+            await asyncio.wait([putting], timeout=5)
+            has_ended = putting.cancelled()
+            feed.close()
+            assert has_ended
+            assert not await client.exists("/silent")
