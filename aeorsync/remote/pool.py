@@ -219,6 +219,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 for task in done:
                     error = task.exception()
                     if error is None:
+                        trying |= done - {task}
                         return task.result()
                     # What a server has shown says more than that another address is dead.
                     if not isinstance(failure, ssl.SSLError):

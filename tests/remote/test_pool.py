@@ -1,11 +1,12 @@
 """Connections to one server: how many there are, and which one is used."""
 
 import asyncio
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.remote import connection
+from aeorsync.remote import connection, pool
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
 from tests.remote.servers import OK, Server, listening, serving
@@ -78,3 +79,20 @@ async def test_idle_connections_are_kept_warm_and_not_used_once_the_peer_has_clo
         await until(lambda: not idle.is_free)
         await way.call("GET", "/")
     assert len(server.seen) == 2
+
+
+async def test_of_two_addresses_that_answer_at_once_one_connection_is_closed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    both, lines = asyncio.Barrier(2), [Mock(), Mock()]
+
+    async def opens(_origin: object, address: int, _proxy: object) -> Mock:
+        await both.wait()
+        return lines[address]
+
+    ways = pool.ConnectionPool(Mock(), 1, 1)
+    monkeypatch.setattr(pool, "look_up", AsyncMock(return_value=[0, 1]))
+    monkeypatch.setattr(ways, "_open", opens)
+    taken = await ways._first(("http", "some.host", 1), None)
+    await asyncio.sleep(0)
+    assert [one.abort.called for one in lines] == [one is not taken for one in lines]
