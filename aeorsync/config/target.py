@@ -60,9 +60,14 @@ def target(
     secret = _asked(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
         secret = Given(stored.key or "", f"profile {stored.name}")
-    authorities = variable(environment, CA_VARIABLE)
-    ca = Path(authorities) if authorities else stored.cluster_ca if stored is not None else None
+    ca = authorities_given(environment) or (None if stored is None else stored.cluster_ca)
     return Target(address, None if secret is None else _checked_key(secret), ca)
+
+
+def authorities_given(environment: Mapping[str, str] = os.environ) -> Path | None:
+    """Return the PEM file that the variable names; None if it names none."""
+    text = variable(environment, CA_VARIABLE)
+    return Path(text) if text else None
 
 
 def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:

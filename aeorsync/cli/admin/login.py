@@ -17,7 +17,13 @@ from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, Target
-from aeorsync.config.target import FINGERPRINT_VARIABLE, profile_name
+from aeorsync.config.target import (
+    CA_VARIABLE,
+    FINGERPRINT_VARIABLE,
+    authorities_given,
+    fingerprint_given,
+    profile_name,
+)
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
 from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
@@ -65,7 +71,9 @@ def login(
     cluster_ca: Annotated[
         Path | None,
         typer.Option(
-            "--cluster-ca", metavar="FILE", help="PEM file of the authorities to believe."
+            "--cluster-ca",
+            metavar="FILE",
+            help=f"PEM file of the authorities to believe. ({CA_VARIABLE})",
         ),
     ] = None,
     fingerprint: Annotated[
@@ -120,6 +128,8 @@ def _with_key(
     """Return a server with its key, and whom to trust there."""
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         raise CommandError("that is not an API key; nothing was stored", Exit.CONFIG)
+    if address.startswith("https:") and fingerprint_given(fingerprint) is None:
+        cluster_ca = cluster_ca or authorities_given()
     if cluster_ca is None:
         from aeorsync.cli.admin.trusting import trusted_authority  # noqa: PLC0415
 

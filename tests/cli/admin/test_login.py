@@ -1,14 +1,18 @@
 """A login or a logout costs no key that was not meant."""
 
+from pathlib import Path
+from unittest.mock import AsyncMock
+
 import pytest
 
-from aeorsync.cli.admin import login
+from aeorsync.cli.admin import login, trusting
 from aeorsync.config import folders
 from aeorsync.config.folders import Remote, SyncFolder
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, target
 from aeorsync.core.paths import ROOT
 from tests.cli.conftest import Call
+from tests.support.certificates import Authority
 
 A, B = "http://a.example:1", "http://b.example:1"
 
@@ -44,3 +48,14 @@ def test_a_login_to_another_server_leaves_the_first_its_key_and_its_folders(
     aeorsync("login", "http://moved.example:1", give=b"renewed")
     assert stored() == {"default": "renewed", "a.example": "first"}
     assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
+
+
+def test_a_login_believes_the_authorities_that_other_commands_believe(
+    aeorsync: Call, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    file = Authority(tmp_path, "ours").file
+    monkeypatch.setenv("AEORSYNC_CLUSTER_CA", file.name)
+    monkeypatch.setattr(trusting, "_asked", AsyncMock(return_value=None))
+    aeorsync("login", "https://b.example:1", give=b"second")
+    monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
+    assert target(None, None).cluster_ca == file
