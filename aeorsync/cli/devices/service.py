@@ -19,6 +19,7 @@ from getpass import getuser
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
+from xml.parsers.expat import ExpatError
 
 import msgspec
 from rich.text import Text
@@ -89,7 +90,7 @@ def _systemd(service: Service, command: list[str]) -> bool:
     file = home("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
     if not _runs("systemctl", "--user", "daemon-reload"):
         return False
-    _write_unit(file, " ".join(map(_in_unit, command)))
+    _write_unit(file, _line(command))
     return all(
         _runs("systemctl", "--user", *words)
         for words in (("daemon-reload",), ("enable", str(file)), ("restart", service.name))
@@ -106,18 +107,30 @@ def _write_unit(file: Path, command: str) -> None:
     unit = source.read_bytes().decode("utf-8", "surrogateescape")
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
     if found is None or not (is_new or _choices(found[1]) == _choices(command)):
-        text = f"{file} stays as it was changed by hand. Else it would run: {command}"
-        say(Text(printable(text), "yellow"), err=True)
+        _say_kept(file, command)
     elif is_new or found[1] != command:
         unit = unit[: found.start(1)] + command + unit[found.end(1) :]
-        mode = 0o644 if is_new else file.stat().st_mode & 0o777
-        durable.make_folders(file.parent, mode=0o700)
-        durable.write_once(file.resolve(), unit.encode("utf-8", "surrogateescape"), mode=mode)
+        _write(file, unit.encode("utf-8", "surrogateescape"))
+
+
+def _say_kept(file: Path, command: str) -> None:
+    text = f"{file} stays as it was changed by hand. Else it would run: {command}"
+    say(Text(printable(text), "yellow"), err=True)
+
+
+def _write(file: Path, data: bytes) -> None:
+    mode = file.stat().st_mode & 0o777 if file.exists() else 0o644
+    durable.make_folders(file.parent, mode=0o700)
+    durable.write_once(file.resolve(), data, mode=mode)
 
 
 def _choices(command: str) -> str:
     """Return a command of a unit without what differs from one `install` to the next."""
     return _ADDRESS.sub("", _PROGRAM.sub("", command))
+
+
+def _line(command: list[str]) -> str:
+    return " ".join(map(_in_unit, command))
 
 
 def _in_unit(word: str) -> str:
@@ -138,11 +151,26 @@ def _launchd(service: Service, command: list[str]) -> bool:
         "RunAtLoad": True,
         "KeepAlive": {"SuccessfulExit": False},
     }
-    durable.make_folders(file.parent, mode=0o755)
-    durable.write_once(file, plistlib.dumps(agent), mode=0o644)
+    if file.exists():
+        _change_agent(file, command)
+    else:
+        _write(file, plistlib.dumps(agent))
     domain = f"gui/{os.getuid()}"
     _runs("launchctl", "bootout", f"{domain}/{service.name}")  # it may run already
     return _runs("launchctl", "bootstrap", domain, str(file))
+
+
+def _change_agent(file: Path, command: list[str]) -> None:
+    """Do for a LaunchAgent what `_write_unit` does for a unit."""
+    try:
+        agent = plistlib.loads(file.read_bytes())
+        is_ours = _choices(_line(agent["ProgramArguments"])) == _choices(_line(command))
+    except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
+        agent, is_ours = {}, False
+    if not is_ours:
+        _say_kept(file, shlex.join(command))
+    elif agent["ProgramArguments"] != command:
+        _write(file, plistlib.dumps(agent | {"ProgramArguments": command}))
 
 
 def _cron(_: Service, command: list[str]) -> bool:

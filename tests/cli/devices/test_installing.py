@@ -1,8 +1,10 @@
 """A service finds its settings, and takes nothing from what else the user has set up."""
 
+import plistlib
 import shutil
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -81,3 +83,25 @@ def test_what_somebody_changed_in_a_unit_stays(
     assert link.read_bytes() == text % (line if stays else new).encode()
     assert (link.is_symlink(), link.stat().st_mode & 0o777) == (True, 0o600)
     assert (new in capsys.readouterr().err) is stays
+
+
+@pytest.mark.parametrize("added", [[], ["--max-delete", "5"]])
+def test_what_somebody_changed_in_a_launch_agent_stays(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, added: list[str]
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(service, "sys", SimpleNamespace(platform="darwin"))
+    monkeypatch.setattr(service, "_runs", lambda *_: True)
+    old, new = (["/my old/aeorsync", *KEEPER.arguments], ["/new/aeorsync", *KEEPER.arguments])
+    assert service._launchd(KEEPER, old)
+    file = tmp_path / "Library/LaunchAgents/aeorsync-sync.plist"
+    mine = plistlib.loads(file.read_bytes()) | {"EnvironmentVariables": {"A": "secret"}}
+    mine["ProgramArguments"] += added
+    file.write_bytes(plistlib.dumps(mine))
+    file.chmod(0o600)
+    assert service._launchd(KEEPER, new)
+    assert plistlib.loads(file.read_bytes()) == mine | ({} if added else {"ProgramArguments": new})
+    assert file.stat().st_mode & 0o777 == 0o600
+    file.write_bytes(b"<plist><dict")
+    service._launchd(KEEPER, new)
+    assert file.read_bytes() == b"<plist><dict"
