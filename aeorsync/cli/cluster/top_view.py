@@ -30,7 +30,7 @@ from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
 from aeorsync.client.model import Conflict, Event
 from aeorsync.config.settings import Target, has_screen
-from aeorsync.errors import AeorError
+from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
@@ -45,6 +45,7 @@ _WHILE_MOVING_S: Final = 1.0
 _GATHERED_S: Final = 0.25
 """Events that come together cause one look."""
 _ON_NODES: Final = {"pause", "exchange", "conflicts", "console", "remove"}
+_ORPHANS_S: Final = 120.0
 _PAST: Final = 20
 _MAX_LINES: Final = 500
 _MAX_PATHS: Final = 20
@@ -304,7 +305,8 @@ class ClusterView(App[None]):
 
         async def careful() -> None:
             try:
-                self.notify(await work(), markup=False)
+                if outcome := await work():
+                    self.notify(outcome, markup=False)
             except AeorError as error:
                 self.notify(printable(words(error)), severity="error", markup=False)
             self._news.set()
@@ -365,20 +367,31 @@ class ClusterView(App[None]):
         if row is None or str(row.cells[1]) == THIS:
             self.notify("Choose another node: this one is asked.", markup=False)
             return
+        member = f"/sync/members/{row.node_id}"
 
         async def remove() -> str:
-            await self._client.call("DELETE", f"/sync/members/{row.node_id}")
+            await self._client.call("DELETE", member)
             return f"{row.name} is removed"
 
         def decided(is_sure: bool | None) -> None:  # noqa: FBT001  # textual calls it so
             if is_sure:
                 self._start(remove)
 
-        text = (
-            "For a machine that is lost, sold or broken. All nodes refuse it from then on; it can"
-            " only come back as a new node. This cannot be undone."
-        )
-        self.push_screen(Question(f"Remove {row.name} for ever?", text), decided)
+        async def ask() -> str:
+            orphans: list[str] = []
+            with suppress(NotFoundError):  # nodes of an older version do not tell
+                reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_S)
+                orphans = [*map(printable, reply["lines"])]
+            text = (
+                "For a machine that is lost, sold or broken; what only it has stays there. All"
+                " nodes refuse it from then on; it can only come back as a new node. This cannot"
+                " be undone."
+            )
+            question = Question(f"Remove {row.name} for ever?", "\n".join([*orphans, text]))
+            self.push_screen(question, decided)
+            return ""
+
+        self._start(ask)
 
 
 def _outcome(report: Reply, direction: str, who: str) -> str:

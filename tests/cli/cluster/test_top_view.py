@@ -1,0 +1,33 @@
+"""What ``aeorsync top`` tells before it does what cannot be undone."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+from textual.widgets import Static
+
+from aeorsync.cli.cluster.top_view import ClusterView, Question
+from aeorsync.config.settings import Target
+from aeorsync.errors import NotFoundError
+from tests.support.loops import until
+from tests.support.ports import NOBODY
+
+LINE = "3 files in /films are only on attic."
+
+
+@pytest.mark.parametrize("told", [{"lines": [LINE]}, NotFoundError("an older node")])
+async def test_what_only_a_node_holds_is_told_before_it_is_removed(
+    monkeypatch: pytest.MonkeyPatch, told: object
+) -> None:
+    view = ClusterView(Target(NOBODY, None))
+    row = SimpleNamespace(node_id=7, name="attic", cells=("attic", "away"), note="")
+    for name in ("_look", "_listen"):
+        monkeypatch.setattr(view, name, AsyncMock())
+    monkeypatch.setattr(view, "_chosen", lambda: row)
+    async with view.run_test() as pilot:
+        monkeypatch.setattr(view._client, "call", AsyncMock(side_effect=[told]))
+        await pilot.press("x")
+        await until(lambda: isinstance(view.screen, Question))
+        await pilot.pause()
+        shown = " ".join(str(one.render()) for one in view.screen.query(Static))
+        assert (LINE in shown) is isinstance(told, dict)
