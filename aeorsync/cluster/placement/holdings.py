@@ -20,6 +20,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -32,6 +33,7 @@ from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.placement import partition_of
 from aeorsync.core.tree.merkle import get_all
+from aeorsync.core.tree.nodes import EMPTY_NODE, Node
 from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import STREAM_S
@@ -233,7 +235,7 @@ class Holdings:
         has_past = PAST_FOR.read(self.repository) == self._placement.digest
         with self.repository.view() as view:
             roots = kept_roots(self.repository) if ours else ()
-            then = get_all(roots, view.cache.read, (wanted[at][0] for at in ours))
+            then = get_all(roots, partial(_node_if_here, view), (wanted[at][0] for at in ours))
             for at in ours:
                 key, whole = wanted[at]
                 entry = view.entry(key)
@@ -256,6 +258,14 @@ class Holdings:
         is_others = valid != released.permit  # another process of this node began it
         if valid is not None and (is_others or any(released.has(*one) for one in files)):
             PERMIT.remove(repository)
+
+
+def _node_if_here(view: View, name: bytes) -> Node:
+    """Return a tree node; an empty one if it is missing, as while a snapshot arrives."""
+    try:
+        return view.cache.read(name)
+    except CorruptError:
+        return EMPTY_NODE
 
 
 def _find(view: View, key: bytes, whole: bytes, entries: Iterable[Entry | None]) -> set[Content]:

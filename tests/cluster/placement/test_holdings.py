@@ -173,3 +173,12 @@ def test_two_that_change_places_while_each_drops_what_the_other_keeps_lose_nothi
 
     for left in range(first, 30, 3):
         act(Schedule(7, 2, (), size="placed"), Placed, partial(story, left=left))
+
+
+async def test_a_snapshot_whose_tree_is_not_all_here_keeps_no_other_file_from_being_confirmed(
+    ours: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put(ours, "/a", b"a")
+    monkeypatch.setattr(holdings, "kept_roots", lambda _: {content_hash(b"absent"): "snapshot"})
+    files = [HeldFile("/a", content_hash(body).hex()) for body in (b"then", b"a")]
+    assert (await Holdings(ours, dict, FakeClock()).confirm(files)).held == [1]
