@@ -17,9 +17,10 @@ other nodes of the cluster.
 import re
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import count, islice
+from itertools import count
 from typing import Any, Final
 
 import msgspec
@@ -30,12 +31,13 @@ from aeorsync.core import hlc
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, join, to_key
 from aeorsync.core.versions import Entry, Kind, Vector, Version, decode_entry
-from aeorsync.errors import UNREADABLE, BadRequestError, OverloadedError
+from aeorsync.errors import UNREADABLE, BadRequestError, CorruptError, OverloadedError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, delete_one, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
+from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import Note, Notes, packed
 from aeorsync.storage.tree.views import View
@@ -106,26 +108,34 @@ class RecordFiles:
         self.repository = repository
         self._known: dict[bytes, tuple[bytes, bytes]] = {}
 
-    def read(self, view: View) -> list[RecordFile]:
-        """Return the records of a view; files that hold none are logged and left out."""
-        found = list(self._read(view))
-        texts = {one.version.content.hash: one for one in found}
-        some = islice(texts.items(), MAX_KNOWN)
-        self._known = {name: (one.text, one.identity) for name, one in some}
-        return found
-
-    def _read(self, view: View) -> Iterator[RecordFile]:
+    def read(self, view: View) -> Iterator[RecordFile]:
+        """Yield the records of a view; a file that holds none counts with its last one, if any."""
+        known, self._known = self._known, {}
         for key, data in view.walk(FOLDER):
             entry, path = decode_entry(data), from_key(key)
             version = visible_versions(entry).winner
             if version.kind != Kind.FILE or not path.endswith(_SUFFIX):
                 continue
+            found: tuple[bytes, bytes] | None
             try:
-                text, identity = self._known.get(version.content.hash) or self._record_in(version)
+                found = known.get(version.content.hash) or self._record_in(version)
             except BadRequestError as error:
                 _log.warning("file holds no record", path=path, reason=error.message)
+                found = self._last_record(view, path)
             else:
-                yield RecordFile(path, text, identity, entry, version)
+                if len(self._known) < MAX_KNOWN:
+                    self._known[version.content.hash] = found
+            if found is not None:
+                yield RecordFile(path, *found, entry, version)
+
+    def _last_record(self, view: View, path: TreePath) -> tuple[bytes, bytes] | None:
+        """Return what a file held before a typo: nodes of dnsplane delete what is left out."""
+        for past in sorted(past_versions(view, path), key=lambda one: one.until)[::-1]:
+            if past.end == "deleted":
+                break
+            with suppress(BadRequestError, CorruptError):
+                return self._record_in(past.version)
+        return None
 
     def _record_in(self, version: Version) -> tuple[bytes, bytes]:
         if version.content.size > 2 * MAX_RECORD:
@@ -157,12 +167,12 @@ def take_snapshot(
     sent = {identity: (plain, name) for plain, identity, name in map(parse_record, records)}
     mark, repository = mark_of_sender(node_id), files.repository
     with repository.view() as view:
-        held = files.read(view)
+        held = list(files.read(view))
         known = {record.identity: record for record in reversed(held)}
         edits: list[Edit] = [
             _writing(repository, *_place(view, known.get(identity), name), plain, at_s)
             for identity, (plain, name) in sent.items()
-            if identity not in known or known[identity].text != plain
+            if identity not in known or _is_replaced(known[identity], plain, mark, at_s)
         ]
     own = [one for one in held if one.version.author == mark]
     edits += [partial(_delete, one) for one in own if one.identity not in sent]
@@ -170,6 +180,14 @@ def take_snapshot(
         some = partial(_all_of, edits[start : start + MAX_COMMIT])
         repository.commit(some, Intent(author=mark)).result()
     return len(edits)
+
+
+def _is_replaced(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -> bool:
+    """Whether a node sends another text for a record, and nobody else has changed it later."""
+    version = known.version
+    changed_s = min(version.mtime // 1_000_000_000, version.updated // 1000)
+    is_stale = version.author != mark and 0 < (at_s or 0) < changed_s
+    return known.text != plain and not is_stale
 
 
 def _place(view: View, known: RecordFile | None, name: str) -> tuple[TreePath, Vector]:

@@ -8,6 +8,7 @@ import pytest
 
 from aeorsync.adapters.dnsplane.messages import Snapshot
 from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, Senders, take_snapshot
+from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.repository import Repository
@@ -176,3 +177,28 @@ def test_a_snapshot_without_a_real_time_is_dated_now(repository: Repository, at_
     take_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     assert entry_at(repository, path).versions[0].mtime > 0
+
+
+def test_a_typo_in_a_file_does_not_take_its_record_away_nor_bring_back_a_deleted_one() -> None:
+    clock, path = FakeClock(), parse("/dnsrecords/mine.json")
+    with closing(memory_repository(wall=clock)) as repository:
+        for text in (A, LONGER, LONGER[:-1], b""):
+            put(repository, path, text)
+            clock.now += 5_000
+        assert held(repository) == [LONGER]
+        assert take(repository, "x", LONGER) == 0
+        repository.commit(lambda draft: operations.delete(draft, path)).result()
+        clock.now += 5_000
+        put(repository, path, b"{")
+        assert held(repository) == []
+
+
+def test_a_snapshot_from_before_an_edit_does_not_undo_it() -> None:
+    clock = FakeClock()
+    with closing(memory_repository(wall=clock)) as repository:
+        then = clock.now_ms() // 1000
+        clock.now += 60_000
+        put(repository, "/dnsrecords/mine.json", LONGER)
+        for at_s, wanted in ((then, LONGER), (then + 120, A)):
+            take_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
+            assert held(repository) == [wanted]
