@@ -114,6 +114,7 @@ def mv(
             if await wholes.is_whole(client, source.path):
                 links = await wholes.move(client, source.path, goal)
             else:
+                await wholes.require_none_split(client, source.path, "moved")
                 with _naming_replace(replace):
                     links = await client.move(source.path, goal, replace=replace)
             told: dict[str, str | int] = {"public_links": links} if links else {}
@@ -264,6 +265,8 @@ async def _delete(
             else:
                 if one.is_folder and not (await client.stat(one.path, fork=fork)).is_folder:
                     raise NotFoundError(f"{one.path} is not a folder")
+                if recursive and fork is None:
+                    await wholes.require_none_split(client, one.path, "deleted")
                 await client.delete(one.path, recursive=recursive, fork=fork)
         except AeorError as error:
             if len(wanted) == 1 or error.retry:

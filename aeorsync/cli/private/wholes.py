@@ -12,10 +12,10 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Copied, Undeleted
-from aeorsync.client.private.roots import Roots, has_rules
+from aeorsync.client.private.roots import Roots, has_rules, roots_in
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
-from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.core.paths import TreePath, ancestors, is_inside
 from aeorsync.core.private.layout import KDF, SIGN, SIGN_TYPE, SUFFIX
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
@@ -57,6 +57,18 @@ async def _require_all_of_it(client: AsyncClient, root: str, verb: str, *steps: 
             f" nothing of it: {by_hand}",
             Exit.NODE_REFUSED,
         )
+
+
+async def require_none_split(client: AsyncClient, folder: str, verb: str) -> None:
+    """Refuse the same for a plain folder with a private one in it."""
+    for root in [] if as_private(client) else await roots_in(client, folder):
+        if is_inside(TreePath(root), TreePath(folder)) and await has_rules(client, root):
+            raise CommandError(
+                f"{folder} was not {verb}: the private folder {root} is in it, and this API key or"
+                " its user has rules. What they hide would stay behind, where no passphrase opens"
+                f" it. Take a key without rules, or first move or delete {root} by itself",
+                Exit.NODE_REFUSED,
+            )
 
 
 async def copy(client: AsyncClient, root: str, goal: str) -> Copied:

@@ -224,6 +224,9 @@ def test_a_key_that_may_not_see_all_of_it_renews_deletes_and_moves_none(run, cli
     before = list(client.walk(root.removesuffix("/diary")))
     assert b"rules" in run("private", "renew", root, "-y", **how).stderr
     assert f"rm -r {root}.private {root}".encode() in run("rm", "-ry", root, **how).stderr
+    above = root.removesuffix("/diary")
+    for words in (("rm", "-ry", above), ("mv", above, f"{above}2")):
+        assert f"private folder {root} is in it".encode() in run(*words, **how).stderr
     done = run("mv", root, f"{root}2", **how)
     assert list(client.walk(root.removesuffix("/diary"))) == before
     for step in done.stderr.decode().partition("nothing of it: ")[2].split("&&"):
