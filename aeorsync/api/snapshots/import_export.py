@@ -207,7 +207,10 @@ async def import_(call: Call) -> Json[ImportReply]:
         raise UnavailableError("this node has no folder to take files in")
     path = call.node.folder / FOLDER / randomness.token_hex(8)
     try:
-        await _receive(call, path)
+        try:
+            await _receive(call, path)
+        except OSError as error:
+            raise refused(error) from error
         found = await bridge.run(_import, call.node, path, system=system)
     finally:
         await bridge.run(path.unlink, missing_ok=True)
@@ -251,10 +254,8 @@ async def _receive(call: Call, path: Path) -> None:
         await bridge.run(write, bytes(waiting))
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off; nothing was changed") from error
-    except OSError as error:
-        raise refused(error) from error
     finally:
-        await bridge.run_surely(file.close)
+        await bridge.run_surely(file.close)  # writes the rest, so a full disk may refuse it
 
 
 def _import(node: Node, path: Path, *, system: bool) -> Imported:

@@ -9,6 +9,8 @@ from aeorsync.storage.transfer.archive import MAGIC
 from tests.api.asking import put, snapshot
 from tests.api.conftest import Browser, Start
 
+FULL = Path("/dev/full")
+
 
 @pytest.fixture
 def other(start: Start, tmp_path: Path) -> Browser:
@@ -116,3 +118,19 @@ def test_only_root_exchanges_trees(call: Browser) -> None:
     user = call.here.mint(subject="b9d0ffb4-0000-4000-8000-000000000001")
     for url in ("export", "diff?from=x", "import", "promote?hash=00"):
         assert call.status("POST", f"/versions/{url}", token=user) == 403
+
+
+@pytest.mark.skipif(not FULL.exists(), reason="needs a device that is always full")
+def test_an_import_onto_a_full_disk_is_refused_as_such(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real = Path.open
+    monkeypatch.setattr(
+        Path,
+        "open",
+        lambda at, mode="r", *how, **more: real(
+            *((FULL, "wb") if mode == "xb" else (at, mode)), *how, **more
+        ),
+    )
+    reply = call("POST", "/versions/import", content=MAGIC)
+    assert (reply.status_code, "nothing was changed" in reply.text) == (507, True)
