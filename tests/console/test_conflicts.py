@@ -257,3 +257,12 @@ def test_of_many_at_once_no_version_is_given_up_that_came_unseen(
     says(page.locator("#notices"), "resolved.")
     assert waits(client) == [f"{folder}/b.txt"]
     says(page, "Not done: 1 of 2. Somebody was faster")
+
+
+def test_a_name_cannot_pass_for_another_by_turning_its_end(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    disagree(client, f"{folder}/letter\u202etxt.exe")
+    opened(page)
+    expect(page.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()
+    assert "\u202e" not in page.locator("body").inner_text()

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import press, says, sizes
+from tests.console.conftest import press, put, says, sizes
 from tests.support.browser import Troubles, audit, go
 
 
@@ -138,3 +138,12 @@ def test_a_file_that_was_refused_is_not_said_to_be_handed_in(
     file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
     stranger.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]
     expect(stranger.locator("#said")).to_have_text("Not handed in: 1 file.")
+
+
+def test_a_name_cannot_pass_for_another_by_turning_its_end(
+    stranger: Page, share: Callable[..., str], client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
+    stranger.goto(share(folder))
+    stranger.get_by_role("link", name="letter\ufffdtxt.exe").click(timeout=5000)
+    expect(stranger.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()

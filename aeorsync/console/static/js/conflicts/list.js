@@ -6,6 +6,7 @@ import { openMenu } from "../parts/menus.js";
 import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count, folderOf, list as listed, nameOf } from "../parts/words.js";
+import { visible } from "../files/names.js";
 import { nodeOf, personOf } from "./names.js";
 import { decisions, resolveMany, undo } from "./resolving.js";
 
@@ -98,7 +99,7 @@ export function conflictList(folder, link, changed, isPrivate) {
         where,
         h("option", { value: "", selected: !folder }, t`All folders (${count(items.length)})`),
         folders.map(([name, size]) =>
-          h("option", { value: name, selected: name === folder }, `${name} (${count(size)})`),
+          h("option", { value: name, selected: name === folder }, `${visible(name)} (${count(size)})`),
         ),
       );
       refill(
@@ -147,7 +148,7 @@ function row({ path, versions, created_at: at }, isShown, isChosen, link, choose
     type: "checkbox",
     checked: isChosen,
     disabled: !choose,
-    "aria-label": t`Choose ${nameOf(path)}`,
+    "aria-label": t`Choose ${visible(nameOf(path))}`,
     "data-key": `box ${path}`,
     onchange: () => choose?.(path, box.checked),
   });
@@ -159,8 +160,8 @@ function row({ path, versions, created_at: at }, isShown, isChosen, link, choose
     h(
       "a",
       { class: "grow", href: link(path), "data-key": path, "aria-current": isShown ? "true" : null, title: path },
-      h("strong", { class: "clip" }, nameOf(path)),
-      h("small", { class: "clip" }, folderOf(path)),
+      h("strong", { class: "clip" }, visible(nameOf(path))),
+      h("small", { class: "clip" }, visible(folderOf(path))),
       h("small", { class: "clip" }, moment(at), " · ", listed(people)),
     ),
     icon("next"),

@@ -5,6 +5,7 @@ import { note } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { recall, retain } from "../parts/undo.js";
 import { list, nameOf, some } from "../parts/words.js";
+import { visible } from "../files/names.js";
 import { isProper, namesOf, nodeOf } from "./names.js";
 
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
@@ -45,7 +46,7 @@ export async function undo(decision) {
   }
   decisions.splice(decisions.indexOf(decision), 1);
   retain("decisions", decisions);
-  note(paths.length === 1 ? t`${nameOf(paths[0][0])} waits for a choice again.` : t`They wait for a choice again.`);
+  note(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} waits for a choice again.` : t`They wait for a choice again.`);
 }
 
 /** @param {Conflict} conflict @param {object} json */
@@ -69,10 +70,10 @@ export async function keep(conflict, version) {
   const name = namesOf(versions)[versions.indexOf(version)];
   tell(
     version.deleted
-      ? t`Deleted ${nameOf(path)}.`
+      ? t`Deleted ${visible(nameOf(path))}.`
       : isProper(name) || name === nodeOf(version)
-        ? t`Kept ${name}'s version of ${nameOf(path)}.`
-        : t`Kept ${name} of ${nameOf(path)}.`,
+        ? t`Kept ${name}'s version of ${visible(nameOf(path))}.`
+        : t`Kept ${name} of ${visible(nameOf(path))}.`,
     { [path]: done },
   );
 }
@@ -80,8 +81,8 @@ export async function keep(conflict, version) {
 /** What is shown keeps the name, each other version becomes a file beside it. @param {Conflict} conflict */
 export async function keepBoth(conflict) {
   const { version, copies } = await resolve(conflict, { keep_both: "" });
-  const names = copies.map((/** @type {{path: string}} */ copy) => `“${nameOf(copy.path)}”`);
-  tell(t`Kept ${nameOf(conflict.path)}, and beside it ${list(names)}.`, { [conflict.path]: version });
+  const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(nameOf(copy.path))}”`);
+  tell(t`Kept ${visible(nameOf(conflict.path))}, and beside it ${list(names)}.`, { [conflict.path]: version });
 }
 
 /** Stores a text that somebody put together from all versions. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
@@ -92,7 +93,7 @@ export async function combine({ path, etag, versions }, bytes) {
   const stored = await answer.json();
   const now = (await send("HEAD", at(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
-  tell(t`${nameOf(path)} has the changes of both.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
+  tell(t`${visible(nameOf(path))} has the changes of both.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */

@@ -6,6 +6,7 @@ import { doing } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { date, size, some } from "../parts/words.js";
 import { preview } from "../files/preview.js";
+import { visible } from "../files/names.js";
 import { complete, download, place, shared } from "./link.js";
 
 /** @typedef {import("./link.js").Item} Item @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
@@ -86,13 +87,13 @@ function row(item, names) {
     h(
       "a",
       { class: "grow", href: place(path), "data-inside": true },
-      h("strong", { class: "clip", dir: "auto" }, name),
+      h("strong", { class: "clip", dir: "auto" }, visible(name)),
       isFolder && files !== null && h("small", null, some(files, "file")),
     ),
     !isFolder && h("span", { class: "size" }, size(bytes)),
     h(
       "button",
-      { class: "quiet only-icon", "aria-label": t`Download ${name}`, onclick: doing(() => download(path)) },
+      { class: "quiet only-icon", "aria-label": t`Download ${visible(name)}`, onclick: doing(() => download(path)) },
       icon("download"),
     ),
   );
@@ -128,7 +129,7 @@ async function others(names, signal) {
   const at = files.findIndex((one) => one.name === names.at(-1));
   const way = (/** @type {Item | undefined} */ one, /** @type {"back" | "next"} */ side) => {
     if (!one) return h("span");
-    const text = h("span", { class: "clip", dir: "auto" }, one.name);
+    const text = h("span", { class: "clip", dir: "auto" }, visible(one.name));
     const parts = side === "back" ? [icon("back"), text] : [text, icon("next")];
     return h("a", { class: "button quiet", href: place([...above, one.name]), "data-inside": true }, ...parts);
   };
@@ -138,12 +139,12 @@ async function others(names, signal) {
 /** @param {string[]} names @param {string} title @param {Child} facts @param {string} verb of the button; empty for none */
 function head(names, title, facts, verb) {
   const above = names.slice(0, -1);
-  const back = h("a", { class: "way-back", href: place(above), "data-inside": true }, icon("back"), above.at(-1) ?? t`All files`);
+  const back = h("a", { class: "way-back", href: place(above), "data-inside": true }, icon("back"), visible(above.at(-1) ?? t`All files`));
   const button = h("button", { class: "primary", onclick: doing(() => download(names)) }, icon("download"), verb);
   return h(
     "div",
     { class: "page-head" },
-    h("div", null, names.length > 0 && back, h("h1", { dir: "auto" }, names.at(-1) ?? title), h("p", { class: "soft" }, facts)),
+    h("div", null, names.length > 0 && back, h("h1", { dir: "auto" }, visible(names.at(-1) ?? title)), h("p", { class: "soft" }, facts)),
     verb && button,
   );
 }

@@ -4,6 +4,7 @@ import { find, h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
 import { dayOf } from "../parts/words.js";
+import { visible } from "../files/names.js";
 import { handIn } from "./handing-in.js";
 import { below, shared } from "./link.js";
 import { looked } from "./looking.js";
@@ -21,7 +22,7 @@ async function show() {
   try {
     const shown = await shared(names);
     if (signal.aborted) return;
-    document.title = names.at(-1) ?? shown.title;
+    document.title = visible(names.at(-1) ?? shown.title);
     const content = shown.hand_in ? handIn(shown) : await looked(shown, names, signal);
     if (!signal.aborted) fill(content, t`Open until ${dayOf(shown.expires_at)}`);
   } catch (error) {
