@@ -109,3 +109,9 @@ def test_taking_a_restore_back_takes_nothing_unseen_that_others_wrote_since(
     assert client.get("/files/trip/theirs.txt").content == b"of somebody else"
     expect(page.get_by_role("heading", name="Since “Before a restore”")).to_be_visible()
     expect(page.get_by_role("link", name="theirs.txt")).to_be_visible()
+
+
+def test_the_snapshot_before_a_merge_has_a_name_for_people(page: Page) -> None:
+    arrive(page, "snapshots")
+    named = "async (name) => (await import('/console/js/parts/words.js')).snapshotName(name)"
+    assert page.evaluate(named, "auto-pre-join 2026-01-02 03:04:05.678") == "Before a merge"
