@@ -135,6 +135,10 @@ def test_a_variable_that_a_script_forgot_means_neither_everything_nor_the_usual(
     assert aeorsync(*words.split(), "", code=None).code in {Exit.USAGE, Exit.CONFIG}
 
 
+def test_an_empty_name_is_not_the_whole_working_folder(aeorsync: Call) -> None:
+    assert "empty" in aeorsync("put", "", "/public/", "--url", NOBODY, code=Exit.USAGE).err
+
+
 def test_ctrl_c_has_its_exit_code_while_a_node_leaves(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -171,6 +171,8 @@ def put(
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal
         raise CommandError("say what to put, and where: aeorsync put FILE... PATH", Exit.USAGE)
     *sources, to = paths
+    if not all(sources):  # as from an unset variable of a script
+        raise CommandError("a name is empty; say . for the whole working folder", Exit.USAGE)
     wish = put.WriteOptions(content_type=content_type, fork=fork, base="" if keep else None)
     put.put(
         [Path(source) for source in sources],
