@@ -114,8 +114,7 @@ class Server:
             StartupError: The URL, the key or the profile cannot be used.
         """
         given = usual.get() if self.url is None and self.profile is None else self
-        key = given.key if self.key is None else self.key
-        return settings.target(given.url, key, profile=given.profile)
+        return settings.target(given.url, self.key or given.key, profile=given.profile)
 
 
 usual: ContextVar[Server] = ContextVar("usual", default=Server())  # noqa: B039  # it is frozen

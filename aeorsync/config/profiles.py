@@ -72,6 +72,10 @@ class Profiles:
         """Return the login with this name; None if there is none."""
         return self._load().get(name)
 
+    def names_of(self, url: str, key: str | None) -> list[str]:
+        """Return the names under which a key is stored for a server."""
+        return [one.name for one in self.all() if (one.url, one.key) == (url, key)]
+
     def unused(self, wish: str) -> str:
         """Return a name like ``wish`` that no login has."""
         base, known = re.sub(r"[^\w.-]+", "-", wish)[:60], self._load()

@@ -88,8 +88,7 @@ def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | N
 
 def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
-    known = ((one.url, one.key) for one in _others(environment))
-    return node.key is not None and (node.url, node.key) in known
+    return node.key is not None and bool(Profiles.find(environment).names_of(node.url, node.key))
 
 
 def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:

@@ -98,8 +98,8 @@ def login(
     name = _named(profile)
     if cluster_ca is not None:
         refuse_with_others("--cluster-ca", {"--fingerprint": fingerprint})
-    given = values.Given(url or DEFAULT_URL, "URL")
-    if "://" in given.text:  # with a code, a host does
+    given = values.Given(DEFAULT_URL if url is None else url, "URL")
+    if "://" in given.text or not given.text:  # with a code, a host does
         values.parse_url(given)
     secret = (_asked() if key is None else key).strip()
     # Imported here: HTTP takes a while to load, and refusals need not wait for it.
@@ -165,11 +165,18 @@ def _set_aside(taken: str, new: Target) -> None:
     """
     profiles = Profiles.find()
     old = profiles.get(taken)
-    if old is None or old.url == new.url or old.key in {None, new.key}:
+    if old is None or old.url == new.url:
         return
     from aeorsync.config import folders  # noqa: PLC0415  # loads much
 
-    name = profiles.unused(urlsplit(old.url).hostname or "node")
+    is_needed = old.key not in {None, new.key}
+    with suppress(StartupError):
+        listed = folders.load_if_there(folders.find(None))
+        is_needed |= any((one.remote.url, one.profile) == (old.url, taken) for one in listed)
+    if not is_needed:
+        return
+    copies = [name for name in profiles.names_of(old.url, old.key) if name != taken]
+    name = copies[0] if copies else profiles.unused(urlsplit(old.url).hostname or "node")
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
     say(Text(f"the login to {old.url} is profile {name} from now on", "yellow"), err=True)
     try:
@@ -181,9 +188,13 @@ def _set_aside(taken: str, new: Target) -> None:
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Forget a stored key. The key itself stays valid: see aeorsync keys."""
-    name = _named(profile)
-    if not Profiles.find().remove(name):
+    name, profiles = _named(profile), Profiles.find()
+    old = profiles.get(name)
+    if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
+    for other in profiles.names_of(old.url, old.key) if old.key else ():
+        text = f"another profile has the same key; to forget it: aeorsync logout --profile {other}"
+        say(Text(text, "yellow"), err=True)
     if as_json:
         say_json({"removed": name})
         return

@@ -1,6 +1,6 @@
 """Advice that several commands print; imports nothing large."""
 
-from aeorsync.config.settings import DEFAULT_URL, KEY_VARIABLE, Profiles, Target
+from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, KEY_VARIABLE, Profiles, Target
 from aeorsync.errors import ReadOnlyError, UnauthorizedError
 
 
@@ -29,8 +29,15 @@ def shut_out(node: Target) -> str:
     """Return what to do about a key that a server took before, and takes no more."""
     return (
         "This computer was shut out. Your files stay. To come back, ask for a new code, or log in"
-        f" again: aeorsync login {node.url}"
+        f" again: {_renewing(node)}"
     )
+
+
+def _renewing(node: Target) -> str:
+    """Return the command that replaces a refused key, in the profile that has it."""
+    names = Profiles.find().names_of(node.url, node.key)
+    flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
+    return f"aeorsync login {node.url}{next(flags, '')}"
 
 
 def refusal(node: Target, error: Exception, message: str) -> str:
@@ -42,7 +49,7 @@ def refusal(node: Target, error: Exception, message: str) -> str:
             f"{message}; give a key that may do this: by aeorsync login, {KEY_VARIABLE} or --key"
         )
     if node.key is not None:
-        return f"{message}. Log in again with a key that works there: aeorsync login {node.url}"
+        return f"{message}. Log in again with a key that works there: {_renewing(node)}"
     stored = [profile.url for profile in Profiles.find().all()]
     others = f"; you are logged in to {', '.join(stored)}" if stored else ""
     wants = f"{node.url} wants a key, and none is stored for it{others}"

@@ -6,11 +6,14 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.cli.admin import login, trusting
+from aeorsync.cli.commands import Server
+from aeorsync.cli.output import hints
 from aeorsync.config import folders
 from aeorsync.config.folders import Remote, SyncFolder
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, target
 from aeorsync.core.paths import ROOT
+from aeorsync.errors import UnauthorizedError
 from tests.cli.conftest import Call
 from tests.support.certificates import Authority
 
@@ -59,3 +62,40 @@ def test_a_login_believes_the_authorities_that_other_commands_believe(
     aeorsync("login", "https://b.example:1", give=b"second")
     monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
     assert target(None, None).cluster_ca == file
+
+
+def test_folders_keep_their_login_when_the_same_key_is_stored_for_another_node(
+    aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    file, local = folders.find(None), tmp_path_factory.mktemp("notes")
+    folders.add(file, SyncFolder(local, Remote(A, ROOT), profile="default"))
+    aeorsync("login", B, give=b"first")
+    assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
+
+
+def test_going_back_and_forth_sets_a_key_aside_once_and_logout_tells_of_the_copy(
+    aeorsync: Call,
+) -> None:
+    for _ in range(2):
+        aeorsync("login", B, give=b"second")
+        aeorsync("login", A, give=b"first")
+    assert stored() == {"default": "first", "a.example": "first", "b.example": "second"}
+    assert "aeorsync logout --profile a.example" in aeorsync("logout").err
+    assert not aeorsync("logout", "--profile", "a.example").err
+
+
+def test_the_advice_for_a_refused_key_renews_the_login_that_has_it(aeorsync: Call) -> None:
+    aeorsync("login", B, give=b"second")
+    assert hints.shut_out(target(B, None)).endswith(f"aeorsync login {B}")
+    node = target(A, None)
+    for advice in (hints.shut_out(node), hints.refusal(node, UnauthorizedError("no"), "no")):
+        assert advice.endswith(f"aeorsync login {A} --profile a.example")
+
+
+def test_an_empty_url_gets_no_key(aeorsync: Call) -> None:
+    aeorsync("login", "", give=b"second", code=Exit.CONFIG)
+    assert stored() == {"default": "first"}
+
+
+def test_an_empty_key_alone_leaves_the_login_in_use() -> None:
+    assert Server(key="").node.key == "first"
