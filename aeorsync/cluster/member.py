@@ -291,6 +291,15 @@ class Member:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)
 
+    async def welcome(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
+        """Do what `admit` does, for a node that joins through this one."""
+        members = await self.roster.present()
+        peer = await self.admit(address, terms, node_id)
+        if peer.node_id not in members:
+            # It is not asked what was deleted: it does not answer before it has got the keys.
+            await self.absence.meet()
+        return peer
+
     async def remove_peer(self, node_id: int) -> Removal:
         """Remove the link to a peer, then ask the peer to do the same, for at most `LEAVE_S`.
 

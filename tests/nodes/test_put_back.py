@@ -98,6 +98,19 @@ def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> 
         assert not absence(b)
 
 
+def test_a_new_node_need_not_wait_for_one_that_was_alone_for_long(tmp_path: Path) -> None:
+    with pair(tmp_path, *SHORT) as (a, b):
+        a.put("/kept")
+        b.stop()
+        a.stop()
+        time.sleep(3)
+        a.start()
+        a.post("/sync/absence", files="keep")  # the other one is gone for good
+        with a.admit(tmp_path / "new", *SHORT) as new:
+            assert "alone for long" not in new.log
+            wait_until(lambda: new.read("/kept"))
+
+
 def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}

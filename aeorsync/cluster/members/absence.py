@@ -208,7 +208,7 @@ class Absence:
             if self._wall.monotonic() - self._held_since < PATIENCE_S:
                 raise AwayError("this node was alone for long; it first asks what was deleted")
         if for_node:
-            await self._meet()
+            await self.meet()
 
     async def look(self, node_id: int, dial: Callable[[], Remote]) -> None:
         """If this node was away, ask a peer which files it deleted, before any exchange with it.
@@ -217,7 +217,7 @@ class Absence:
         """
         await self.review()
         if self.is_over and not self._is_overdue():
-            await self._meet()
+            await self.meet()
             return
         if self._found is None:
             remote = dial()
@@ -245,7 +245,7 @@ class Absence:
             # Without the comparison, the deletions of each side would take files of the other.
             raise ConflictError(f"no node of the cluster has answered yet; {_ALONE}")
         if self._found is not None:
-            await self._meet()
+            await self.meet()
         found = self._found or {}
         count = await bridge.run(self._delete, found, author) if deletes else 0
         if not deletes:
@@ -267,7 +267,7 @@ class Absence:
                 self._found = None  # the next connection looks again
             raise
         if self._found is None:
-            await self._meet()
+            await self.meet()
         if self.is_over:
             return
         pending = None if self._found is None else self.tell()
@@ -293,7 +293,7 @@ class Absence:
         with suppress(AeorError):  # a full disk; `run` notes it later
             await bridge.run(_LAST.write, self._repository, self._since)
 
-    async def _meet(self) -> None:
+    async def meet(self) -> None:
         """Store that this node has met another one, and so hears of what was deleted."""
         if self._unmet is not None:
             self._unmet = None
