@@ -115,7 +115,6 @@ def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told:
         ("sync release /x --config f.toml", "--config"),
         ("login --list http://localhost:1", "URL"),
         ("login --list --profile work", "--profile"),
-        ("login --key k --cluster-ca ca.pem --fingerprint f http://localhost:1", "--fingerprint"),
         ("ls --deleted --glob *.txt --sort size", "--glob and no --sort"),
     ],
 )

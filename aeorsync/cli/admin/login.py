@@ -96,8 +96,8 @@ def login(
         _list(as_json=as_json)
         return
     name = _named(profile)
-    if cluster_ca is not None:
-        refuse_with_others("--cluster-ca", {"--fingerprint": fingerprint})
+    if cluster_ca is not None and fingerprint is not None:
+        say(Text("--fingerprint is not compared: --cluster-ca decides", "yellow"), err=True)
     given = values.Given(DEFAULT_URL if url is None else url, "URL")
     if "://" in given.text or not given.text:  # with a code, a host does
         values.parse_url(given)
