@@ -310,7 +310,8 @@ async def _frames(
             yield bytes(frames)
         asks = lacking and not is_held_only
         lost = await bridge.run(_lost, repository, lacking) if asks else []
-        lacking = [name for name in lacking if name not in set(lost)]
+        sought = set(lost)
+        lacking = [name for name in lacking if name not in sought]
         for at in range(0, len(lost), _FETCHED):
             # Even if this fails for some chunks, others may be here now.
             part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]

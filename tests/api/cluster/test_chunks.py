@@ -1,11 +1,14 @@
 """`POST /sync/chunks` as clients see it."""
 
+import time
+from collections.abc import AsyncIterator
 from random import Random
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 import pytest
 
+from aeorsync.api.cluster import chunks
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
@@ -24,6 +27,7 @@ from tests.api.blob_calls import commit_framed, file, frames_of, in_frames, in_j
 from tests.api.conftest import Browser
 from tests.support.clock import FakeClock
 from tests.support.keeping import Keeps
+from tests.support.loops import run
 from tests.support.repositories import entry_at, put
 
 UNKNOWN = b"\x01" * 32
@@ -232,3 +236,25 @@ def test_a_base_that_may_not_be_read_is_as_good_as_none(held: Browser) -> None:
     for bases in ([OLD[::-1]], [OLD[::-1], OLD]):
         assert [type(one) for one in ask(held, half, *bases, token=token)] == [Chunk]
     assert ask(held, NEW[::-1], OLD, token=token) == [], "nor does such a chunk come as a delta"
+
+
+def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -> None:
+    """Under a second of work; minutes if it grows with the square of their number."""
+    asked = [number.to_bytes(32) for number in range(60_000)]
+    call.here.node.member.source.bring = AsyncMock()
+    began = time.process_time()
+    with patch.object(chunks, "_lost", lambda _, lacking: list(lacking)):
+        frames = chunks._frames(
+            call.here.node,
+            asked,
+            asked,
+            lambda _, some, out: out.extend(some) or [],
+            is_held_only=False,
+        )
+        sent = run(_joined(frames))
+    assert asked[-1] in sent
+    assert time.process_time() - began < 15
+
+
+async def _joined(frames: AsyncIterator[bytes]) -> bytes:
+    return b"".join([one async for one in frames])
