@@ -100,6 +100,7 @@ class AeordbPeerBook:
 
         Raises:
             CorruptError: The file is damaged, or has a newer schema version.
+            UnavailableError: The disk refuses it.
         """
         self._lock = threading.RLock()
         try:
@@ -107,6 +108,9 @@ class AeordbPeerBook:
                 ":memory:" if path is None else path, isolation_level=None, check_same_thread=False
             )
             self._prepare(path)
+        except sqlite3.OperationalError as error:
+            text = f"{path} cannot be opened: {error}; keep it, and check the disk and the rights"
+            raise UnavailableError(text) from error
         except sqlite3.DatabaseError as error:
             raise CorruptError(f"{path} cannot be read: {error}; it may be removed") from error
 
