@@ -3,6 +3,7 @@
 import errno
 import json
 import sys
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -80,10 +81,16 @@ def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
 
 
 class _UnlessRefused:
-    """Ignores that a disk is full or a reader is gone while output is written."""
+    """Ignores that a disk is full or a reader is gone while output is written.
+
+    One thread writes at a time: problems are told by threads, and `sys.stdout` loses what one
+    writes while another waits for the reader.
+    """
+
+    _turn = threading.RLock()
 
     def __enter__(self) -> None:
-        """Do nothing."""
+        self._turn.acquire()
 
     def __exit__(
         self,
@@ -92,6 +99,7 @@ class _UnlessRefused:
         _trace: TracebackType | None,
     ) -> bool:
         """Suppress these errors; for a reader that is gone, nothing more is written."""
+        self._turn.release()
         if isinstance(error, BrokenPipeError):
             write_nowhere()
             return True

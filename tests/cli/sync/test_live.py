@@ -1,12 +1,15 @@
 """What a terminal shows while folders are kept."""
 
 import io
+import json
+import sys
+import threading
 
 import pytest
 from rich.console import Console
 
 from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, Row
-from aeorsync.cli.sync.screen import MAX_PROBLEMS, LineScreen
+from aeorsync.cli.sync.screen import MAX_PROBLEMS, JsonScreen, LineScreen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase
 
@@ -70,3 +73,25 @@ def test_of_thousands_of_problems_the_first_are_told_and_how_many_more(
     assert lines[1] == "problem 0: the server said no"
     assert len(lines) == MAX_PROBLEMS + 1
     assert lines[-1].startswith("... and 1,234 more; all of them: aeorsync sync status --json")
+
+
+def test_no_line_is_lost_while_a_problem_of_another_thread_waits_for_the_reader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    screen = JsonScreen()
+    other = threading.Thread(target=screen.event, args=("x", events.Uploaded("c", 1, is_new=True)))
+
+    class Slow(io.BytesIO):
+        def write(self, data: object, /) -> int:
+            if other.ident is None:
+                other.start()
+                other.join(0.2)
+            return super().write(data)  # type: ignore[arg-type]
+
+    output = Slow()
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(output))
+    screen.event("x", events.Uploaded("a", 1, is_new=True))
+    screen.event("x", events.Problem("b", events.Why.DISK, "more than the buffer holds" * 400))
+    other.join()
+    sys.stdout.flush()
+    assert [json.loads(line)["path"] for line in output.getvalue().splitlines()] == ["a", "b", "c"]
