@@ -283,7 +283,7 @@ class FolderKeeper:
             else:
                 self._prepare()
                 # Before the look at others: of two that begin at once, one sees the other.
-                stack.enter_context(self._place.running())
+                await bridge.run(stack.enter_context, self._place.running())
                 await bridge.run(self._refuse_overlaps)
                 await bridge.run(put_sign, self._folder, self._place, self._status.note)
                 server = self._status.note.cluster or self._folder.remote.url

@@ -28,6 +28,15 @@ _TRIES: Final = 10
 _PAUSE_S: Final = 0.05
 
 
+def lock_soon(handle: int) -> None:
+    """Lock an open file, unless another process holds it for more than a moment. Blocking."""
+    for _ in range(_TRIES):
+        with suppress(BlockingIOError):
+            return fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        time.sleep(_PAUSE_S)
+    return None
+
+
 def lock_of(ledger: Path) -> Path:
     """Return the file that a process locks while it uses a ledger."""
     return ledger.with_name(f"{ledger.name}.lock")

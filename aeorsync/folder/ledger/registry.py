@@ -29,7 +29,7 @@ import blake3
 import msgspec
 
 from aeorsync.errors import BusyError
-from aeorsync.folder.ledger.lock import PairLock, lock_of
+from aeorsync.folder.ledger.lock import PairLock, lock_of, lock_soon
 from aeorsync.folder.model.events import Conflicted
 from aeorsync.runtime.disk import durable
 
@@ -179,14 +179,15 @@ class FolderRecord:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Show, during the block, that a process syncs the folder.
+        """Show, during the block, that a process syncs the folder. Blocking.
 
         This keeps no other process off; the lock of the ledger does (`lock.PairLock`).
         """
         handle = os.open(self.folder / "running", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             with suppress(OSError):
-                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                # Who asks `is_running` holds the lock for a moment, and so does one that ends.
+                lock_soon(handle)
             yield
         finally:
             os.close(handle)

@@ -1,5 +1,7 @@
 """What is noted about the folders of this machine."""
 
+import fcntl
+import threading
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -28,3 +30,17 @@ def test_on_a_full_disk_the_note_tells_how_the_folder_stands_now(tmp_path: Path)
         (small / "others").unlink()
         record.write(full)
         assert record.read() == full
+
+
+def test_a_client_that_starts_while_somebody_asks_for_it_is_shown_as_running(
+    tmp_path: Path,
+) -> None:
+    record = FolderRecord(tmp_path)
+    with (tmp_path / "running").open("wb") as asking:
+        fcntl.flock(asking, fcntl.LOCK_SH)
+        answered = threading.Timer(0.05, asking.close)
+        answered.start()
+        with record.running():
+            answered.join()
+            assert record.is_running
+    assert not record.is_running
