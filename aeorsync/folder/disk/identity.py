@@ -185,7 +185,7 @@ def write_file(top: Directory, name: str, text: str, put: Callable[..., object])
     """Write a file that all users of the folder may read; ``put`` is a call of `rename`."""
     with closing(top.stage()) as staged:
         staged.write(text.encode())
-        with suppress(PermissionError):  # we own the file, so this disk has no modes
+        with suppress(OSError):  # we own the file, so this disk has no modes
             os.fchmod(staged.handle, 0o644)
         staged.sync()
         put(top.handle, staged.name, top.handle, name)

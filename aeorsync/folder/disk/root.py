@@ -133,8 +133,8 @@ class SafeRoot:
         """Whether the disk keeps permissions; others show every file as executable."""
         with self.folder() as top:
             found = top.look(identity.FILE)
-        if found is not None and found.kind is Kind.FILE:
-            return not found.executable  # this file was created without that bit
+            if found and found.kind is Kind.FILE and (found.executable or _takes_modes(top)):
+                return not found.executable  # this file was created without that bit
         return not mounts.is_plain(mounts.kind(self._handle))
 
     @cached_property
@@ -305,6 +305,16 @@ def _umask() -> int:
         if found is not None:
             return int(found[1], 8)
     return 0o022
+
+
+def _takes_modes(top: Directory) -> bool:
+    """Whether a disk lets us set permissions; True where that cannot be tried."""
+    with suppress(OSError), closing(top.stage()) as staged:
+        try:
+            os.fchmod(staged.handle, 0o644)
+        except OSError:
+            return False
+    return True
 
 
 class DiskClock:

@@ -1,5 +1,6 @@
 """A folder is known by an id of ours in it; what its disk says of it counts where that lasts."""
 
+import errno
 import os
 import shutil
 from pathlib import Path
@@ -95,9 +96,14 @@ def test_the_file_of_the_id_takes_no_part(world: World) -> None:
 
 
 @pytest.mark.usefixtures("stick")
-def test_a_stick_that_refuses_permissions_gets_its_id(ledger: Ledger, folder: Path) -> None:
-    with patch.object(os, "fchmod", side_effect=PermissionError):
+@pytest.mark.parametrize("number", [errno.EPERM, errno.EOPNOTSUPP])
+def test_a_stick_that_refuses_permissions_gets_its_id_and_is_not_taken_to_keep_them(
+    ledger: Ledger, folder: Path, number: int
+) -> None:
+    with patch.object(os, "fchmod", side_effect=OSError(number, "refused")):
         assert sync(ledger, folder).mark
+        with SafeRoot(folder, "0123abcd", identity.known(ledger)) as root:
+            assert not root.has_modes
 
 
 def test_where_nothing_can_be_written_the_numbers_have_to_do(
