@@ -26,7 +26,7 @@ from tests.folder.stories import (
     watched,
 )
 from tests.support.mounts import mounted
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 
 # Disks in the folder
@@ -176,6 +176,7 @@ async def test_a_folder_that_is_back_in_the_place_of_a_link_takes_part_at_once(
 def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The data folder of a node that runs."""
     with NodeProcess(tmp_path_factory.mktemp("own") / "node") as node:
+        wait_until(lambda: not (node.data / "root.key.new").exists())  # it goes once it was shown
         yield node.data
 
 

@@ -46,7 +46,7 @@ def killed_after_commit(who: Person) -> None:
             answered.append(path)
 
     # The server has more to tell than the answer to the commit says.
-    more = patch.object(commits._Step, "_end", lambda *_: commits._NOWHERE)
+    more = patch.object(commits._Step, "_end", lambda *_: None)
     with more, patch.object(who, "hook", hook), pytest.raises(KilledError):
         who.sync()
 
