@@ -42,9 +42,7 @@ def snapshot(call: Browser, name: str) -> dict[str, Any]:
 
 def listed(call: Browser, folder: str = "", **query: Any) -> list[str]:
     """The paths in a listing."""
-    reply = call("GET", f"/files{folder}", params=query)
-    assert reply.status_code == 200, reply.text
-    return [item["path"] for item in reply.json()["items"]]
+    return [item["path"] for item in call.json("GET", f"/files{folder}", params=query)["items"]]
 
 
 def pages(ask: Callable[[Any], Response], after: str | None = "") -> Iterator[Any]:

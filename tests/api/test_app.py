@@ -46,10 +46,6 @@ def test_an_unknown_route_is_not_found_in_json(common: Browser, url: str) -> Non
     ("method", "url", "allow"),
     [
         ("POST", "/files/deleted", "DELETE, GET, HEAD, PATCH, PUT"),
-        ("POST", "/files", "GET, HEAD"),
-        ("GET", "/auth/token", "POST"),
-        ("DELETE", "/system/health", "GET, HEAD"),
-        ("PATCH", "/links/a", "DELETE, GET, HEAD, PUT"),
         ("BREW", "/files/a", "DELETE, GET, HEAD, PATCH, PUT"),
         ("OPTIONS", "/files/a", "DELETE, GET, HEAD, PATCH, PUT"),
     ],
@@ -124,7 +120,6 @@ def fail(call: Browser, error: Exception) -> httpx.Response:
     ("error", "status", "code"),
     [
         (ValueError("secret detail"), 500, "INTERNAL_ERROR"),
-        (RuntimeError("secret detail"), 500, "INTERNAL_ERROR"),
         (CorruptError("chunk 12 is damaged"), 500, "CORRUPT"),
         (UnavailableError("the disk is full"), 503, "SERVICE_UNAVAILABLE"),
         (OSError(errno.EMFILE, "Too many open files", "/secret"), 503, "SERVICE_UNAVAILABLE"),

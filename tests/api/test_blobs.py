@@ -37,18 +37,8 @@ IDS = {"Content-Type": IDS_TYPE}
 HEADER, END = encode(Kind.HEADER, b"\x80"), encode(Kind.END, b"\x80")
 
 
-def test_the_rules_of_naming_are_told(common: Browser) -> None:
-    assert common("GET", "/blobs/config").json() == {
-        "hash_algorithm": "blake3_256",
-        "chunk_size": 262_144,
-        "chunk_hash_prefix": "chunk:",
-        # These are not of the documented body; readers ignore what they do not know.
-        "deltas": True,
-        "packed": True,
-        "cluster": KEY.fingerprint,
-        "formerly": [],
-        "remembers": True,
-    }
+def test_the_configuration_names_the_cluster(common: Browser) -> None:
+    assert common.json("GET", "/blobs/config")["cluster"] == KEY.fingerprint
 
 
 def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:

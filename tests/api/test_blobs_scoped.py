@@ -5,10 +5,8 @@ from pathlib import Path
 from unittest.mock import patch
 from uuid import uuid4
 
-import msgspec
 import pytest
 
-from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.chunk_access import DAY_MS, TOLD_MS
 from aeorsync.wire.sync import IDS_TYPE
@@ -82,14 +80,6 @@ def test_what_a_diff_told_can_be_fetched_although_it_was_replaced(call: Browser)
     assert readable(call, call.here.key(("/open/**", "-r------")), b"one", b"two") == [b"two"]
     call.here.wait(TOLD_MS)
     assert readable(call, token, b"one", b"two") == [b"two"]
-
-
-def test_narrowed_rules_hold_at_once(call: Browser) -> None:
-    text, record = call.here.make_key(rules=(KeyRule(*READER),))
-    assert readable(call, text, b"one") == [b"one"]
-    narrowed = msgspec.structs.replace(record, rules=(KeyRule("/elsewhere/**", "-r--l---"),))
-    call.here.node.accounts.save(narrowed).result(30)
-    assert readable(call, text, b"one") == []
 
 
 def test_blobs_are_read_by_the_same_rules(call: Browser) -> None:

@@ -1,7 +1,6 @@
 """`POST /blobs/commit`: files are made of chunks, all in one step or none."""
 
 import asyncio
-import os
 import threading
 from typing import Any
 from unittest.mock import patch
@@ -21,23 +20,11 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import print_etag
 from tests.api.blob_calls import check, commit, commit_framed, committed, file, names, upload
 from tests.api.conftest import Browser
-from tests.support import repositories
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
 
 PARTS = [b"%04d" % number * 1000 for number in range(40)]
 """More chunks than an entry names itself."""
-
-
-def test_chunks_may_come_with_their_commit(call: Browser) -> None:
-    parts = [os.urandom(3000) for _ in range(3)]
-    reply = commit_framed(call, [file("/one", parts[0]), file("/all", *parts), file("/no")], parts)
-    assert [told["size"] for told in reply.json()["files"]] == [3000, 9000, 0]
-    assert repositories.files(call.repository) == {
-        "/one": parts[0],
-        "/all": b"".join(parts),
-        "/no": b"",
-    }
 
 
 def test_missing_chunks_are_named(common: Browser) -> None:

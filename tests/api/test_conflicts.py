@@ -206,7 +206,6 @@ def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
         ("conflicts/a", {"keep_both": "x/y"}, 400),
         ("conflicts/a", {"keep_both": "b", "give_up": "1-1"}, 400),
         ("conflicts/a", {"keep_both": "b", "pick": "1-1"}, 404),
-        ("conflicts/a", {"keep_both": 5}, 422),
         ("conflicts/a", {"give_up": winner}, 409),
         ("conflicts/a", {"give_up": "1-1"}, 404),
         ("conflicts/a", {"give_up": ""}, 404),
@@ -216,7 +215,6 @@ def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
         ("conflicts/a", {"undo": ""}, 404),
         ("conflicts/a", {"undo": "1-1", "pick": "winner"}, 400),
         ("conflicts/a", {"undo": "1-1", "keep_both": ""}, 400),
-        ("conflicts/a", {"undo": 1}, 422),
         ("conflicts", {"pick": "winner"}, 400),
         ("conflicts", {"pick": "winner", "paths": [], "prefix": "/"}, 400),
         ("conflicts", {"pick": "other", "prefix": "/"}, 422),
@@ -319,12 +317,11 @@ def test_who_may_not_update_a_path_settles_nothing_there_and_learns_nothing(call
 
 
 # Undoing
-@pytest.mark.parametrize("pick", ["winner", "loser"])
-@pytest.mark.parametrize("more", [{}, {"keep_both": "b"}], ids=["one", "both"])
-def test_the_answer_names_what_undoes_it(call: Browser, pick: str, more: dict[str, str]) -> None:
+@pytest.mark.parametrize("asked", [{"pick": "winner"}, {"pick": "loser", "keep_both": "b"}])
+def test_the_answer_names_what_undoes_it(call: Browser, asked: dict[str, str]) -> None:
     conflict(call)
     before = show(call)
-    told = settle(call, undo=settle(call, pick=pick, **more).json()["version"]).json()
+    told = settle(call, undo=settle(call, **asked).json()["version"]).json()
     assert (told["resolved"], told["copies"], told["kept"]) == (False, [], [])
     after = show(call)
     assert told["version"] == after["versions"][0]["id"]

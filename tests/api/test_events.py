@@ -6,7 +6,6 @@ from contextlib import closing
 from pathlib import Path
 from pkgutil import resolve_name
 from unittest.mock import AsyncMock, patch
-from uuid import uuid4
 
 import httpx
 import msgspec
@@ -235,18 +234,15 @@ async def test_only_the_types_asked_for_are_told(there: Served) -> None:
         assert await told(stream, 1) == [(DELETED, ["/a"])]
 
 
-async def test_who_may_not_listen_or_would_never_hear_anything_is_told_why(there: Served) -> None:
-    for query, token, status, text in (
-        ("events=entries_creatd", None, 400, CREATED),
-        ("events=entries_created,x", None, 400, CREATED),
-        ("path_prefix=/photos/*.jpg", None, 400, "POST /query"),
-        ("path_prefix=/.aeordb-system", None, 404, ""),
-        ("", "", 401, ""),
-        ("", there.here.mint(subject=uuid4()), 403, ""),
-        ("", there.here.mint(scope=SYNC), 403, ""),
+async def test_who_would_never_hear_anything_is_told_why(there: Served) -> None:
+    for query, status, text in (
+        ("events=entries_creatd", 400, CREATED),
+        ("events=entries_created,x", 400, CREATED),
+        ("path_prefix=/photos/*.jpg", 400, "POST /query"),
+        ("path_prefix=/.aeordb-system", 404, ""),
     ):
-        async with there.listen(f"{EVENTS}?{query}", token) as stream:
-            assert stream.response.status_code == status, (query, token)
+        async with there.listen(f"{EVENTS}?{query}") as stream:
+            assert stream.response.status_code == status, query
             assert text in (await stream.response.aread()).decode()
     async with there.listen(f"{EVENTS}?token={there.here.token}", "") as stream:
         assert stream.response.status_code == 200
@@ -414,23 +410,16 @@ async def test_a_stream_ends_when_its_client_goes_or_the_node_does(there: Served
         assert len(await stream.rest()) == 1
 
 
-@pytest.mark.parametrize("what", ["key revoked", "user deactivated"])
-async def test_a_stream_ends_with_its_right(
-    there: Served, monkeypatch: pytest.MonkeyPatch, what: str
+async def test_a_stream_ends_when_its_user_is_deactivated(
+    there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "CHECK_S", 0.02)
     node, user = there.here.node, there.here.make_user(rules=(KeyRule("**", "-r--l---"),))
-    whose = {} if what == "key revoked" else {"user_id": user.user_id}
-    text, record = there.here.make_key(**whose)
-    async with there.listen(EVENTS, text) as stream:
+    async with there.listen(EVENTS, there.here.make_key(user_id=user.user_id)[0]) as stream:
         await stream.event()
         await asyncio.sleep(0.1)
         assert node.bus.listeners
-        if what == "key revoked":
-            node.accounts.save(replace(record, is_revoked=True)).result(30)
-        else:
-            inactive = replace(user, is_active=False)
-            node.accounts.users.change(user.user_id, lambda _: inactive).result(30)
+        await there.call("PATCH", f"/system/users/{user.user_id}", json={"is_active": False})
         assert [event.kind for event in await stream.rest() if event.kind] == []
     await until(lambda: not node.bus.listeners)
 

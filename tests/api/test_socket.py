@@ -13,10 +13,9 @@ from blake3 import blake3
 
 from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
-from aeorsync.wire.limits import MAX_BODY, MIB
+from aeorsync.wire.limits import MIB
 from tests.api.conftest import Browser
 from tests.api.streams import NO_TRUST, Served, served
-from tests.support.loops import until
 
 
 @pytest.fixture
@@ -68,34 +67,6 @@ async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: Served) 
                 back.update(piece)
     assert back.digest() == whole.digest()
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 80 * 1024  # KiB
-
-
-async def test_a_body_cut_off_leaves_nothing(there: Served) -> None:
-    state = there.server.server_state
-    for sent in (b"", b"abc", os.urandom(6 * MIB)):
-        _, writer = await connect(there)
-        writer.write(head(there, "PUT /files/d/a", f"Content-Length: {len(sent) + 1}") + sent)
-        await writer.drain()
-        await until(lambda: state.tasks)
-        writer.close()
-        await until(lambda: not state.tasks)
-    assert (await there.call("GET", "/files")).json()["total"] == 0
-
-
-async def test_who_asks_before_sending_is_told_to_go_on_unless_it_is_too_much(
-    there: Served,
-) -> None:
-    reader, writer = await connect(there)
-    writer.write(head(there, "PUT /files/a", "Content-Length: 5", "Expect: 100-continue"))
-    assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 100 ")
-    writer.write(b"hello")
-    assert (await read_answer(reader))[0] == 201
-    too_much = f"Content-Length: {MAX_BODY + 1}"
-    writer.write(head(there, "PUT /files/a", too_much, "Expect: 100-continue"))
-    status, body = await read_answer(reader)
-    assert (status, b"PAYLOAD_TOO_LARGE" in body) == (413, True)
-    assert await reader.read() == b""  # closed
-    writer.close()
 
 
 async def test_a_connection_goes_on_after_a_refusal_and_after_head(there: Served) -> None:

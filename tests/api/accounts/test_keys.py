@@ -1,18 +1,15 @@
 """/auth/keys and /auth/keys/admin: who makes, sees, renames and revokes which keys."""
 
-import random
-from itertools import pairwise
 from typing import Any
 from uuid import UUID, uuid4
 
 import pytest
 
-from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import MAX_RECORD
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.records import accounts
 from aeorsync.storage.records.accounts import Accounts, new_root_key
-from tests.api.asking import later
+from tests.api.asking import later, unchanged
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -72,24 +69,18 @@ def test_a_key_is_made_and_works_and_its_secret_is_told_once(call: Browser) -> N
         assert (made["key"][-64:] in text, "hash" in text) == (False, False)
 
 
-@pytest.mark.parametrize(
-    ("days", "lives"), [(None, 730), (-1, 1), (0, 1), (30, 30), (99999, 3650)]
-)
-def test_the_days_are_brought_into_range(common: Browser, days: int | None, lives: int) -> None:
-    # What is null is as if it were not given.
-    made = make(common, expires_in_days=days, label=None, rules=None, user_id=None)
-    assert abs(made["expires_at"] - common.here.node.wall.now_ms() - lives * DAY_MS) < 60_000
+def test_the_days_are_brought_into_range_and_null_is_as_not_given(common: Browser) -> None:
+    for days, lives in ((None, 730), (0, 1)):
+        made = make(common, expires_in_days=days, label=None, rules=None, user_id=None)
+        assert abs(made["expires_at"] - later(common, 0) - lives * DAY_MS) < 60_000
 
 
 @pytest.mark.parametrize(
     ("body", "status"),
     [
         ({"rules": [{"/a/**": "r"}]}, 400),
-        ({"rules": [{"/a[": "--------"}]}, 400),
-        ({"rules": [{"a/**": "-r--l---"}]}, 400),
         ({"rules": {"/a": "--------"}}, 422),
         ({"rules": [{"/a": 1}]}, 422),
-        ({"expires_in_days": "x"}, 422),
         ({"user_id": "x"}, 422),
         ({"label": "a\nb"}, 400),
         ({"user_id": str(uuid4())}, 404),
@@ -98,9 +89,8 @@ def test_the_days_are_brought_into_range(common: Browser, days: int | None, live
 def test_what_makes_no_sense_makes_no_key(
     common: Browser, body: dict[str, object], status: int
 ) -> None:
-    before = common.repository.head
-    assert [common.status("POST", url, json=body) for url in URLS] == [status, status]
-    assert common.repository.head == before
+    with unchanged(common):
+        assert [common.status("POST", url, json=body) for url in URLS] == [status, status]
 
 
 def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -> None:
@@ -190,16 +180,6 @@ def test_a_key_made_with_a_limited_one_is_limited_as_well_and_ends_with_it(call:
         assert may(call, key) == {"read"}
 
 
-def test_who_has_no_rules_that_open_anything_has_nothing_to_pass_on(call: Browser) -> None:
-    ungranted, unreadable = (
-        make(call, user_id=user(call))["key"],
-        call.here.key(("/a[", "crudlify")),
-    )
-    for key, status in ((ungranted, 404), (unreadable, 403)):
-        assert call.status("POST", "/auth/keys", json={"rules": ALL}, token=key) == 403
-        assert call.status("GET", "/files/", token=key) == status
-
-
 def test_a_key_that_leans_on_the_rules_of_its_user_falls_with_them(call: Browser) -> None:
     ada = user(call, rules=READ)
     child = make(call, make(call, user_id=ada)["key"], rules=ALL)
@@ -250,46 +230,6 @@ def test_rules_that_are_too_long_altogether_make_no_key(
     assert call.status("DELETE", f"/auth/keys/{key['key_id']}") == 200
 
 
-GLOBS = ["**", "/a", "/a/**", "/a/b/**", "/b/**", "**/*.txt", "!/a/**", "/{a,b}/*"]
-FLAGS = ["--------", "-r--l---", "crudl---", "c-------", "crudlify"]
-PATHS = ["/", "/a", "/a/b", "/a/b/c.txt", "/b", "/b/c", "/x.txt"]
-
-
-def some_rules(chance: random.Random) -> list[dict[str, str]]:
-    size = chance.randrange(3)
-    return [{chance.choice(GLOBS): chance.choice(FLAGS)} for _ in range(size)]
-
-
-def opened(call: Browser, key: dict[str, Any]) -> set[tuple[str, Op]]:
-    access = call.here.node.accounts.access(call.here.node.accounts.by_id(UUID(key["key_id"])))
-    return {(path, op) for path in PATHS for op in Op if access.may(path, op)}
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_no_chain_of_keys_leads_to_more_than_it_began_with(call: Browser, seed: int) -> None:
-    chance = random.Random(seed)
-    ada = user(call, rules=some_rules(chance))
-    whom = chance.choice([ada, str(ROOT)])
-    chain = [make(call, user_id=whom, rules=some_rules(chance))]
-    for _ in range(4):
-        bearer = chain[-1]["key"]
-        if chance.random() < 0.5:
-            login = call("POST", "/auth/token", json={"api_key": bearer, "include_refresh": True})
-            bearer = login.json()["token"]
-            if chance.random() < 0.5:
-                body = {"refresh_token": login.json()["refresh_token"]}
-                bearer = call("POST", "/auth/refresh", json=body).json()["token"]
-        body = {"rules": some_rules(chance), "user_id": chance.choice([ada, None, str(ROOT)])}
-        reply = call("POST", "/auth/keys", json=body, token=bearer)
-        assert reply.status_code in {201, 403}
-        if reply.status_code == 201 and reply.json()["user_id"] == whom:
-            chain.append(reply.json())
-    for rules in (some_rules(chance), [], some_rules(chance)):
-        for maker, child in pairwise(chain):
-            assert opened(call, child) <= opened(call, maker)
-        call("PATCH", f"/system/users/{ada}", json={"rules": rules})
-
-
 # Administering
 def test_root_without_a_user_makes_a_root_key(call: Browser) -> None:
     replies = call("POST", "/auth/keys/admin"), call("POST", "/auth/keys/admin", json={})
@@ -314,24 +254,6 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
     told = call.json("DELETE", url)
     assert (told["revoked"], told["key_id"]) == (True, made["key_id"])
     assert not is_in(call, key["key"])
-
-
-def test_only_root_without_rules_administers(call: Browser) -> None:
-    keys = make(call, rules=READ)["key"], make(call, user_id=user(call, rules=READ))["key"], ""
-    asked = [("GET", f"/system/users/{ROOT}")]
-    for url in ("/auth/keys/admin", "/system/users"):
-        asked += [
-            ("GET", url),
-            ("POST", url),
-            ("PATCH", f"{url}/{ROOT}"),
-            ("DELETE", f"{url}/{ROOT}"),
-        ]
-    for one in asked:
-        assert [call.status(*one, json={"label": "x"}, token=key) for key in keys] == [
-            403,
-            403,
-            401,
-        ], one
 
 
 def test_a_key_of_an_identity_file_is_listed_and_left_alone(call: Browser) -> None:

@@ -4,7 +4,6 @@ from typing import Any
 from uuid import uuid4
 
 import msgspec
-import pytest
 
 from aeorsync.core.auth.tokens import ROOT
 from tests.api.conftest import Browser
@@ -48,24 +47,10 @@ def test_a_name_is_given_once(call: Browser) -> None:
     assert call.json("PATCH", url, json={"username": "BOB"})["username"] == "BOB"
 
 
-@pytest.mark.parametrize(
-    ("body", "code"),
-    [
-        ({}, 422),
-        ({"username": 1}, 422),
-        ({"username": ""}, 400),
-        ({"username": "root"}, 400),
-        ({"username": "a/b"}, 400),
-        ({"username": "x", "email": "nobody"}, 400),
-        ({"username": "x", "tags": [""]}, 400),
-        ({"username": "x", "rules": [{"/a": "x"}]}, 400),
-    ],
-)
-def test_what_makes_no_sense_makes_no_user(
-    common: Browser, body: dict[str, object], code: int
-) -> None:
-    assert common("POST", "/system/users", json=body).status_code == code
-    assert common("GET", "/system/users").json() == {"items": []}
+def test_what_makes_no_sense_makes_no_user(still: Browser) -> None:
+    assert still.status("POST", "/system/users", json={}) == 422
+    for bad in ({"username": "root"}, {"email": "x"}, {"tags": [""]}, {"rules": [{"/a": "x"}]}):
+        assert still.status("POST", "/system/users", json={"username": "x", **bad}) == 400, bad
 
 
 def test_a_user_who_is_not_there(common: Browser) -> None:

@@ -7,6 +7,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
+from tests.api.blob_calls import frames_of
 from tests.api.conftest import Browser
 from tests.api.readers import read_frames
 from tests.support.repositories import put
@@ -19,10 +20,7 @@ def chunk_frames(call: Browser, encoding: str, *names: bytes) -> tuple[list[Fram
     """The frames of an answer, and how it was encoded before httpx undid that."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, "Accept-Encoding": encoding}
     reply = call("POST", "/sync/chunks", content=b"".join(names), headers=headers)
-    decoder = framing.Decoder()
-    frames = decoder.feed(reply.content)
-    decoder.finish()
-    return frames, reply.headers.get("content-encoding")
+    return frames_of(reply), reply.headers.get("content-encoding")
 
 
 def test_chunks_go_out_as_they_are_stored_or_plain(call: Browser) -> None:

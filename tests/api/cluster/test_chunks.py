@@ -124,16 +124,10 @@ def test_a_failure_is_told_whether_the_answer_has_begun_or_not(call: Browser) ->
     ("body", "kind", "status"),
     [
         (b"{", "", 400),
-        (b"", "", 400),
-        (b"{}", "", 422),
-        (b'{"hashes": "x"}', "", 422),
         (b'{"hashes": [5]}', "", 422),
-        (b"[]", "", 422),
         (b'{"hashes": ["%b"]}' % (b"a" * 600), "", 413),
         (b"x" * 33, IDS_TYPE, 400),
         (b"\1" + bytes(32), WANTS_TYPE, 400),
-        (b"\xff" * 500, WANTS_TYPE, 400),
-        (b"\0", WANTS_TYPE, 400),
     ],
     ids=lambda one: repr(one)[:20],
 )

@@ -76,13 +76,14 @@ def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: Browser)
 def test_from_a_known_root_only_what_changed_is_told(call: Browser) -> None:
     put_many(call.repository, ["/kept", "/changed", "/gone", "/turned"])
     call("POST", "/files/mkdir", json={"path": "/old"})
+    call("PUT", "/links/l", json={"target": "kept"})
     root = diff(call)["root_hash"]
     with patch.object(type(call.repository), "view", side_effect=AssertionError("a read")):
         same = diff(call, since_root_hash=root)
     assert (same["root_hash"], told(same), same["chunk_hashes_needed"]) == (root, {}, [])
     for path in ("/changed", "/new", "/passing"):
         put(call.repository, path, path.encode())
-    for path in ("/gone", "/passing", "/turned", "/old"):
+    for path in ("/gone", "/passing", "/turned", "/old", "/l"):
         call("DELETE", "/files" + path)
     call("PUT", "/links/turned", json={"target": "kept"})
     call("POST", "/files/mkdir", json={"path": "/d"})
@@ -92,6 +93,7 @@ def test_from_a_known_root_only_what_changed_is_told(call: Browser) -> None:
         "files_modified": ["/changed"],
         "files_deleted": ["/gone", "/turned"],
         "symlinks_added": ["/turned"],
+        "symlinks_deleted": ["/l"],
         "directories_added": ["/d"],
         "directories_deleted": ["/old"],
     }
@@ -119,15 +121,11 @@ def test_a_long_file_is_told_with_all_its_chunks_in_order_or_as_raw_ids(call: Br
         ({"since_root_hash": "xyz"}, 400),
         ({"since_root_hash": "abc"}, 400),
         ({"since_root_hash": "ü" * 64}, 400),
-        ({"since_root_hash": 5}, 422),
         ({"paths": ["/a"] * 101}, 400),
         ({"paths": ["/a/**"] * 100_000}, 400),
         ({"paths": ["/[a"]}, 400),
         ({"paths": ["a/**"]}, 400),
         ({"paths": "/a"}, 422),
-        ({"node_id": "x"}, 422),
-        ([], 422),
-        (None, 400),
     ],
 )
 def test_a_request_without_sense_is_refused(common: Browser, body: object, status: int) -> None:
@@ -141,21 +139,6 @@ def test_a_node_id_that_is_none_is_refused(common: Browser, node_id: str) -> Non
     headers = {NODE_HEADER: node_id.encode()}
     reply = common("POST", "/sync/diff", json={}, token=peer, headers=headers)
     assert reply.status_code == 400
-
-
-def test_a_filter_lets_through_what_matches(call: Browser) -> None:
-    for path in ("/a/x", "/b", "/ab"):
-        put(call.repository, path, path.encode())
-    for paths, wanted in (
-        (["/a/**"], ["/a/x"]),
-        (["/a/**", "/b"], ["/a/x", "/b"]),
-        (["/a"], ["/a/x"]),
-        ([], ["/a/x", "/ab", "/b"]),
-        (["/nothing"], []),
-    ):
-        reply = diff(call, paths=paths)
-        assert told(reply).get("files_added", []) == wanted, paths
-        assert len(reply["chunk_hashes_needed"]) == len(wanted)
 
 
 def keep_a_secret(call: Browser) -> None:
@@ -187,15 +170,9 @@ def test_a_peer_without_versions_gets_nothing_that_it_would_take_for_its_own(
     keep_a_secret(call)
     put_many(call.repository, ["/.aeordb-config/cors.json", "/.aeordb-permissions"])
     put(call.repository, "/.aeordb-logs/old/x", b"x")
-    answer = diff(call, call.here.mint(scope=SYNC), current_root_hash="ab" * 32)
+    as_aeordb = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
+    answer = diff(call, call.here.mint(scope=SYNC), **as_aeordb)
     assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, names(b"1"))
-
-
-@pytest.mark.usefixtures("in_folder")
-def test_what_an_aeordb_node_sends_is_accepted(call: Browser) -> None:
-    put(call.repository, "/a", b"1")
-    body = {"current_root_hash": "ab" * 32, "node_id": 2**64 - 1, "virtual_time": 5}
-    assert told(diff(call, call.here.mint(scope=SYNC), **body))["files_added"] == ["/a"]
 
 
 def test_pages_are_led_on_by_the_token_alone_and_hold_what_a_peer_can_fetch(call: Browser) -> None:

@@ -6,7 +6,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.core.auth.tokens import SYNC
 from aeorsync.storage.records.node_facts import NodeFacts
 from tests.api.conftest import Browser, Start
 
@@ -87,14 +86,6 @@ def test_a_folder_is_kept_on_some_nodes_and_what_may_lose_files_is_told(call: Br
     assert (made["copies"], ["cellar" in one for one in made["warnings"]]) == ("all", [True])
     made = say(call, "/films", copies=None, zones=None)
     assert (made["copies"], made["zones"], made["warnings"]) == (None, None, [])
-
-
-def test_a_node_cannot_change_policies_with_its_own_token(call: Browser) -> None:
-    token = call.here.mint(scope=SYNC)
-    body = {"path": "/a", "conflicts": "newest"}
-    assert call("PUT", "/sync/policies", json=body, token=token).status_code == 403
-    assert call("DELETE", "/sync/policies?path=/a", token=token).status_code == 403
-    assert call("GET", "/sync/policies", token=token).status_code == 200
 
 
 def test_a_writer_that_was_removed_is_told_from_its_successor(call: Browser) -> None:

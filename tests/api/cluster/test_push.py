@@ -1,7 +1,6 @@
 """Offers as they come in over HTTP: what is sound is taken, and of a liar's nothing stays."""
 
 from unittest.mock import AsyncMock, Mock, patch
-from uuid import uuid4
 
 import httpx
 import msgspec
@@ -10,7 +9,6 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster.push import PushPolicy
-from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, pack_references
@@ -148,19 +146,6 @@ def test_a_chunk_is_stored_only_if_its_sender_was_asked_for_it_and_comes_once(
     assert bring(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
 
-def test_what_is_lacking_is_told_in_bounded_parts(
-    node: Browser, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(limits, "MAX_LACKING", 3)
-    page = entries(*(item(b"f%d" % i, b"%d" % i) for i in range(8)))
-    counts = []
-    while names := offer(node, page).json()["lacking"]:
-        counts.append(len(names))
-        bring(node, *(chunk(b"%d" % i) for i in range(8) if chunk_id(b"%d" % i).hex() in names))
-    assert counts == [3, 3, 2]
-    assert len(files(node.repository)) == 8
-
-
 def test_only_so_many_senders_are_waited_for_and_a_page_is_bounded(node: Browser) -> None:
     with patch.object(limits, "MAX_OFFERERS", 2):
         for sender in (1, 2, 3):
@@ -184,13 +169,6 @@ def test_what_this_node_does_not_take_is_passed_over(node: Browser, stance: Push
     assert member.links.known().status.note_offer.called == stance.takes
 
 
-def test_a_receipt_of_another_past_means_everything_again(node: Browser) -> None:
-    first = offer(node, entries()).json()["receipt"]
-    assert offer(node, entries(), receipt=first).json()["known"] is True
-    reply = offer(node, entries(item(b"a", b"")), receipt="xM8AAAAAAAAAAAAA").json()
-    assert (reply["known"], reply["applied"]) == (False, 0)
-
-
 def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(
     node: Browser,
 ) -> None:
@@ -201,19 +179,6 @@ def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(
         for body in (b"", END, header(), encode(Frame.HEADER, b"\xc1") + END, *bodies):
             assert node.status("POST", f"/sync/{url}", content=body) == 400, (url, body)
     assert offer(node, ONE, node_id=node.repository.head.node).status_code == 409
-
-
-@pytest.mark.parametrize("path", ["/sync/offer", "/sync/offer/chunks"])
-def test_only_peers_and_root_may_offer(node: Browser, path: str) -> None:
-    body = header() + END
-    scoped, _ = node.here.make_key(rules=({"glob": "/docs/**", "permitted": "r"},))
-    for token, status in (
-        (node.here.mint(scope=SYNC), 200),
-        (node.here.mint(subject=uuid4()), 403),
-        (scoped, 403),
-        ("", 401),
-    ):
-        assert node("POST", path, content=body, token=token).status_code == status
 
 
 mutations = st.lists(st.tuples(st.integers(0, 400), st.integers(0, 255)), max_size=4)

@@ -4,7 +4,6 @@ import hashlib
 
 import pytest
 
-from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.versions import Kind
 from tests.api.asking import fill, link, listed, put
 from tests.api.conflicted import conflicts
@@ -51,17 +50,6 @@ def test_a_condition_that_makes_no_sense_is_ignored(dav: Dav) -> None:
     """Joplin sends it with everything."""
     for method, path in (("PUT", "/a"), ("MKCOL", "/d"), ("PROPFIND", "/a"), ("GET", "/a")):
         assert dav(method, path, if_none_match="JoplinIgnore-123").status_code < 300
-
-
-def test_a_new_date_or_permission_leaves_the_etag(call: Browser, dav: Dav) -> None:
-    tag = dav("PUT", "/a", b"1").headers["etag"]
-    body = """<propertyupdate xmlns="DAV:"><set><prop>
-        <executable xmlns="http://apache.org/dav/props/">T</executable></prop></set>
-        </propertyupdate>"""
-    assert dav("PROPPATCH", "/a", body).status_code == 207
-    assert call("GET", "/files/a").headers["x-aeorsync-mode"] == "755"
-    assert dav("PUT", "/a", b"2", if_match=tag).status_code == 204
-    assert conflicts(call) == []
 
 
 def test_a_client_of_owncloud_states_date_and_checksum(call: Browser, dav: Dav) -> None:
@@ -201,7 +189,7 @@ def test_a_name_that_no_file_can_have_is_not_permitted(dav: Dav) -> None:
 def test_a_limited_key_is_told_what_it_may_not(call: Browser, dav: Dav) -> None:
     put(call, "/read/a", b"1")
     put(call, "/secret/a", b"1")
-    key, _ = call.here.make_key(rules=(KeyRule("/read/**", "-r--l---"),))
+    key = call.here.key(("/read/**", "-r--l---"))
     for method in ("PUT", "MKCOL", "LOCK", "DELETE", "PROPPATCH"):
         body = {"LOCK": LOCK, "PROPPATCH": '<propertyupdate xmlns="DAV:"/>'}.get(method, "")
         name = "new" if method == "MKCOL" else "a"

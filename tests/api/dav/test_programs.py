@@ -107,7 +107,8 @@ def test_finder_copies_and_saves(call: Browser, dav: Dav) -> None:
     finder = Program(dav, FINDER)
     quota = """<?xml version="1.0" encoding="utf-8"?><D:propfind xmlns:D="DAV:"><D:prop>
         <D:quota-available-bytes/><D:quota-used-bytes/><D:quota/><D:quotaused/></D:prop></D:propfind>"""
-    assert len(rows(finder(207, "PROPFIND", "/", quota, depth=0))["/dav/"]) == 4
+    room = rows(finder(207, "PROPFIND", "/", quota, depth=0))["/dav/"]
+    assert (len(room), int(room[f"{DAV}quota-available-bytes"].text or "") > 0) == (4, True)
     for path, text in (("/._note.txt", b"tags"), ("/note.txt", b"text")):
         finder(404, "PROPFIND", path, depth=0)
         finder(201, "PUT", path, b"")
@@ -150,7 +151,7 @@ def test_libreoffice_looks_at_the_folder_before_it_saves(dav: Dav) -> None:
     office(204, "PUT", "/letters/a.odt", b"second", holds=token)
 
 
-def test_davfs2_makes_a_file_by_its_lock_and_writes_what_it_knows(dav: Dav) -> None:
+def test_davfs2_makes_a_file_by_its_lock_and_writes_what_it_knows(call: Browser, dav: Dav) -> None:
     davfs = Program(dav, "davfs2/1.6.1 neon/0.32.5")
     token = davfs(201, "LOCK", "/a", LOCK).headers["lock-token"]
     tag = davfs(200, "HEAD", "/a").headers["etag"]
@@ -158,5 +159,7 @@ def test_davfs2_makes_a_file_by_its_lock_and_writes_what_it_knows(dav: Dav) -> N
     runs = """<propertyupdate xmlns="DAV:"><set><prop>
         <executable xmlns="http://apache.org/dav/props/">T</executable></prop></set></propertyupdate>"""
     davfs(207, "PROPPATCH", "/a", runs, holds=token)
+    assert call("HEAD", "/files/a").headers["x-aeorsync-mode"] == "755"
     davfs(204, "PUT", "/a", b"2", if_match=reply.headers["etag"], holds=token)
     davfs(204, "UNLOCK", "/a", lock_token=token)
+    assert conflicts(call) == []

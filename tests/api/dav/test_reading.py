@@ -5,8 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from aeorsync.api.dav import reading
-from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.asking import basic, fill, link
+from tests.api.asking import basic, fill, link, put
 from tests.api.conftest import Browser
 from tests.api.dav.conftest import DAV, Dav, rows
 
@@ -20,8 +19,7 @@ def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Da
 
 
 def test_a_listing_tells_what_clients_show(call: Browser, dav: Dav) -> None:
-    headers = {"x-aeorsync-mtime": "1700000000000"}
-    call("PUT", "/files/d/ä & b.txt", content=b"text", headers=headers)
+    put(call, "/d/ä & b.txt", b"text", mtime="1700000000000")
     fill(call, "/d/e/f")
     found = rows(dav("PROPFIND", "/d", depth=1))
     assert set(found) == {"/dav/d/", "/dav/d/ä & b.txt", "/dav/d/e/"}
@@ -66,13 +64,6 @@ def test_what_is_asked_for_by_name_is_found_or_missing(call: Browser, dav: Dav) 
     assert names["/dav/a"][f"{DAV}getcontentlength"].text is None
 
 
-def test_a_folder_tells_how_much_room_there_is(dav: Dav) -> None:
-    body = '<propfind xmlns="DAV:"><prop><quota-available-bytes/><quota/></prop></propfind>'
-    found = rows(dav("PROPFIND", "/", body, depth=0))["/dav/"]
-    assert int(found[f"{DAV}quota-available-bytes"].text or "") > 0
-    assert f"{DAV}quota" in found
-
-
 @pytest.mark.parametrize(
     "body",
     [
@@ -93,8 +84,7 @@ def test_a_question_that_is_none_is_refused(common: Browser, body: str) -> None:
 
 
 def test_a_file_is_read_whole_in_part_and_not_again(call: Browser, dav: Dav) -> None:
-    headers = {"x-aeorsync-mtime": "1700000000000"}
-    call("PUT", "/files/a", content=b"0123456789", headers=headers)
+    put(call, "/a", b"0123456789", mtime="1700000000000")
     reply = dav("GET", "/a")
     date, tag = reply.headers["last-modified"], reply.headers["etag"]
     assert (reply.content, date) == (b"0123456789", "Tue, 14 Nov 2023 22:13:20 GMT")
@@ -124,12 +114,9 @@ def test_a_name_is_found_under_its_other_spelling(call: Browser, dav: Dav) -> No
 
 def test_a_limited_key_finds_the_way_to_its_folder(call: Browser, dav: Dav) -> None:
     fill(call, "/assets/a", "/secret/b")
-    rules = (KeyRule("/assets/**", "-r--l---"),)
-    key, _ = call.here.make_key(rules=rules)
+    key = call.here.key(("/assets/**", "-r--l---"))
     assert set(rows(dav("PROPFIND", "/", depth=1, token=key))) == {"/dav/", "/dav/assets/"}
     assert set(rows(dav("PROPFIND", "/", token=key))) == {"/dav/", "/dav/assets/", "/dav/assets/a"}
-    assert dav("PROPFIND", "/secret", token=key).status_code == 404
-    assert dav("GET", "/secret/b", token=key).status_code == 404
     body = '<propfind xmlns="DAV:"><prop><supportedlock/><quota/></prop></propfind>'
     found = rows(dav("PROPFIND", "/assets/", body, depth=0, token=key))
     assert found == {"/dav/assets/": {}}

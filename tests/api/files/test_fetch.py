@@ -21,8 +21,7 @@ def fetch(call: Browser, *items: dict[str, Any], **fields: Any) -> Response:
 def one(call: Browser, item: dict[str, Any]) -> dict[str, Any]:
     reply = fetch(call, item)
     assert (reply.status_code, reply.json()["has_errors"]) == (200, False), reply.text
-    found: dict[str, Any] = reply.json()["items"][0]
-    return found
+    return reply.json()["items"][0]
 
 
 def test_paths_give_an_object_of_files_by_their_paths(call: Browser) -> None:

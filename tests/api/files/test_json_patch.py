@@ -138,5 +138,6 @@ def test_what_others_write_meanwhile_is_patched_too(
 def test_patches_work_in_a_fork(call: Browser) -> None:
     store(call, '{"a":1}')
     call("POST", "/versions/forks", json={"name": "try"})
+    store(call, '{"a":2}')
     assert patch(call, '{"b":2}', URL + "?fork=try").status_code == 200
     assert call.json("GET", URL + "?fork=try") == {"a": 1, "b": 2}

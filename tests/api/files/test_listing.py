@@ -1,5 +1,6 @@
 """GET of a folder: rows, their order, which of them; many names are listed like few."""
 
+from contextlib import closing
 from itertools import cycle, product
 from typing import Any
 from urllib.parse import urlencode
@@ -186,13 +187,10 @@ def test_what_one_may_not_see_is_not_found(call: Browser) -> None:
 @pytest.fixture(scope="module")
 def entry() -> bytes:
     """Any entry of a tree."""
-    repository = memory_repository()
-    repositories.put(repository, "/x", b"1")
-    with repository.view() as view:
-        data = view.live_data(b"x")
-    repository.close()
-    assert data is not None
-    return data
+    with closing(memory_repository()) as repository:
+        repositories.put(repository, "/x", b"1")
+        with repository.view() as view:
+            return view.live_data(b"x")
 
 
 NAMES = st.lists(st.text("abAB\u00e9\u0301", min_size=1, max_size=3), min_size=1, max_size=4)

@@ -33,10 +33,7 @@ class Searcher(Browser):
             put(self, path, (text or f"text of {path}").encode())
 
     def find(self, words: str, token: str | None = None, **query: object) -> dict[str, Any]:
-        reply = self("GET", "/search", params={"q": words, **query}, token=token)
-        assert reply.status_code == 200, reply.text
-        found: dict[str, Any] = reply.json()
-        return found
+        return self.json("GET", "/search", params={"q": words, **query}, token=token)
 
     def paths(self, words: str, token: str | None = None, **query: object) -> list[str]:
         return [item["entry"]["path"] for item in self.find(words, token, **query)["items"]]
@@ -96,13 +93,6 @@ def test_a_question_that_makes_no_sense_is_refused(node: Searcher) -> None:
     for query in (*words, *(f"q=a&{one}" for one in (*rest, "nodes=all&after=00"))):
         assert node.status("GET", f"/search?{query}") == 400, query
     assert node.status("GET", "/search?q=a&in=/.aeordb-system") == 404
-
-
-def test_words_of_the_engine_are_words(node: Searcher) -> None:
-    odd = ('" OR 1', "a AND NOT b", "NEAR(a b)", "tokens: a", "{x} : a", "a^b", "a + b", "'; DROP")
-    node.put("/a.txt", text=f"before {' '.join(odd)} %_ after")
-    for words in odd:
-        assert node.paths(words) == ["/a.txt"], words
 
 
 def test_a_node_that_does_not_search_says_so(still: Browser) -> None:

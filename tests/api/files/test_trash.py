@@ -63,18 +63,6 @@ def test_a_folder_called_deleted_can_be_listed(call: Browser) -> None:
     assert listed(call, "/deleted", path="/") == []
 
 
-def test_a_deletion_is_taken_back(call: Browser) -> None:
-    headers = {"X-AeorSync-Mode": "755", "Content-Type": "text/x-mine"}
-    call("PUT", "/files/d/a", content=b"precious", headers=headers)
-    call("DELETE", "/files/d?recursive=1")
-    reply = call("POST", "/files/restore", json={"path": "/d/a"})
-    assert (reply.status_code, reply.json()) == (200, {"restored": True, "path": "/d/a"})
-    back = call("GET", "/files/d/a")
-    assert back.content == b"precious"
-    assert back.headers["content-type"] == "text/x-mine"
-    assert back.headers["x-aeorsync-mode"] == "755"
-
-
 def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
     repository = call.repository

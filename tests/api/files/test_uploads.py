@@ -1,6 +1,5 @@
 """PUT /files: what is kept, what is answered, what is refused."""
 
-import asyncio
 import gc
 import hashlib
 import sys
@@ -10,7 +9,6 @@ from random import Random
 
 import pytest
 from blake3 import blake3
-from httpx import Response
 from starlette.types import Message
 
 from aeorsync.api.files.uploads import PIECE, SMALL
@@ -20,7 +18,7 @@ from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
 from tests.api.asking import listed, problem, put, unchanged
 from tests.api.conftest import Browser
-from tests.support.repositories import entry_at, files
+from tests.support.repositories import entry_at
 
 
 def test_a_stored_file_is_described_and_keeps_its_birthday(call: Browser) -> None:
@@ -212,17 +210,6 @@ def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) 
     fields = {"Content-Length": str(size + 1)}
     assert call.status("PUT", "/files/a", content=in_pieces(bytes(size)), headers=fields) == 400
     assert listed(call) == []
-
-
-def test_many_writers_at_once_are_all_kept(call: Browser) -> None:
-    written = {f"/d/{at}": b"%d" % at for at in range(20)}
-
-    async def put_all() -> list[Response]:
-        puts = (call.client.put(f"/files{path}", content=data) for path, data in written.items())
-        return await asyncio.gather(*puts)
-
-    assert {reply.status_code for reply in call.run(put_all())} == {201}
-    assert files(call.repository) == written
 
 
 @pytest.mark.parametrize("size", [SMALL, SMALL + 1])

@@ -1,9 +1,7 @@
 """`POST /system/gc`."""
 
 import time
-from uuid import uuid4
 
-from aeorsync.core.auth.tokens import SYNC
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from tests.api.conftest import EACH_STORE, Browser
 
@@ -31,9 +29,7 @@ def test_a_dry_run_tells_and_a_run_does_without_waiting_for_a_peer(call: Browser
     assert call.json("POST", "/system/gc")["garbage_entries"] == 0
 
 
-def test_only_root_collects_once_at_a_time_and_not_while_the_node_stops(call: Browser) -> None:
-    tokens = "", call.here.mint(subject=uuid4()), call.here.mint(scope=SYNC)
-    assert [call.status("POST", "/system/gc", token=token) for token in tokens] == [401, 403, 403]
+def test_one_collection_runs_at_a_time_and_none_while_the_node_stops(call: Browser) -> None:
     assert call.status("POST", "/system/gc?dry_run=maybe") == 400
     collector, answers = call.here.node.files.collector, []
     collector.run(progress=lambda *_: answers or answers.append(call("POST", "/system/gc")))

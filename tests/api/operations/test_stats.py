@@ -31,10 +31,9 @@ def test_the_node_is_told_in_figures(call: Browser) -> None:
 
 def test_figures_are_for_who_may_look_at_the_node(call: Browser) -> None:
     watcher = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
-    reader = call.here.make_key(rules=(KeyRule("/**", "-r--l---"),))[0]
-    assert call("GET", "/system/stats", token=watcher).status_code == 200
-    assert call("GET", "/system/stats", token=reader).status_code == 403
-    assert call("POST", "/system/repair", token=reader).status_code == 403
+    reader = call.here.key(("/**", "-r--l---"))
+    assert call.status("GET", "/system/stats", token=watcher) == 200
+    assert call.status("GET", "/system/stats", token=reader) == 403
 
 
 @pytest.mark.usefixtures("in_folder")

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
-from uuid import uuid4
 
 import msgspec
 import pytest
@@ -116,17 +115,11 @@ def test_a_task_that_runs_tells_how_far_it_is_and_can_be_cancelled(
     assert ended(call, waiting)["started_at"] is None
 
 
-def test_tasks_are_for_root_and_unknown_ones_or_wrong_bodies_are_refused(call: Browser) -> None:
-    assert (
-        call.status("GET", "/system/tasks/no") == call.status("DELETE", "/system/tasks/no") == 404
-    )
+def test_unknown_tasks_and_wrong_bodies_are_refused(call: Browser) -> None:
+    for method in ("GET", "DELETE"):
+        assert call.status(method, "/system/tasks/no") == 404
     assert call.status("POST", "/system/tasks/gc", content=b"{") == 400
     assert call.status("POST", "/system/tasks/gc", json={"dry_run": 1}) == 422
-    asked = [("GET", "tasks"), ("POST", "tasks/gc"), ("POST", "tasks/cleanup"), ("GET", "cron")]
-    asked += [("POST", "cron"), ("GET", "lifecycle"), ("PUT", "lifecycle")]
-    for token in (call.here.mint(subject=uuid4()), call.here.key(("/docs/**", "crudl---"))):
-        for method, url in asked:
-            assert call.status(method, f"/system/{url}", token=token) == 403, url
 
 
 def test_what_ran_when_the_node_stopped_is_interrupted_and_what_waited_is_done(

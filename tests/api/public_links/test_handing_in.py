@@ -143,8 +143,7 @@ def test_a_link_that_ends_meanwhile_takes_no_file(call: Browser, share: Make) ->
 
 
 def test_what_is_refused_tells_no_path(call: Browser, share: Make) -> None:
-    rules = [{f"{INBOX}/*.jpg": "c-------"}, {"/school/**": "-r--l---"}]
-    key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
+    key = call.here.key((f"{INBOX}/*.jpg", "c-------"), ("/school/**", "-r--l---"))
     url = share(INBOX, token=key, hand_in=True)["url"]
     assert hand_in(call, url, "a.jpg").status_code == 201
     refused = hand_in(call, url, "a.txt")

@@ -79,8 +79,7 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Ma
 def test_what_the_root_hides_is_not_shown_by_a_symlink(call: Browser, share: Make) -> None:
     put(call, "/.aeordb-config/mail.json", b"secret")
     put(call, "/a", b"1")
-    target = {"target": ".aeordb-config/mail.json"}
-    assert call.status("PUT", "/links/mail", json=target) == 201
+    link(call, "/mail", ".aeordb-config/mail.json")
     url = share("/")["url"]
     assert names(ask(call, url, JSON)) == ["a"]
     for name in ("mail", ".aeordb-config/mail.json"):
@@ -186,8 +185,7 @@ def test_a_link_never_does_more_than_its_maker(call: Browser, share: Make) -> No
     put(call, "/docs/open/a", b"1")
     put(call, "/docs/closed/b", b"2")
     put(call, "/else/c", b"3")
-    rules = [{"/docs/closed/**": "--------"}, {"/docs/**": "-r--l---"}]
-    key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
+    key = call.here.key(("/docs/closed/**", "--------"), ("/docs/**", "-r--l---"))
     url = share("/docs", token=key)["url"]
     assert names(ask(call, f"{url}/open", JSON)) == ["a"]
     assert names(ask(call, f"{url}/closed", JSON)) == []

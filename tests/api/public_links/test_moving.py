@@ -11,8 +11,7 @@ from tests.support.repositories import put_many
 def move(call: Browser, path: str, to: str, **fields: str) -> int:
     reply = call("PATCH", f"/files{path}", json={"to": to}, **fields)
     assert reply.status_code == 200, reply.text
-    links: int = reply.json().get("public_links", 0)
-    return links
+    return reply.json().get("public_links", 0)
 
 
 def test_links_to_what_is_moved_and_to_what_is_in_it_go_along(call: Browser, share: Make) -> None:
@@ -99,16 +98,14 @@ def test_what_the_mover_does_not_see_stays_with_its_link(call: Browser, share: M
     put(call, "/d/open", b"1")
     put(call, "/d/closed", b"2")
     urls = [share(path)["url"] for path in ("/d/open", "/d/closed")]
-    rules = [{"/d/closed": "--------"}, {"**": "crudl---"}]
-    key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
+    key = call.here.key(("/d/closed", "--------"), ("**", "crudl---"))
     assert move(call, "/d", "/e", token=key) == 1
     assert [ask(call, url).content for url in urls] == [b"1", b"2"]
 
 
 def test_a_link_of_a_limited_key_goes_no_further_than_that(call: Browser, share: Make) -> None:
     put(call, "/docs/a", b"1")
-    body = {"rules": [{"/docs/**": "-r--l---"}]}
-    key = call.json("POST", "/auth/keys", json=body)["key"]
+    key = call.here.key(("/docs/**", "-r--l---"))
     url = share("/docs/a", token=key)["url"]
     move(call, "/docs/a", "/private")
     assert ask(call, url).status_code == 404

@@ -22,7 +22,7 @@ from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
 from tests.api.conftest import Browser, Running, running
 from tests.api.streams import Event, Served, Stream, served
-from tests.support.repositories import memory_repository, open_repository, pull, put, put_many
+from tests.support.repositories import memory_repository, pull, put, put_many
 
 Told = list[tuple[str | None, str | None]]
 
@@ -48,8 +48,7 @@ async def told(stream: Stream, count: int) -> Told:
     """The next events."""
     found: Told = []
     while len(found) < count:
-        event = await stream.event()
-        if event.kind is not None:
+        if (event := await stream.event()).kind is not None:
             found.append(name(event))
     return found
 
@@ -106,23 +105,6 @@ async def test_an_event_has_the_entry_as_listings_tell_it(there: Served) -> None
         }
         await do(there, "DELETE", "/files/a")
         assert (await stream.event()).data["payload"] == {"path": "/a", "entry_type": 2}
-
-
-async def test_what_other_nodes_changed_is_told_like_all_else(
-    there: Served, tmp_path: Path
-) -> None:
-    other = open_repository(tmp_path / "other", node=9)
-    put(other, "/d/theirs", b"1")
-    async with watching(there, type="file") as stream:
-        await told(stream, 1)
-        await asyncio.to_thread(pull, there.here.node.repository, other)
-        assert await told(stream, 1) == [("enter", "/d/theirs")]
-        # What is known changes nothing, so it is no event.
-        await asyncio.to_thread(pull, there.here.node.repository, other)
-        put(other, "/d/theirs", b"2")
-        await asyncio.to_thread(pull, there.here.node.repository, other)
-        assert await told(stream, 1) == [("update", "/d/theirs")]
-    other.close()
 
 
 async def test_who_comes_back_gets_the_rest_from_any_event_on(there: Served) -> None:

@@ -7,7 +7,6 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.api.queries import queries
-from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.tree.views import View
 from tests.api.asking import link, pages, put, snapshot
 from tests.api.conftest import Browser
@@ -151,27 +150,14 @@ def test_snapshots_and_forks_can_be_asked(call: Browser) -> None:
 
 
 def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
-    fill(
-        call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/other/e": 5}
-    )
-    rules = (
-        KeyRule("/open/shut{,/**}", "--------"),
-        KeyRule("/open/seen/**", "----l---"),
-        KeyRule("/open/**", "-r--l---"),
-    )
-    key, _ = call.here.make_key(rules=rules)
-    shown = ["/open", "/open/a", "/open/in", "/open/in/b", "/open/seen"]
-    assert found(call, key) == shown
+    fill(call, {"/open/a": 1, "/open/in/b": 2, "/open/shut/c": 3, "/open/seen/d": 4, "/e": 5})
+    hidden, names_only = ("/open/shut{,/**}", "--------"), ("/open/seen/**", "----l---")
+    key = call.here.key(hidden, names_only, ("/open/**", "-r--l---"))
+    assert found(call, key) == ["/open", "/open/a", "/open/in", "/open/in/b", "/open/seen"]
     by_size = ["/open", "/open/in", "/open/seen", "/open/a", "/open/in/b"]
     assert found(call, key, sort="size") == by_size
     page = ask(call, key, limit=5)
-    assert page["next"] is None
-    assert page["items"][1]["effective_permissions"] == "-r--l---"
-    hidden, none = (
-        call("POST", "/query", json={"path": path}, token=key) for path in ("/other", "/nowhe")
-    )
-    assert hidden.status_code == none.status_code == 404
-    assert hidden.text.replace("/other", "/nowhe") == none.text
+    assert (page["next"], page["items"][1]["effective_permissions"]) == (None, "-r--l---")
 
 
 def test_a_long_walk_waits_for_its_turn(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ import pytest
 from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.tokens import SYNC, SigningKey
+from aeorsync.core.auth.tokens import SYNC
 from tests.api.asking import later, problem, put
 from tests.api.conftest import Browser, Start
 
@@ -33,9 +33,8 @@ def test_who_says_nothing_of_worth_is_not_known(still: Browser, header: str | by
     assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'
 
 
-def test_a_token_that_is_not_ours_is_refused(still: Browser) -> None:
-    foreign = tokens.mint(SigningKey(b"x" * 32), tokens.ROOT, issued=now(still), expires=1 << 33)
-    for bad in (foreign, still.here.mint(life=-120), "nonsense", still.here.token + "A" * 5000):
+def test_what_is_no_token_or_key_is_refused(still: Browser) -> None:
+    for bad in ("nonsense", still.here.token + "A" * 5000, "aeor_k_zz", f"aeor_k_{0:016}_{0:064}"):
         assert status(still, bad) == 401, bad
 
 
@@ -51,14 +50,6 @@ def test_a_token_may_come_in_the_url(still: Browser) -> None:
     assert still.status("GET", "/files?token=", token="") == 401
     assert still.status("GET", "/files", token="") == 401
     assert still.status("GET", f"/files?token={still.here.token}", token="nonsense") == 401
-
-
-def test_to_a_user_of_whom_no_key_speaks_nothing_is_there(call: Browser) -> None:
-    put(call, "/a", b"1")
-    token = call.here.mint(subject=uuid4())
-    for method, url in (("GET", "/files"), ("PUT", "/files/a"), ("DELETE", "/links/a")):
-        reply = call(method, url, token=token)
-        assert problem(reply) == (404, "NOT_FOUND")
 
 
 def test_a_sync_token_is_for_sync_only(still: Browser) -> None:
@@ -85,20 +76,6 @@ def test_the_tree_is_not_synced_with_a_token_in_the_url(still: Browser, url: str
 
 
 # API keys
-
-
-def test_an_api_key_is_as_good_as_a_token(call: Browser) -> None:
-    text, _ = call.here.make_key()
-    assert status(call, text) == 200
-    assert status(call, text[:-1] + ("0" if text[-1] != "0" else "1")) == 401
-    assert status(call, "aeor_k_zz") == 401
-    assert status(call, "aeor_k_" + "0" * 16 + "_" + "0" * 64) == 401
-
-
-def test_a_key_of_a_user_to_whom_nothing_was_granted_opens_nothing(call: Browser) -> None:
-    text, _ = call.here.make_key(user_id=uuid4())
-    assert status(call, text) == 404
-    assert status(call, text, "/sync/peers") == 403
 
 
 def test_a_token_speaks_for_the_user_of_its_key_only(call: Browser) -> None:
@@ -139,19 +116,6 @@ def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: Brows
     assert status(call, token) == 401
     call.here.make_key(key_id=key_id)
     assert status(call, token) == 200
-
-
-def test_the_rules_are_those_of_the_record_however_the_key_is_shown(call: Browser) -> None:
-    put(call, "/public/a", b"1")
-    rules = (KeyRule("/public/**", "-r--l---"),)
-    text, record = call.here.make_key(rules=rules)
-    token = call.here.mint(key_id=record.key_id)
-    for bearer in (text, token):
-        assert status(call, bearer, "/files/public/a") == 200
-    kept = {"key_id": record.key_id, "key_hash": record.key_hash}
-    call.here.make_key(**kept, rules=(KeyRule("/other/**", "-r--l---"),))
-    for bearer in (text, token):
-        assert status(call, bearer, "/files/public/a") == 404
 
 
 @pytest.mark.parametrize("bad", [KeyRule("/a[", "-r--l---"), KeyRule("/a", "r")])

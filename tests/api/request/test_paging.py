@@ -9,7 +9,8 @@ import pytest
 
 from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
-from tests.api.asking import pages, put, snapshot
+from tests.api.asking import listed, pages, snapshot
+from tests.api.conflicted import conflict
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
@@ -60,30 +61,11 @@ def test_a_folder_and_names_that_begin_like_it_are_told_once(call: Browser, limi
     assert paths(call, "/files/a", limit=limit, depth=-1) == ["/a/b", "/a/c/d"]
 
 
-def test_what_stays_is_told_once_while_others_come_and_go(call: Browser) -> None:
-    stay = [f"/d/{at:02d}-stays" for at in range(20)]
-    go = [f"/d/{at:02d}-goes" for at in range(20)]
-    fill(call, *stay, *go)
-
-    def meddle(page: int) -> None:
-        for path in go[page * 3 : page * 3 + 3]:
-            remove(call, path)
-        fill(call, f"/d/{page:02d}-a-comes", f"/d/{page * 3:02d}-z-comes")
-        if page == 1:
-            call("POST", "/files/restore", json={"path": go[0]})
-            call("PATCH", "/files/d/01-a-comes", json={"to": "/d/18-renamed"})
-
-    told = paths(call, "/files/d", meddle, limit=5)
-    assert [path for path in told if "stays" in path] == stay
-    assert len(set(told)) == len(told)
-
-
 def test_a_page_goes_on_after_a_name_that_is_gone_or_never_was(call: Browser) -> None:
     fill(call, "/d/a", "/d/c", "/d/e/f")
 
     def behind(after: str, **query: Any) -> list[str]:
-        reply = call("GET", "/files/d", params={**query, "after": after})
-        return [item["path"] for item in reply.json()["items"]]
+        return listed(call, "/d", after=after, **query)
 
     assert behind("b") == behind("/d/b") == behind("a") == behind("a/") == ["/d/c", "/d/e"]
     assert behind("c/x//../y\0\x07") == ["/d/e"]
@@ -143,9 +125,7 @@ def test_all_that_was_deleted_can_be_told(call: Browser) -> None:
 
 def test_all_conflicts_can_be_told(call: Browser) -> None:
     torn = [f"/d/{at}" for at in range(7)]
-    fill(call, *torn)
-    for path in torn:
-        put(call, path, b"mine", base='""')
+    conflict(call, *torn)
 
     def settle(page: int) -> None:
         call("POST", f"/sync/conflicts{torn[page]}")

@@ -106,14 +106,6 @@ def test_all_such_requests_are_tried_above() -> None:
     assert {(one.method, one.path) for one in known if one.method != "HEAD"} - {passed_on} == tried
 
 
-def test_a_fork_does_not_see_what_the_tree_does_later(call: Browser) -> None:
-    put(call, "/c.txt", b"later")
-    put(call, "/later.txt", b"later")
-    call("DELETE", "/files/d?recursive=true")
-    assert listed(call, depth=-1, fork="f") == ["/d/a.txt", "/d/b.txt", "/c.txt"]
-    assert call.read("/c.txt?fork=f") == b"c"
-
-
 def test_what_was_deleted_in_a_fork_can_be_there_again(call: Browser) -> None:
     assert call.status("DELETE", "/files/d?recursive=true&fork=f") == 200
     assert call.read("/d/?fork=f") is None

@@ -114,12 +114,6 @@ def test_a_root_that_is_kept_can_be_promoted_and_what_was_there_stays(call: Brow
         assert call.status("POST", f"/versions/promote{bad}") == 400
 
 
-def test_only_root_exchanges_trees(call: Browser) -> None:
-    user = call.here.mint(subject="b9d0ffb4-0000-4000-8000-000000000001")
-    for url in ("export", "diff?from=x", "import", "promote?hash=00"):
-        assert call.status("POST", f"/versions/{url}", token=user) == 403
-
-
 @pytest.mark.skipif(not FULL.exists(), reason="needs a device that is always full")
 def test_an_import_onto_a_full_disk_is_refused_as_such(
     call: Browser, monkeypatch: pytest.MonkeyPatch

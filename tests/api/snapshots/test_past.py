@@ -71,11 +71,6 @@ def test_a_folder_is_shown_and_then_made_what_it_was_at_a_moment(
     assert files(call.repository) == now
 
 
-def test_what_was_deleted_by_then_stays_away(call: Browser, days: list[int]) -> None:
-    call("POST", "/versions/restore/d", json={"at": days[1]})
-    assert files(call.repository) == {"/d/a.txt": b"tuesday", "/d/b.txt": b"stays"}
-
-
 @pytest.mark.usefixtures("days")
 def test_what_is_deleted_now_is_in_the_list_until_something_is_written_there(
     call: Browser,

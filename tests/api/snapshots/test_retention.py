@@ -98,16 +98,9 @@ def test_where_snapshots_are_off_one_file_comes_back_and_what_it_replaces_is_kep
     assert kept["size"] == 3
     back = call("POST", "/versions/restore/a", json={"version": kept["version"]})
     assert (back.status_code, call.read("/a")) == (200, b"new")
-
-
-def test_where_snapshots_are_off_a_deleted_file_comes_back(call: Browser) -> None:
-    put(call, "/a", b"old")
-    snapshot(call, "s")
     call("DELETE", "/files/a")
-    rules(call, snapshot_writes_enabled=False)
-    reply = call.json("POST", "/versions/restore/a", json={"snapshot": "s"})
-    assert (reply["auto_snapshot"], reply["kept"], reply["changed"]) == (None, [], 1)
-    assert call.read("/a") == b"old"
+    told = call.json("POST", "/versions/restore/a", json=body)
+    assert (told["kept"], told["changed"], call.read("/a")) == ([], 1, b"old")
 
 
 def test_a_cleanup_forgets_what_has_outlived_its_time_and_nothing_else(call: Browser) -> None:

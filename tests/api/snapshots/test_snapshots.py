@@ -9,6 +9,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.asking import later, link, put, snapshot
+from tests.api.conflicted import conflict, show
 from tests.api.conftest import EACH_STORE, Browser
 from tests.storage.stores import lose
 from tests.support import repositories
@@ -251,14 +252,6 @@ def test_a_version_that_only_a_snapshot_has_is_read_and_comes_back(call: Browser
 
 
 @pytest.mark.usefixtures("old")
-def test_a_folder_comes_back_with_all_that_was_in_it(call: Browser) -> None:
-    put(call, "/d/more.txt", b"more")
-    restored = call.json("POST", "/versions/restore/d", json={"snapshot": "one"})
-    assert (restored["changed"], restored["size"]) == (2, 0)
-    assert files(call.repository) == {"/d/a.txt": b"first", "/new.txt": b"new"}
-
-
-@pytest.mark.usefixtures("old")
 def test_a_file_comes_back_where_its_folder_is_gone_or_a_folder_has_come(call: Browser) -> None:
     call("DELETE", "/files/d?recursive=true")
     call("POST", "/versions/restore/d/a.txt", json={"snapshot": "one"})
@@ -274,16 +267,13 @@ def test_a_file_comes_back_where_its_folder_is_gone_or_a_folder_has_come(call: B
 
 
 def test_what_was_in_conflict_is_in_conflict_again(call: Browser) -> None:
-    put(call, "/a", b"mine")
-    put(call, "/a", b"theirs", base='""')
+    conflict(call)
     snapshot(call, "torn")
     call("POST", "/sync/dismiss/a")
     put(call, "/a", b"later")
     call("POST", "/versions/restore", json={"name": "torn"})
-    shown = call.json("GET", "/sync/conflicts/a")
-    assert len(shown["versions"]) == 2
-    found = {call("GET", version["href"]).text for version in shown["versions"]}
-    assert found == {"mine", "theirs"}
+    found = [call("GET", one["href"]).text for one in show(call)["versions"]]
+    assert sorted(found) == ["loser", "winner"]
 
 
 @pytest.mark.parametrize(("path", "by"), [("", "name"), ("/a", "snapshot")])

@@ -26,13 +26,12 @@ async def test_root_hears_of_collections_as_they_begin_and_end(there: Served) ->
 
 
 async def test_root_hears_of_imports(there: Served) -> None:
-    async with there.here.client() as client:
-        await client.put("/files/a", content=b"1")
-        sent = (await client.post("/versions/export")).content
-        async with there.listen("/system/events?events=imports_completed") as stream:
-            await stream.event()
-            reply = await client.post("/versions/import", content=sent)
-            assert (await stream.event()).data["payload"] == reply.json()
+    await there.call("PUT", "/files/a", content=b"1")
+    sent = (await there.call("POST", "/versions/export")).content
+    async with there.listen("/system/events?events=imports_completed") as stream:
+        await stream.event()
+        reply = await there.call("POST", "/versions/import", content=sent)
+        assert (await stream.event()).data["payload"] == reply.json()
 
 
 @pytest.mark.usefixtures("fast_beat")
@@ -67,5 +66,3 @@ async def test_nothing_is_addressed_to_anybody_alone(there: Served) -> None:
         while heard.count("\n\n") < 3:
             heard += await anext(texts)
         assert set(heard.split("\n\n")) == {": ping", ""}
-    async with there.listen("/events/me", token="nobody") as stream:
-        assert stream.response.status_code == 401

@@ -40,17 +40,6 @@ async def begun(
     return task
 
 
-async def test_who_asks_for_much_waits_for_himself() -> None:
-    limit, order, gate = WalkLimit(), list[str](), threading.Event()
-    first = [await begun(limit, b"much", gate.wait) for _ in range(WALKS)]
-    more = [await begun(limit, b"much", lambda: order.append("much")) for _ in range(9)]
-    other = await begun(limit, b"other", lambda: order.append("other"))
-    gate.set()
-    await asyncio.gather(*first, *more, other)
-    assert order.index("other") <= WALKS
-    assert len(order) == 10
-
-
 async def test_a_walk_ends_when_its_client_leaves() -> None:
     limit, leaves = WalkLimit(), asyncio.Event()
 

@@ -59,10 +59,11 @@ def test_a_write_that_others_built_upon_is_not_made_again(call: Browser) -> None
 @EACH_STORE
 def test_every_change_can_be_asked_for_again(call: Browser) -> None:
     put(call, "/a", b"a")
-    large = b"x" * 100_000
+    large, merge = b"x" * 100_000, {"Content-Type": "application/merge-patch+json"}
     steps: list[tuple[str, str, dict[str, Any]]] = [
         ("PUT", "/files/large", {"content": large}),
         ("PATCH", "/files/a", {"json": {"to": "/b"}}),
+        ("PATCH", "/files/a.json", {"json": {"n": 1}, "headers": merge}),
         ("POST", "/files/mkdir", {"json": {"path": "/new/folder"}}),
         ("POST", "/files/copy", {"json": {"paths": ["/b"], "destination": "/new"}}),
         ("PUT", "/links/l", {"json": {"target": "b"}}),
@@ -109,15 +110,6 @@ def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
     others -= {"OPTIONS /dav/{path:path}", "PROPFIND /dav/{path:path}"}
     others -= {"POST /s/{path:path}"}  # a password, or the address of a download
     assert others == {f"POST {path}" for path in known}
-
-
-def test_a_merge_patch_is_applied_once(call: Browser) -> None:
-    kind = {"Content-Type": "application/merge-patch+json"}
-    call("PUT", "/files/a.json", content=b'{"n": 1}')
-    same(call, "PATCH", "/files/a.json", content=b'{"n": 2}', headers=kind)
-    call("PUT", "/files/a.json", content=b'{"n": 3}')
-    again(call, "PATCH", "/files/a.json", content=b'{"n": 2}', headers=kind)
-    assert call.json("GET", "/files/a.json") == {"n": 3}
 
 
 @EACH_STORE

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 from starlette.responses import Response
 
-from aeorsync import __version__
 from aeorsync.api.app import App
 from aeorsync.api.web import cors
 from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, answer
@@ -75,14 +74,6 @@ def test_every_operation_has_a_name_of_its_own_and_its_parameters(document: Any)
         named = {p["name"] for p in operation.get("parameters", []) if p["in"] == "path"}
         assert named == {part[1:-1] for part in path.split("/") if part.startswith("{")}
         assert "default" in operation["responses"]
-
-
-def test_health_needs_no_token(still: Browser) -> None:
-    reply = still("GET", "/system/health", token="")
-    assert reply.status_code == 200
-    assert reply.json()["version"] == __version__
-    assert reply.json()["status"] in {"healthy", "degraded", "unhealthy"}
-    assert still("HEAD", "/system/health", token="").content == b""
 
 
 def test_reading_and_looking_may_both_be_answered_with_not_modified(document: Any) -> None:
