@@ -148,6 +148,16 @@ def test_a_node_that_moves_tells_the_others_where_it_is(nodes: Nodes) -> None:
     a.change(b, excludes=None)
 
 
+def test_two_nodes_that_swap_addresses_are_up_for_each_other_and_for_a_third(nodes: Nodes) -> None:
+    a, b, _ = nodes
+    a.stop()
+    b.stop()
+    a.port, b.port = b.port, a.port
+    start(a, b)
+    wait_until(lambda: is_linked(*nodes), SOON_S)
+    settle(*nodes)
+
+
 def test_two_that_both_move_find_each_other_by_a_third(nodes: Nodes) -> None:
     a, b, _ = nodes
     a.stop()

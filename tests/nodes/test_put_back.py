@@ -111,6 +111,22 @@ def test_a_new_node_need_not_wait_for_one_that_was_alone_for_long(tmp_path: Path
             wait_until(lambda: new.read("/kept"))
 
 
+def test_a_copy_that_ran_alone_while_the_others_forgot_asks_too(tmp_path: Path) -> None:
+    with pair(tmp_path, *SHORT) as (a, b):
+        a.put("/gone")
+        settle(a, b)
+        copy = backup(b)
+        a.delete("/gone")
+        wait_until(lambda: not b.paths())
+        wait_until(lambda: not a.get("/files/deleted")["items"])
+        a.stop()
+        put_back(b, copy)
+        b.post("/sync/absence", files="keep")  # nobody seems to be left
+        a.start()
+        wait_until(lambda: absence(b).get("files") == 1 or a.paths())
+        assert a.paths() == set()
+
+
 def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}
@@ -139,6 +155,21 @@ def test_who_was_switched_off_for_long_goes_on_by_itself(tmp_path: Path) -> None
         b.start()
         wait_until(lambda: b.paths() == {"/kept"} and is_active(b))
         assert not absence(b)
+
+
+def test_a_whole_cluster_that_was_put_back_goes_on_by_itself(tmp_path: Path) -> None:
+    with pair(tmp_path, *SHORT) as (a, b):
+        a.put("/x")
+        settle(a, b)
+        a.stop()
+        b.stop()
+        time.sleep(4)
+        a.start()
+        assert absence(a)["files"] is None
+        b.start()
+        await_links(a, b)
+        b.put("/y")
+        wait_until(lambda: a.paths() == {"/x", "/y"})
 
 
 @pytest.mark.parametrize("what", ["moved", "unpacked over"])
