@@ -16,7 +16,8 @@ from aeorsync.runtime import log, resources
 from tests.support import loops, processes
 
 # How long one example takes says more about what else the machine does than about the code.
-settings.register_profile("aeorsync", deadline=None)
+# Examples are the same in each run; only a longer one draws others.
+settings.register_profile("aeorsync", deadline=None, derandomize="TEST_LONGER" not in os.environ)
 settings.load_profile("aeorsync")
 
 # Tracebacks with colours and local variables take a second each.

@@ -115,7 +115,7 @@ def listing(repository, wanted: Filter) -> list[list[bytes]]:
     return [[key for key, _ in page.items] for page in pages]
 
 
-@settings(max_examples=200, derandomize=True)
+@settings(max_examples=200)
 @given(st.lists(globs, min_size=1, max_size=3), st.sampled_from([1, 3, 1000]))
 def test_a_listing_has_all_that_its_globs_match_once_and_in_order(filled, texts, scan) -> None:
     wanted = Filter.parse(texts)

@@ -333,5 +333,7 @@ def test_whatever_happens_a_push_and_a_pull_make_both_equal(
                 case (here, operation):
                     perform(ours if here else theirs, operation)
         assert not pushed(ours, peer).is_partial
+        assert files(ours) == files(theirs)
+        cycle(ours, peer)  # the receiver may have kept a version that the push replaced
         assert (ours.head.root, ours.head.graves) == (theirs.head.root, theirs.head.graves)
         assert pushed(ours, peer).changed == 0

@@ -295,6 +295,17 @@ def test_who_reads_for_long_is_told_what_is_there_by_then(
     assert len(told["items"]) == told["total"] == 13
 
 
+@pytest.mark.parametrize("hold_s", [60.0, -1.0])
+def test_a_long_listing_of_a_snapshot_shows_the_snapshot(
+    many: Browser, monkeypatch: pytest.MonkeyPatch, hold_s: float
+) -> None:
+    monkeypatch.setattr(listing, "HOLD_S", hold_s)
+    before = listed(many, "/d")
+    snapshot(many, "s")
+    many("DELETE", "/files/d/B50")
+    assert listed(many, "/d", snapshot="s") == before != listed(many, "/d")
+
+
 def test_nothing_is_held_once_a_listing_was_sent_or_refused(
     many: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
