@@ -12,6 +12,7 @@ import ifaddr
 
 from aeorsync import __version__
 from aeorsync.config.settings import SETTINGS, Settings
+from aeorsync.config.values import is_loopback
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_facts import NodeFacts
@@ -75,11 +76,14 @@ def _own_addresses(host: str) -> list[str]:
     return [ip if isinstance(ip, str) else ip[0] for ip in found]
 
 
-async def nearby() -> str:
+async def nearby(settings: Settings) -> str:
     """Return a name or address of this machine that others in its network reach.
 
-    That is its name by multicast DNS if it resolves here, else an IP address.
+    That is its name by multicast DNS if it resolves here, else an IP address. A node that listens
+    on loopback only is reached nowhere else.
     """
+    if is_loopback(settings.host):
+        return settings.host
     name = f"{socket.gethostname().partition('.')[0]}.local"
     with contextlib.suppress(OSError, TimeoutError, UnicodeError):
         async with asyncio.timeout(_RESOLVE_S):

@@ -263,7 +263,7 @@ async def _start(
         gc_interval=settings.gc_interval,
         formerly=await bridge.run(former_names, data.repository, data.key),
         address=known_url(settings, port),
-        nearby=nearby,
+        nearby=partial(nearby, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
         called=tls.called,

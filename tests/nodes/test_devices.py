@@ -386,3 +386,7 @@ def test_a_node_that_is_off_is_not_replaced_and_hinders_no_other(
     assert not (first.home / "asked").exists()
     first.log_in(nas, "--profile", "other")
     assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"
+
+
+def test_a_node_that_listens_on_loopback_invites_to_no_other_address(node: NodeProcess) -> None:
+    assert node.told("POST", "/invitations", json={"is_for_node": True})["url"] == node.url

@@ -211,6 +211,15 @@ def test_a_folder_that_was_deleted_comes_back_by_one_command(run: Run) -> None:
     assert run("cat", "/whole/new").stdout == b"made since"
 
 
+def test_the_history_of_a_deleted_folder_tells_how_to_get_it_back(
+    run: Run, empty: NodeProcess
+) -> None:
+    empty.put("/recipes/soup")
+    run("rm", "-r", "--yes", "/recipes")
+    assert b"aeorsync restore /recipes" in run("history", "/recipes", code=Exit.NOT_FOUND).stderr
+    assert b"nothing is known" in run("history", "/never", code=Exit.NOT_FOUND).stderr
+
+
 def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: NodeProcess) -> None:
     def said(*words: str) -> str:
         return run("snapshots", *words).stdout.decode()

@@ -244,7 +244,9 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     found, is_there = await bridge.run(_find_deleted, node, path, access)
     wanted = [one for one in found if access.may(one[0], Op.CREATE)]
     if not wanted:
-        raise _in_the_way(path) if is_there else operations.nothing_deleted(path)
+        if is_there:
+            raise ConflictError(f"{path} is not deleted on the server; nothing was changed")
+        raise operations.nothing_deleted(path)
     contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
         await node.member.past.bring(list(contents))

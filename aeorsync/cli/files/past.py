@@ -131,6 +131,9 @@ def _hint(where: ServerPath, text: str) -> str | None:
     if on_paths([where], lambda client: is_folder(client, where.path)):
         command = shlex.join(["aeorsync", "restore", where.path, "--at", "yesterday", "--dry-run"])
         return f"{where.path} is a folder. To see what was different in it: {command}"
+    if on_paths([where], lambda client: client.trash(where.path, 1)):
+        command = shlex.join(["aeorsync", "restore", where.path])
+        return f"{where.path} was deleted. To bring it back: {command}"
     hint = _local_hint(text)
     return hint and f"nothing is known of {where.path}. {hint}"
 

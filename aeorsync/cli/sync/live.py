@@ -162,11 +162,12 @@ class Row:
                 self._current = path
             case events.Waiting(paths):
                 self._waiting = paths
-            case events.PassEnded() | events.Offline():
-                is_offline = isinstance(event, events.Offline)
-                idle = "not in sync yet" if self._waiting else "in sync, watching"
-                self._what = "offline" if is_offline else idle
+            case events.PassEnded(outcome):
+                is_equal = not (self._waiting or outcome.failures)
+                self._what = "in sync, watching" if is_equal else "not in sync yet"
                 self._progress, self._current = None, ""
+            case events.Offline():
+                self._what, self._progress, self._current = "offline", None, ""
             case _:
                 pass
 

@@ -30,7 +30,8 @@ _LATELY_S: Final = 60.0
 _HELD_TEXT: Final = (
     "{count} of {known} files were deleted on one side, which is more than {limit}: the other side"
     " keeps them for now, and everything else goes on. To delete them: aeorsync sync release"
-    " FOLDER. To keep them, put them back"
+    " FOLDER. To keep them, put them back: aeorsync get fetches what is missing here, aeorsync"
+    " restore what is missing on the server"
 )
 
 

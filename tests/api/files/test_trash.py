@@ -116,7 +116,7 @@ def test_a_folder_comes_back_with_what_was_deleted_with_it_and_no_more(call: Bro
     assert (reply.status_code, reply.json()["changed"]) == (200, 4)
     assert files(call.repository) == {"/d/a": b"a", "/d/sub/b": b"sub/b"}
     again = call("POST", "/files/restore", json={"path": "/d", "recursive": True})
-    assert again.status_code == 409
+    assert (again.status_code, "is not deleted" in again.text) == (409, True)
 
 
 def test_what_was_made_in_a_deleted_folder_since_stays_and_the_rest_comes_back(

@@ -33,6 +33,8 @@ def test_a_row_tells_files_bytes_rate_what_is_left_and_the_file_at_hand() -> Non
     assert "a\\x1b.txt" in text
     row.take(events.PassEnded(Outcome()), 3)
     assert "in sync, watching" in shown(row, 3)
+    row.take(events.PassEnded(Outcome(problems=(events.Problem("", events.Why.HELD, ""),))), 4)
+    assert "not in sync yet" in shown(row, 4)
 
 
 def test_a_rate_is_that_of_the_last_seconds() -> None:
