@@ -233,6 +233,7 @@ async def ask_to_join(
         result.responding_node_id,
         result.signing_key.to_text(),
         result.is_foreign,
+        left=result.left,
     )
 
 

@@ -68,6 +68,7 @@ class GrantedJoin(msgspec.Struct, frozen=True):
     # not go back to that cluster.
     settled: str | None = None
     terms: PeerTerms = PeerTerms()  # settings of the link to the member
+    left: tuple[int, ...] = ()  # members of a cluster that the joined one has left
 
 
 class Identity(msgspec.Struct, frozen=True):

@@ -36,18 +36,20 @@ class JoinRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknow
     node_id: NodeId | None = None
 
 
-class JoinReply(msgspec.Struct, frozen=True):
+class JoinReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a node needs to join.
 
     Attributes:
         signing_key: Standard base64 of the cluster's 32-byte Ed25519 seed.
         responding_node_id: Who answers.
         new_peer_node_id: Node id under which the joining node is known here.
+        left: Members of a cluster that this one has left; their records do not count.
     """
 
     signing_key: str
     responding_node_id: int
     new_peer_node_id: int
+    left: tuple[NodeId, ...] = ()
 
 
 class JoiningReply(msgspec.Struct, frozen=True):

@@ -4,6 +4,7 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -146,6 +147,20 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
         b.restart(*SOON, *a.joining, "--merge")
         assert b.node_id != old
         wait_until(lambda: a.paths() == b.paths() >= {"/docs/plan", "/alone"})
+
+
+def test_who_joins_a_node_that_left_does_not_count_its_old_cluster(tmp_path: Path) -> None:
+    with pair(tmp_path, *SOON) as (a, b):
+        wait_until(lambda: a.node_id in b.members())
+        b.stop()
+        leave(b.data)
+        b.restart(*SOON)
+        with b.admit(tmp_path / "new", *SOON) as new:
+            wait_until(lambda: root_of(b) == root_of(new))
+            assert new.members().keys() == {b.node_id, new.node_id}
+            for node in (b, new):
+                asked = partial(node.ask, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
+                wait_until(lambda asked=asked: asked(content=b"x").is_success)
 
 
 def test_a_copy_of_a_data_folder_becomes_a_node_of_its_own_beside_the_other(

@@ -28,6 +28,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import bridge
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.records.members import Members
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.headers import AT_HEADER
 from aeorsync.wire.peers import (
@@ -184,7 +185,8 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     )
     # The record is written first, so that no node gets the key without one.
     await _write(call, record)
-    reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id)
+    left = tuple(sorted(await bridge.run(Members(node.repository).left)))
+    reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, left)
     return answer(reply, headers=NO_STORE)
 
 

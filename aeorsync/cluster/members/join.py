@@ -84,6 +84,7 @@ class JoinResult:
     responding_node_id: int
     # Whether that is a versionless peer, whose API keys are not valid here.
     is_foreign: bool = False
+    left: tuple[int, ...] = ()  # members of a cluster that this one has left
 
 
 def dial(address: str, mint: Mint | None) -> Remote:
@@ -122,7 +123,7 @@ async def join(target: str, secret: str, joining: Joining, dial: Dial = dial) ->
     except BadRequestError as error:
         text = f"cannot join: {target} sent no signing key; {error.message}"
         raise StartupError(text, REFUSED) from error
-    return JoinResult(key, reply.responding_node_id, is_foreign)
+    return JoinResult(key, reply.responding_node_id, is_foreign, reply.left)
 
 
 async def with_code(

@@ -73,7 +73,7 @@ class Members:
         with self._repository.view() as view:
             children = list(view.children(MEMBERS, system=True))
         read = (self._membership(child) for child in children)
-        left = self._left()
+        left = self.left()
         found = {one.node_id: one for one in read if one is not None and one.node_id not in left}
         return dict(sorted(found.items()))
 
@@ -87,12 +87,18 @@ class Members:
                     put_file(draft, path, state)
 
         self._repository.commit(operation).result()
-        if not self._left().isdisjoint(node_ids):
+        if not self.left().isdisjoint(node_ids):
             self.rejoin()
 
-    def rejoin(self) -> None:
-        """Let those count again that `leave` has put aside, since this node may meet them."""
-        _LEFT.remove(self._repository)
+    def rejoin(self, left: Collection[int] = ()) -> None:
+        """Let those count again that `leave` has put aside, since this node may meet them.
+
+        ``left`` are those that the cluster which it joins has put aside; they do not count.
+        """
+        if left:
+            _LEFT.write(self._repository, sorted({*left} - {self._repository.head.node}))
+        else:
+            _LEFT.remove(self._repository)
 
     def leave(self) -> None:
         """Ignore all present members but this node from now on; durable on return.
@@ -100,17 +106,17 @@ class Members:
         A local record has this, not the cluster's records. So no node takes them for removed if
         the nodes meet again.
         """
-        others = self.all().keys() - {self._repository.head.node} | self._left()
+        others = self.all().keys() - {self._repository.head.node} | self.left()
         _LEFT.write(self._repository, sorted(others))
 
-    def _left(self) -> frozenset[int]:
+    def left(self) -> frozenset[int]:
         """Return the members of the cluster that this node has left."""
         return frozenset(_LEFT.read(self._repository) or ())
 
     def gone(self) -> frozenset[int]:
         """Return the ids of the nodes that were removed, and of those that this one has left."""
         removed = (one.node_id for one in self.all().values() if one.is_removed)
-        return self._left().union(removed)
+        return self.left().union(removed)
 
     def remove(self, node_id: int, by: Intent = OURS) -> None:
         """Remove a node for ever; durable on return."""
