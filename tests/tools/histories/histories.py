@@ -454,14 +454,17 @@ class World:
         outcomes: list[Outcome | None] = []
         for _ in range(_ROUNDS):
             await self.exchange()
-            before = {host.repository.head.root for host in self.hosts}
+            before = self._trees()
             outcomes = [await folder.sync() for folder in self.folders]
-            after = {host.repository.head.root for host in self.hosts}
+            after = self._trees()
             done = [outcome for outcome in outcomes if outcome is not None]
             is_quiet = not any(one.changes or one.failures for one in done)
             if before == after and len(after) == 1 and is_quiet and len(done) == FOLDERS:
                 return
         raise AssertionError(f"it never settles: {outcomes}")
+
+    def _trees(self) -> set[tuple[bytes, bytes]]:
+        return {(host.repository.head.root, host.repository.head.graves) for host in self.hosts}
 
     def wrong(self) -> list[str]:
         """What is not as it must be, when all is quiet."""
