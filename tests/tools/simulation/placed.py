@@ -313,9 +313,9 @@ class Placed(Small):
         self.later.clear()
         self.look()
 
-    def needed(self) -> set[Content]:
+    def needed(self, without: PlacedNode | None = None) -> set[Content]:
         """All files that nobody has replaced, deleted ones included, and those of snapshots."""
-        nodes = self.up()
+        nodes = [node for node in self.up() if node is not without]
         held = set[Dot]().union(*(node.past.held for node in nodes))
         found: set[Content] = set()
         for key, dots in self.history.maximal(held).items():
@@ -384,14 +384,16 @@ class Placed(Small):
     def _named(self, contents: Collection[Content]) -> list[str]:
         return sorted(str(self.history.contents.get(one.hash)) for one in contents)
 
-    def may_break(self, node: PlacedNode) -> bool:
+    def may_break(self, node: PlacedNode, *, keeps_tree: bool = False) -> bool:
         """Whether a disk may break now: not if something was just written there and nowhere else.
 
-        Once everything has found its place, one may break without a loss.
+        Once everything has found its place, one may break without a loss. What was replaced at
+        this node alone is needed again if its tree goes, too.
         """
         others = [other for other in self.up() if other is not node]
         rest = Together(others)
-        alone = {one for one in self.needed() if not _is_whole(one, rest)}
+        needed = self.needed() if keeps_tree else self.needed() | self.needed(without=node)
+        alone = {one for one in needed if not _is_whole(one, rest)}
         safe = alone & self.settled
         require(not safe, f"only node {node.id} has {self._named(safe)}")
         if not alone:
@@ -604,7 +606,7 @@ async def _rot(run: Placed, at: int, which: int) -> None:
     disk = run.placed(at).disk
     files = sorted({name for one in run.needed() for name, _ in references(one.refs)})
     name = files[which % len(files)] if files else b""
-    if name in disk._chunks and run.may_break(run.placed(at)):
+    if name in disk._chunks and run.may_break(run.placed(at), keeps_tree=True):
         size = disk._chunks[name].size
         disk._chunks[name] = StoredChunk(name, PLAIN, size, bytes(size))
 
