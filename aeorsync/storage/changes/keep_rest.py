@@ -19,6 +19,7 @@ wrote it anew may: to anybody else it is new.
 """
 
 from collections.abc import Sequence
+from functools import reduce
 
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
@@ -49,10 +50,7 @@ def known_by_now(
         and not covers(base, version.dot)
         and any(covers(base, dot) for dot in former_names(draft.entry, key, version, author))
     ]
-    known = dict(base)
-    for version in again:
-        known = joined(known, dict(version.context))
-    return tuple(sorted(known.items())) if again else base
+    return reduce(_both, (version.context for version in again), base)
 
 
 def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
@@ -90,7 +88,8 @@ def keep_rest(
 ) -> Version:
     """Replace all versions of a path but some, by writing the first of these anew.
 
-    Versions that ``gone`` covers go, even if one that stays has the same state.
+    Versions that ``gone`` covers go, even if one that stays has the same state, or if they have
+    not arrived here yet.
 
     It keeps its old stamp. So an edit of it that was made elsewhere at the same time replaces it
     without a conflict (`core.merge`).
@@ -101,9 +100,14 @@ def keep_rest(
         for version in entry.versions
         if not covers(gone, version.dot) and any(is_same_state(version, other) for other in others)
     ]
-    known = Entry(tuple(v for v in entry.versions if v not in beside)).context
+    known = _both(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
     if not any(covers(known, version.dot) for version in beside):
         return draft.write(path, state_of(best), known, best)
     # A vector cannot cover the one without the others, so all are written anew.
-    new = [draft.write(path, state_of(one), entry.context, one) for one in reversed(stays)]
+    known = _both(entry.context, gone)
+    new = [draft.write(path, state_of(one), known, one) for one in reversed(stays)]
     return new[-1]
+
+
+def _both(one: Vector, other: Vector) -> Vector:
+    return tuple(sorted(joined(dict(one), dict(other)).items()))
