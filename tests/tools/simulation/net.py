@@ -84,7 +84,7 @@ class Network:
         self.weather = Weather()
         self.cuts: set[tuple[int, int]] = set()
         self.requests = 0
-        self.watch: Callable[[int, int, str], None] = lambda *_: None
+        self.watch: Callable[[int, int, dict[str, Any]], None] = lambda *_: None
         self._loop = loop
         self._chance = chance
         self._servers: dict[str, Server] = {}
@@ -126,7 +126,7 @@ class Network:
         self._open.append(exchange)
         asker, server = exchange.asker[0], exchange.server[0]
         # Now, not when it arrives: it may take so long that the link is gone by then.
-        self.watch(asker, server, scope["path"])
+        self.watch(asker, server, scope)
 
         def arrive() -> None:
             if (asker, server) not in self.cuts:

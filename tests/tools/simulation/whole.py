@@ -22,6 +22,7 @@ from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
+from aeorsync.wire.headers import LOOK_HEADER
 from aeorsync.wire.peers import PeerTerms
 from tests.tools.simulation.acts import step
 from tests.tools.simulation.checking import check
@@ -36,7 +37,8 @@ from tests.tools.simulation.small import Schedule, Small, Step, StepRun
 QUIET_S: Final = 45.0
 HEALED_S: Final = 4 * 3600.0
 _LOOK_S: Final = 15.0
-_DATA: Final = ("/sync/diff", "/sync/chunks", "/sync/offer", "/sync/offer/chunks", "/sync/nodes")
+_COMPARING: Final = ("/sync/diff", "/sync/nodes")
+_DATA: Final = (*_COMPARING, "/sync/chunks", "/sync/offer", "/sync/offer/chunks")
 _PLAIN: Final = PeerTerms(sync_paths=[], excludes=[], direction="both", enabled=True)
 WHOLE: dict[str, StepRun] = {}
 
@@ -175,13 +177,13 @@ class Whole(Small):
         self._alive.add((node.id, node.life + 1))
         context.run(node.restart)
 
-    def _watch(self, asker: int, server: int, path: str) -> None:
+    def _watch(self, asker: int, server: int, scope: dict[str, Any]) -> None:
         """No data moves over a link that is not active."""
-        if path not in _DATA:
+        path, live = scope["path"], self.lives.get(asker)
+        if path not in _DATA or live is None or live.member is None:
             return
-        live = self.lives.get(asker)
-        if live is None or live.member is None or not live.member.absence.is_over:
-            return  # who was away for long looks before anything moves
+        if path in _COMPARING and LOOK_HEADER.lower().encode() in dict(scope["headers"]):
+            return  # who was away or alone for long looks before anything moves
         for peer in live.member.peers():
             if peer.address == address(server):
                 just_left = self.nodes[asker - 1].clock.now_ms() - peer.since < 1000
