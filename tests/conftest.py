@@ -99,4 +99,5 @@ def _no_log_of_another_test() -> Iterator[None]:
     if structlog.is_configured():
         structlog.reset_defaults()
         root = logging.getLogger()
+        root.setLevel(logging.WARNING)
         root.handlers[:] = [one for one in root.handlers if one.get_name() != log.HANDLER_NAME]

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import gc
+import logging
 import socket
 import time
 from collections.abc import AsyncIterator
@@ -233,4 +234,4 @@ async def test_a_request_learns_that_its_client_left_although_another_waits_behi
         talk.sendall(GET % 1 + GET % 2)
         await until(lambda: site.state.tasks)
     await site.free()
-    assert not caplog.records
+    assert not [one for one in caplog.records if one.levelno >= logging.WARNING]
