@@ -55,7 +55,7 @@ from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.deleted_elsewhere import Fate, fate_of
-from aeorsync.core.replication.knowledge import Knowledge, is_within, joined
+from aeorsync.core.replication.knowledge import Knowledge, is_within, joined_vector
 from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
@@ -377,7 +377,7 @@ def _keep(items: Sequence[tuple[bytes, Vector]], draft: Draft) -> None:
         if entry is None:
             continue
         sight = visible_versions(entry)
-        context = tuple(sorted(joined(dict(entry.context), dict(deletion)).items()))
+        context = joined_vector(entry.context, deletion)
         for version in (sight.winner, *sight.losers):
             if not version.deleted:
                 draft.write(from_key(key), state_of(version), context, again=version)

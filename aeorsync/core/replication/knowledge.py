@@ -45,6 +45,11 @@ def joined(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
     return {**ours, **{i: n for i, n in theirs.items() if n > ours.get(i, 0)}}
 
 
+def joined_vector(one: Vector, other: Vector) -> Vector:
+    """Return the vector that covers all that either covers."""
+    return tuple(sorted(joined(dict(one), dict(other)).items()))
+
+
 def is_within(some: Knowledge, all_: Knowledge) -> bool:
     """Whether ``all_`` has everything that ``some`` has."""
     return all(all_.get(incarnation, 0) >= n for incarnation, n in some.items())

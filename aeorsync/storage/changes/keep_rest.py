@@ -23,7 +23,7 @@ from functools import reduce
 
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.replication.knowledge import is_within, joined
+from aeorsync.core.replication.knowledge import is_within, joined_vector
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import former_names, is_kept, tombstone_of_name
@@ -50,7 +50,7 @@ def known_by_now(
         and not covers(base, version.dot)
         and any(covers(base, dot) for dot in former_names(draft.entry, key, version, author))
     ]
-    return reduce(_both, (version.context for version in again), base)
+    return reduce(joined_vector, (version.context for version in again), base)
 
 
 def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
@@ -100,14 +100,10 @@ def keep_rest(
         for version in entry.versions
         if not covers(gone, version.dot) and any(is_same_state(version, other) for other in others)
     ]
-    known = _both(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
+    known = joined_vector(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
     if not any(covers(known, version.dot) for version in beside):
         return draft.write(path, state_of(best), known, best)
     # A vector cannot cover the one without the others, so all are written anew.
-    known = _both(entry.context, gone)
+    known = joined_vector(entry.context, gone)
     new = [draft.write(path, state_of(one), known, one) for one in reversed(stays)]
     return new[-1]
-
-
-def _both(one: Vector, other: Vector) -> Vector:
-    return tuple(sorted(joined(dict(one), dict(other)).items()))

@@ -16,7 +16,6 @@ from typing import Final
 from blake3 import blake3
 
 from aeorsync.core.chunks.manifest import check_piece, check_references
-from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import EMPTY, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
@@ -25,6 +24,7 @@ from aeorsync.storage.content.files import FileReader, LostChunkError, Peeking
 from aeorsync.storage.maintenance.released import NOTHING, Released
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
+from aeorsync.storage.tree.views import checked
 
 ALL: Final = KeepsAll()
 _BITS_EACH = 16
@@ -172,10 +172,7 @@ class Marking:
 
 def stored_node(store: Store, name: bytes) -> Node:
     """Read a tree node past all caches. Raises `CorruptError` if it is missing or damaged."""
-    body = store.node(name)
-    if node_id(body) != name:
-        raise CorruptError(f"tree node {name.hex()} does not match its name")
-    return decode_node(body)
+    return decode_node(checked(name, store.node(name)))
 
 
 class BloomFilter:
