@@ -199,6 +199,7 @@ async def test_who_has_asked_for_nothing_for_longest_makes_room(site: Site) -> N
     with patch.object(limits, "MAX_CONNECTIONS", 2), patch.object(http1, "IDLE_SECONDS", 0.0):
         oldest, its_writer = await site.connect(b"GET / HT")
         await until(lambda: site.state.connections)
+        await asyncio.sleep(0.005)  # the loop's clock counts milliseconds: else both are as old
         reader, writer = await site.connect(GET % 1)
         await reader.readuntil(b"done")
         assert await site.hear(LAST) == [200]
