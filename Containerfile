@@ -3,16 +3,16 @@
 # The version counts commits. Neither git nor the history gets into the image.
 FROM python:3.11-slim AS version
 RUN apt-get update && apt-get install -y --no-install-recommends git
-COPY scripts/_version.py /src/scripts/
+COPY tests/tools/release/version.py /src/tests/tools/release/
 COPY aeorsync/__init__.py /src/aeorsync/
 # A pattern may match nothing, as in an unpacked archive; one source has to exist.
 COPY LICENSE .gi[t] /src/.git/
-RUN python /src/scripts/_version.py
+RUN python /src/tests/tools/release/version.py
 
 FROM python:3.11-slim
 
 COPY pyproject.toml requirements.lock README.md LICENSE /src/
-COPY scripts/_manual.py scripts/_version.py /src/scripts/
+COPY tests/tools/release/man_pages.py tests/tools/release/version.py /src/tests/tools/release/
 COPY aeorsync /src/aeorsync
 COPY --from=version /src/aeorsync/version.txt /src/aeorsync/
 # With the versions that the tests ran with.

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 __version__ = "0.1.0"
 """Builds and ``scripts/install`` record the exact one in ``version.txt``: see
-``scripts/_version.py``. Asking how the package was installed takes longer than most commands."""
+``tests/tools/release/version.py``. Asking how the package was installed takes longer than most
+commands."""
 try:  # without pathlib, which is slow to load
     with open(f"{__file__.rpartition('/')[0]}/version.txt", "rb") as _file:  # noqa: PTH123
         __version__ = _file.read().decode().strip() or __version__

@@ -69,7 +69,7 @@ def english(page: Page, awaited: str) -> set[str]:
 
 
 def test_all_texts_stand_in_the_one_file() -> None:
-    command = [sys.executable, str(ROOT / "scripts/_texts.py"), "--check"]
+    command = [sys.executable, "-m", "tests.tools.console_texts", "--check"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 

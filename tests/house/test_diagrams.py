@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[2]
 
 def test_the_diagram_of_links_is_the_table() -> None:
     done = subprocess.run(
-        [sys.executable, ROOT / "scripts/_diagrams.py", "--check"],
+        [sys.executable, "-m", "tests.tools.diagrams", "--check"],
         capture_output=True,
         text=True,
         check=False,

@@ -119,7 +119,7 @@ def test_pages_that_the_program_names_exist() -> None:
     named = {
         page
         for path in sources
-        if path.relative_to(ROOT).parts[0] != "tests"
+        if not path.name.startswith("test_")
         for page in re.findall(r"\bdocs/[\w/-]+\.md\b", path.read_text())
     }
     assert len(named) > 3

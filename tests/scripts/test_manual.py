@@ -14,13 +14,14 @@ import pytest
 from tests.cli.test_errors import COMMANDS
 
 ROOT = Path(__file__).parents[2]
+PROGRAM = ROOT / "tests/tools/release/man_pages.py"
 
 
 @pytest.fixture(scope="module")
 def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """What a build puts into ``share``."""
     folder = tmp_path_factory.mktemp("share")
-    command = [sys.executable, ROOT / "scripts/_manual.py", folder]
+    command = [sys.executable, PROGRAM, folder]
     subprocess.run(command, check=True, env={**os.environ, "SOURCE_DATE_EPOCH": "1"})
     return folder
 
@@ -71,7 +72,7 @@ def test_a_build_gets_all_that_the_commands_load(tmp_path: Path) -> None:
     code = f"""if True:
         import runpy, sys
         from pathlib import Path
-        runpy.run_path({str(ROOT / "scripts/_manual.py")!r})["write"](Path({str(tmp_path)!r}))
+        runpy.run_path({str(PROGRAM)!r})["write"](Path({str(tmp_path)!r}))
         print(*{{name.partition(".")[0] for name in sys.modules}})
     """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)

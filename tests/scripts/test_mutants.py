@@ -1,16 +1,16 @@
 """The defects that `./scripts/mutants` makes still fit the code, and one is made and noticed."""
 
-import importlib.util
 import json
 import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import pytest
+
+from tests.tools import mutants
 
 ROOT = Path(__file__).parents[2]
 SUMS = "def larger(a, b):\n    return max(a, b)\n"
@@ -35,30 +35,19 @@ tests = ["tests/sums/test_sums.py"]
 """
 
 
-def script() -> ModuleType:
-    spec = importlib.util.spec_from_file_location("mutants", ROOT / "scripts/_mutants.py")
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules["mutants"] = module
-    spec.loader.exec_module(module)
-    return module
-
-
-MUTANTS: Any = script()
-ALL: Any = MUTANTS.load()
+ALL: Any = mutants.load()
 
 
 def run(root: Path, table: str, *words: str) -> subprocess.CompletedProcess[str]:
     """Run the script in a tree of one function and one test."""
-    assert all((ROOT / name).exists() for name in (*MUTANTS.COPIED, *MUTANTS.COPIED_FILES))
-    for name in (*MUTANTS.COPIED, "tests/sums", "tests/mutants"):
+    assert all((ROOT / name).exists() for name in (*mutants.COPIED, *mutants.COPIED_FILES))
+    for name in (*mutants.COPIED, "tests/sums", "tests/mutants", "tests/tools"):
         (root / name).mkdir()
-    files = dict.fromkeys((*MUTANTS.COPIED_FILES, "aeorsync/__init__.py"), "")
+    files = dict.fromkeys((*mutants.COPIED_FILES, "aeorsync/__init__.py"), "")
     files |= {"aeorsync/sums.py": SUMS, "tests/sums/test_sums.py": TEST}
     for name, text in (files | {"tests/mutants/some.toml": table}).items():
         (root / name).write_text(text)
-    copy = shutil.copy(ROOT / "scripts/_mutants.py", root / "scripts")
+    copy = shutil.copy(ROOT / "tests/tools/mutants.py", root / "tests/tools")
     plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "pytest_timeout"}
     return subprocess.run(
         [sys.executable, copy, *words],
@@ -75,7 +64,7 @@ def test_there_are_many() -> None:
 
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
 def test_a_defect_fits_the_code_and_names_tests_that_are_there(mutant: Any) -> None:
-    MUTANTS.changed(mutant)
+    mutants.changed(mutant)
     assert mutant.find != mutant.replace
     for test in mutant.tests:
         path, _, name = test.partition("[")[0].partition("::")
@@ -85,11 +74,11 @@ def test_a_defect_fits_the_code_and_names_tests_that_are_there(mutant: Any) -> N
 
 def test_the_page_is_given_the_last_result_and_stays_as_it_is_otherwise() -> None:
     verdicts = [
-        MUTANTS.Verdict("one", "It holds.", by, was_named=True, seconds=2.0)
+        mutants.Verdict("one", "It holds.", by, was_named=True, seconds=2.0)
         for by in ("a test", None)
     ]
-    before = MUTANTS.PAGE.read_text().splitlines()
-    after = MUTANTS.record(MUTANTS.PAGE.read_text(), verdicts, "abc1234").splitlines()
+    before = mutants.PAGE.read_text().splitlines()
+    after = mutants.record(mutants.PAGE.read_text(), verdicts, "abc1234").splitlines()
     (changed,) = [new for old, new in zip(before, after, strict=True) if old != new]
     assert changed.startswith("Last result: 1 of 2 caught, 4 s of work (")
 

@@ -34,6 +34,12 @@ def test_every_documented_script_is_there() -> None:
     }
 
 
+def test_scripts_holds_only_commands_and_at_most_25() -> None:
+    files = [path for path in (ROOT / "scripts").iterdir() if path.is_file()]
+    assert [path.name for path in files if path not in SCRIPTS] == []
+    assert len(files) <= 25
+
+
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda path: path.name)
 def test_a_script_is_sound_bash_and_can_be_run(script: Path) -> None:
     subprocess.run(["bash", "-n", script], check=True)

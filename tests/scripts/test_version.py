@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-FILES = ("scripts/_version.py", "aeorsync/__init__.py")
+PROGRAM = "tests/tools/release/version.py"
+FILES = (PROGRAM, "aeorsync/__init__.py")
 
 
 def version(folder: Path) -> str:
-    code = "import sys; sys.path.insert(0, 'scripts'); import _version; print(_version.version())"
+    code = f"import runpy; print(runpy.run_path({PROGRAM!r})['version']())"
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=folder, check=True, capture_output=True, text=True
     )
@@ -61,7 +62,7 @@ def test_where_nobody_can_count_it_is_the_version_of_the_package(
 
 
 def test_a_checkout_and_a_build_without_git_tell_the_recorded_version(checkout: Path) -> None:
-    subprocess.run([sys.executable, "scripts/_version.py"], cwd=checkout, check=True)
+    subprocess.run([sys.executable, PROGRAM], cwd=checkout, check=True)
     code = "import aeorsync; print(aeorsync.__version__)"
     assert subprocess.check_output([sys.executable, "-c", code], cwd=checkout) == b"0.1.2\n"
     shutil.rmtree(checkout / ".git")

@@ -21,7 +21,7 @@ from tests.tools.product.scripts import FEATURES, SETUP, Script, shrink
 
 
 def _say(text: str) -> None:
-    print(text, flush=True)  # noqa: T201 - the report
+    print(text, flush=True)
 
 
 def _report(title: str, result: Result) -> None:

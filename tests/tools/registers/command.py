@@ -1,0 +1,55 @@
+"""Writes and reads a few files at the level `quorum` while nodes are frozen, killed and restarted.
+
+usage: try-registers [--runs N] [--seed S] [--faults N] [--cuts]
+
+Three nodes of one cluster, five clients. What they saw must look as if there were one copy of each
+file; see `tests/tools/registers/rounds.py`. Exit code 1 when it does not; then all requests are
+printed. The same seed makes the same choices; timing is the machine's.
+"""
+
+import argparse
+import random
+import signal
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from tests.support.network import on_a_network
+from tests.tools.registers.rounds import run
+
+
+def say(line: str) -> None:
+    print(line, file=sys.stderr, flush=True)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(
+        prog="scripts/try-registers",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument("--runs", type=int, default=3, help="clusters (3)")
+    parser.add_argument("--seed", type=int, help="of the first one (random)")
+    parser.add_argument("--faults", type=int, default=15, help="in each (15)")
+    text = "cut wires, too: hosts are network namespaces, which needs root"
+    parser.add_argument("--cuts", action="store_true", help=text)
+    options = parser.parse_args()
+    # Whoever ends the script ends its nodes with it.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
+    seed = options.seed if options.seed is not None else random.randrange(10**6)
+    for number in range(seed, seed + options.runs):
+        say(f"seed {number}")
+        with ExitStack() as stack:
+            work = stack.enter_context(tempfile.TemporaryDirectory(prefix="aeorsync-registers-"))
+            network = stack.enter_context(on_a_network(3)) if options.cuts else None
+            notes = run(Path(work), number, options.faults, say, network)
+        print(dict(sorted(notes.counts.items())), flush=True)
+        if wrong := notes.judge():
+            print(*wrong, sep="\n", flush=True)
+            return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
