@@ -14,12 +14,11 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.files import changes, trash
-from aeorsync.api.files.change_groups import Extent, in_groups
+from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, answer
 from aeorsync.api.web.steps import Steps
 from aeorsync.core import paths
-from aeorsync.errors import AeorError, BadRequestError, ReadOnlyError, TooLargeError
-from aeorsync.runtime import bridge
+from aeorsync.errors import AeorError, BadRequestError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
@@ -165,12 +164,7 @@ async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[
 
 
 async def _result(begun: "Future[list[Kept]] | AeorError") -> BatchResult:
-    try:
-        if isinstance(begun, AeorError):
-            raise begun
-        kept = await bridge.await_result(begun)
-    except ReadOnlyError:
-        raise
-    except AeorError as error:
-        return BatchResult(error.status, error.message, error.code)
-    return BatchResult(200, kept=kept or UNSET)
+    result = await result_or_error(begun)
+    if isinstance(result, AeorError):
+        return BatchResult(result.status, result.message, result.code)
+    return BatchResult(200, kept=result or UNSET)

@@ -10,6 +10,7 @@ with many changes makes them in groups, and a group begins when the one before i
 """
 
 from collections.abc import Awaitable, Callable, Mapping
+from concurrent.futures import Future
 from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
@@ -18,7 +19,7 @@ from aeorsync.api.state.caller_limits import FEW
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
-from aeorsync.errors import AeorError
+from aeorsync.errors import AeorError, ReadOnlyError
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import View
@@ -54,6 +55,22 @@ async def in_groups(
         with call.node.limits.budget.share(call.share.owner) as share:
             await make(replace(call, share=share), labels[:count])
         del labels[:count], extents[:count]
+
+
+async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
+    """Wait for one change of a group, and return its result or the error that refused it.
+
+    Raises:
+        ReadOnlyError: The node accepts no writes, so the whole request fails.
+    """
+    try:
+        if isinstance(change, AeorError):
+            raise change
+        return await bridge.await_result(change)
+    except ReadOnlyError:
+        raise
+    except AeorError as error:
+        return error
 
 
 async def run_apart(

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
-from aeorsync.api.files.change_groups import Extent, in_groups, run_apart
+from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error, run_apart
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
 from aeorsync.api.given_up import with_given_up
 from aeorsync.api.request import etag_headers, permissions
@@ -53,7 +53,6 @@ from aeorsync.errors import (
     DeniedError,
     NotFoundError,
     PreconditionError,
-    ReadOnlyError,
     TooLargeError,
 )
 from aeorsync.runtime import bridge
@@ -256,16 +255,11 @@ async def copy(call: Call) -> Json[CopiedReply]:
     async def make(call: Call, labels: list[str]) -> None:
         copies = [await _begin_copy(call, steps, at, sources[at], folder) for at in labels]
         for text, begun in zip(map(sources.__getitem__, labels), copies, strict=True):
-            try:
-                if isinstance(begun, AeorError):
-                    raise begun
-                made = await bridge.await_result(begun)
-            except ReadOnlyError:
-                raise
-            except AeorError as error:
-                errors.append(f"{text}: {error.message.removesuffix(f': {text}')}")
+            result = await result_or_error(begun)
+            if isinstance(result, AeorError):
+                errors.append(f"{text}: {result.message.removesuffix(f': {text}')}")
             else:
-                copied.extend(made)
+                copied.extend(result)
 
     extents = {
         label: Extent(text, f"{folder.rstrip('/')}/{text.rstrip('/').rpartition('/')[2]}")
