@@ -73,7 +73,7 @@ _GROWS_S: Final = 60.0
 """The folder's generation grows at most so often, and at the end."""
 _MAX_STORED_PROBLEMS: Final = 1000
 _UNFINISHED: Final = Problem(
-    "", Why.CHANGING, "the ignore rules kept changing, so not everything was compared; sync again"
+    "", Why.CHANGING, "the folder kept changing, so not all of it was compared; sync again"
 )
 
 
@@ -210,12 +210,7 @@ class FolderSync:
         following: LookScope | None = look
         passes, settling = 0, dict[str, float]()
         while following is not None:
-            try:
-                rest = await self._pass(following, report, run)
-            except MassDeletionError as error:
-                if run.stats.outcome(0, 0, is_dry=False).changes:
-                    raise error.after_changes() from error
-                raise
+            rest = await self._pass(following, report, run)
             passes += 1
             following = await self._following(look, rest, passes)
             if following is None and rest.is_all and not self.options.dry_run:
@@ -421,9 +416,17 @@ class FolderSync:
         traffic = Traffic(self._clock)
         # A dry run writes nothing, not even to ask the disk for the time.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)
-        pair = Pair(root, ledger, self.client, scope, self.options, clock, traffic, self._private)
-        pair.private_folders = self._private_folders
-        return pair
+        return Pair(
+            root,
+            ledger,
+            self.client,
+            scope,
+            self.options,
+            clock,
+            traffic,
+            private=self._private,
+            private_folders=self._private_folders,
+        )
 
     def _close(self) -> None:
         with self._held:

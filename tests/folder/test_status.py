@@ -13,7 +13,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError, release
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import LookScope, Pass
 from aeorsync.folder.watch.reasons import Reasons
 from tests.folder.stories import (
     PUSH,
@@ -27,6 +27,13 @@ from tests.folder.stories import (
     watched,
 )
 from tests.support.loops import until
+
+
+def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Person) -> None:
+    a.make("new")
+    with patch.object(Pass, "_takes_other_part", return_value=True):
+        outcome = a.sync()
+    assert told(outcome.problems) == [("", Why.CHANGING)]
 
 
 def test_ignored_paths_do_not_count_as_waiting(a: Person, b: Person) -> None:

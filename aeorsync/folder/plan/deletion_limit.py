@@ -27,8 +27,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime.clock import WallClock
 
-_UNCHANGED: Final = "Nothing was changed"
-_ADVICE: Final = f"{_UNCHANGED}. If that is right, run again with --max-delete 100%"
+_ADVICE: Final = "These files were kept. If you want the change, run again with --max-delete 100%"
 _LATELY_S: Final = 60.0
 _HELD_TEXT: Final = (
     "{count} of {known} files were deleted on one side, which is more than {limit}: the other side"
@@ -44,7 +43,7 @@ _REMOTE_GONE: Final = (
 
 
 class MassDeletionError(ConflictError):
-    """A pass would delete more than it may; nothing was changed.
+    """A pass would delete more than it may. It changed nothing; earlier passes may have.
 
     Attributes:
         paths: The files that the message counts; see `Options.agreed`.
@@ -55,11 +54,6 @@ class MassDeletionError(ConflictError):
     def __init__(self, message: str, paths: Iterable[str] = ()) -> None:
         super().__init__(message)
         self.paths = frozenset(paths)
-
-    def after_changes(self) -> "MassDeletionError":
-        """Return this error for a run whose earlier passes have already made changes."""
-        text = "They were not deleted, but some other changes were synced"
-        return MassDeletionError(self.message.replace(_UNCHANGED, text), self.paths)
 
 
 def release(ledger: Ledger) -> int:
