@@ -22,6 +22,7 @@ from tests.support.browser import (
     sign_in,
 )
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.pictures import PNG_SIGNATURE, blank_png, png_part
 
 PLAIN = {"Content-Type": "text/plain"}
 TEXT = "Grüße, 10 €\nzweite Zeile\n"
@@ -142,13 +143,6 @@ WIDTH, HEIGHT = 600, 400
 NAMES = ("a.png", "b.png", "d.png")
 
 
-PNG_SIGNATURE = b"\x89PNG\r\n\x1a\n"
-
-
-def png_part(kind: bytes, data: bytes) -> bytes:
-    return len(data).to_bytes(4) + kind + data + zlib.crc32(kind + data).to_bytes(4)
-
-
 def png(blue: int) -> bytes:
     rows = b"".join(b"\0" + bytes([y // 2, 120, blue]) * WIDTH for y in range(HEIGHT))
     head = png_part(b"IHDR", struct.pack(">IIBBBBB", WIDTH, HEIGHT, 8, 2, 0, 0, 0))
@@ -241,10 +235,7 @@ def test_a_preview_fills_the_window_and_follows(album: Page) -> None:
 def test_a_small_file_with_too_many_pixels_is_not_decoded_for_a_thumbnail(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
-    side = 8200
-    head = png_part(b"IHDR", struct.pack(">IIBBBBB", side, side, 1, 0, 0, 0, 0))
-    rows = png_part(b"IDAT", zlib.compress(bytes(side * (side // 8 + 1))))
-    put(client, f"{folder}/huge.png", PNG_SIGNATURE + head + rows + png_part(b"IEND", b""))
+    put(client, f"{folder}/huge.png", blank_png(8200))
     go(page, f"files{folder}")
     content_hash = client.head(f"/files{folder}/huge.png").headers["X-AeorSync-Content-Hash"]
     stored_size = """(hash) => new Promise((resolve) => {
@@ -258,3 +249,24 @@ def test_a_small_file_with_too_many_pixels_is_not_decoded_for_a_thumbnail(
     wait_until(lambda: page.evaluate(stored_size, content_hash) is not None)
     assert page.evaluate(stored_size, content_hash) == 0
     expect(thumbnails(page)).to_have_count(0)
+
+
+def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/a.png", png(0))
+    put(client, f"{folder}/huge.png", blank_png(8200))
+    go(page, f"files{folder}")
+    picture = page.get_by_role("img", name="huge.png")
+    thumbnails(page).first.click()
+    shows(page, "a.png")
+    page.keyboard.press("ArrowRight")
+    expect(page.get_by_role("dialog")).to_contain_text("67 megapixels")
+    expect(picture).to_have_count(0)
+    audit(page, "files-viewer-too-many-pixels")
+    page.keyboard.press("Escape")
+    page.get_by_role("row").filter(has_text="huge.png").press("Enter")
+    expect(page.get_by_role("complementary", name="Preview")).to_contain_text("67 megapixels")
+    expect(picture).to_have_count(0)
+    press(page, "Show it anyway")
+    expect(picture).to_be_visible()

@@ -10,6 +10,7 @@ from playwright.sync_api import Locator, Page, expect
 from tests.console.conftest import act, delete, disagree, press, put, read, says
 from tests.support.browser import audit, go, look
 from tests.support.nodes import wait_until
+from tests.support.pictures import blank_png
 
 
 @pytest.fixture
@@ -78,6 +79,16 @@ def test_pictures_lie_beside_each_other(
     go(page, f"history{folder}/flag.svg")
     expect(page.get_by_role("img", name="flag.svg")).to_have_count(2)
     look(page, "history-pictures")
+
+
+def test_a_comparison_asks_before_it_decodes_too_many_pixels(
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str
+) -> None:
+    for writer, side in ((ada, 8), (client, 8200)):
+        put(writer, f"{folder}/map.png", blank_png(side))
+    go(page, f"history{folder}/map.png")
+    expect(page.get_by_text("67 megapixels")).to_be_visible()
+    expect(page.get_by_role("img", name="map.png")).to_have_count(1)
 
 
 def test_a_part_of_a_name_and_a_day_lead_to_what_is_missing(

@@ -1,4 +1,5 @@
 /** Two pictures beside each other, or one over the other behind a line that moves. */
+import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
 import { nameOf } from "../parts/words.js";
@@ -15,7 +16,8 @@ export function pictures(path, sides) {
     const measures = h("small", null, "");
     const picture = h("img", { src: version.href, alt: `${nameOf(path)}, ${name}`, decoding: "async" });
     picture.onload = () => (measures.textContent = `${picture.naturalWidth} × ${picture.naturalHeight}`);
-    return h("figure", { class: side ? "right" : "left" }, picture, h("figcaption", null, begun(name), " ", measures));
+    const caption = h("figcaption", null, begun(name), " ", measures);
+    return h("figure", { class: side ? "right" : "left" }, withPixelLimit(picture), caption);
   });
   const line = h("input", {
     type: "range",

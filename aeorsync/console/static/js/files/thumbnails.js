@@ -6,13 +6,12 @@ import { at, send } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { THUMBNAILS } from "../session.js";
 import { may } from "./actions.js";
+import { MAX_PIXELS, countPixels } from "./pixel-limit.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
 const [WIDTH, HEIGHT] = [168, 120];
 const LARGEST = 30_000_000;
-/** Decoding takes four bytes for each pixel, however small the file is. */
-const MAX_PIXELS = 65_000_000;
 const AT_ONCE = 2;
 /** Rows that were only flown over get none. */
 const REST = 120;
@@ -77,21 +76,12 @@ async function bring(hash, { path, etag }, snapshot) {
   atHand.delete(oldest);
 }
 
-/** The number of pixels, from the header: an image is decoded only when it is drawn. @param {Blob} picture */
-async function countPixels(picture) {
-  const image = new Image();
-  const address = URL.createObjectURL(picture);
-  try {
-    await new Promise((onload, onerror) => Object.assign(image, { onload, onerror, src: address }));
-    return image.naturalWidth * image.naturalHeight;
-  } finally {
-    URL.revokeObjectURL(address);
-  }
-}
-
 /** The middle of a picture, turned as its camera says. @param {Blob} picture */
 async function shrink(picture) {
-  if ((await countPixels(picture)) > MAX_PIXELS) throw new Error("too many pixels");
+  const src = URL.createObjectURL(picture);
+  const pixels = await countPixels(h("img", { src }));
+  URL.revokeObjectURL(src);
+  if (!pixels || pixels > MAX_PIXELS) throw new Error("unreadable, or too many pixels");
   const whole = await createImageBitmap(picture);
   const canvas = new OffscreenCanvas(WIDTH, HEIGHT);
   const paint = /** @type {OffscreenCanvasRenderingContext2D} */ (canvas.getContext("2d"));

@@ -7,6 +7,7 @@ import { problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { download } from "./actions.js";
 import { visible } from "./names.js";
+import { withPixelLimit } from "./pixel-limit.js";
 import { isPicture } from "./thumbnails.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
@@ -32,9 +33,10 @@ export function showPictures(entry, listing, closed) {
     h("img", { src: at(path, { snapshot }), alt: name, draggable: "false" });
 
   const draw = async () => {
-    const shown = picture(entry);
-    shown.onerror = () => shown.replaceWith(h("p", null, t`Your browser cannot show this kind of file`));
-    stage.replaceChildren(shown);
+    const image = picture(entry);
+    const frame = h("div", null, withPixelLimit(image));
+    image.onerror = () => frame.replaceChildren(h("p", null, t`Your browser cannot show this kind of file`));
+    stage.replaceChildren(frame);
     title.replaceChildren(h("bdi", null, visible(entry.name)));
     const others = [await beside(-1), await beside(1)];
     for (const [side, other] of others.entries()) arrows[side].setAttribute("aria-disabled", String(!other));

@@ -1,0 +1,42 @@
+/** Keeps pictures with very many pixels from being decoded unasked. A browser decodes an image only when it is drawn. */
+import { h } from "../parts/dom.js";
+import { t } from "../parts/texts.js";
+
+/** Decoding takes four bytes for each pixel, however small the file is. */
+export const MAX_PIXELS = 65_000_000;
+const POLL_MS = 50;
+
+/**
+ * The number of pixels of an image that is not in the page. No event says that its header has arrived, so this polls:
+ * a large photo is then shown while it loads.
+ *
+ * @param {HTMLImageElement} image @returns {Promise<number>} 0 if the browser cannot read it
+ */
+export async function countPixels(image) {
+  let timer = 0;
+  await new Promise((resolve) => {
+    for (const event of ["load", "error"]) image.addEventListener(event, resolve);
+    timer = setInterval(() => (image.naturalWidth || image.complete) && resolve(null), POLL_MS);
+  });
+  clearInterval(timer);
+  return image.naturalWidth * image.naturalHeight;
+}
+
+/**
+ * A placeholder that is replaced by the image once its size is known; above the limit, only if the user asks for it.
+ *
+ * @param {HTMLImageElement} image @param {HTMLElement} [shown] the element to show, if the image is inside one
+ */
+export function withPixelLimit(image, shown = image) {
+  const place = h("div", { class: "nothing" });
+  const show = () => place.replaceWith(shown);
+  countPixels(image).then((pixels) => {
+    if (pixels <= MAX_PIXELS) return show();
+    const megapixels = Math.round(pixels / 1_000_000);
+    place.append(
+      h("p", null, t`This picture has ${megapixels} megapixels. Showing it may use up your browser's memory.`),
+      h("button", { onclick: show }, t`Show it anyway`),
+    );
+  });
+  return place;
+}

@@ -1,0 +1,17 @@
+"""Makes PNG files."""
+
+import struct
+import zlib
+
+PNG_SIGNATURE = b"\x89PNG\r\n\x1a\n"
+
+
+def png_part(kind: bytes, data: bytes) -> bytes:
+    return len(data).to_bytes(4) + kind + data + zlib.crc32(kind + data).to_bytes(4)
+
+
+def blank_png(side: int) -> bytes:
+    """A black square: a small file, however many pixels it has."""
+    head = png_part(b"IHDR", struct.pack(">IIBBBBB", side, side, 1, 0, 0, 0, 0))
+    rows = png_part(b"IDAT", zlib.compress(bytes(side * (side // 8 + 1))))
+    return PNG_SIGNATURE + head + rows + png_part(b"IEND", b"")
