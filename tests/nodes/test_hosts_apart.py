@@ -1,12 +1,14 @@
 """Machines on one wire: addresses that change, and connections that lead nowhere any more."""
 
 import asyncio
+from itertools import count
 from pathlib import Path
 
 import httpx
 import uvloop
 
 from aeorsync import AsyncClient
+from tests.nodes.conftest import seconds_until
 from tests.support.hosts_apart import SERVER, SERVER_ON_WIRE, HostsApart
 from tests.support.nodes import NodeProcess, await_links, is_active, wait_until
 from tests.support.relay import Relay
@@ -51,7 +53,12 @@ def test_a_node_whose_host_gets_another_address_is_found_there(
             wait_until(lambda: link()[0] == "active" and link()[1] != before)
 
 
-def test_after_a_change_of_network_saved_files_and_news_still_arrive(
+SOON_S = 10.0
+"""It takes about three. Waiting for a timeout instead of detecting the dead connection takes
+longer in every attempt, while a busy machine delays only some: one quick attempt is enough."""
+
+
+def test_after_a_change_of_network_saved_files_and_news_travel_within_seconds(
     tmp_path: Path, hosts: HostsApart
 ) -> None:
     with hosts.at_server():
@@ -68,17 +75,28 @@ def test_after_a_change_of_network_saved_files_and_news_still_arrive(
         (folder.root / "first").write_text("x")
         with hosts.at_client():
             folder.start()
+        names = map(str, count())
+
+        def move() -> str:
+            folder.await_state("in-sync")
+            hosts.move()
+            return next(names)
+
+        def is_uploaded_soon() -> bool:
+            name = move()
+            (folder.root / name).write_text(name)
+            return seconds_until(lambda: is_there(name)) < SOON_S
+
+        def is_downloaded_soon() -> bool:
+            name = move()
+            with hosts.at_server():
+                http.put(f"/files/notes/{name}", content=name)
+            return seconds_until((folder.root / name).exists) < SOON_S
+
         with folder:
             wait_until(lambda: is_there("first"))
-            folder.await_state("in-sync")
-            hosts.move()
-            (folder.root / "saved").write_text("x")
-            wait_until(lambda: is_there("saved"))
-            folder.await_state("in-sync")
-            hosts.move()
-            with hosts.at_server():
-                http.put("/files/notes/news", content=b"x")
-            wait_until((folder.root / "news").exists)
+            wait_until(is_uploaded_soon)
+            wait_until(is_downloaded_soon)
             hosts.part()
             wait_until(lambda: folder.note()["state"] == "offline")
 
@@ -90,10 +108,15 @@ def test_a_peer_whose_wire_is_dead_is_away_and_is_pulled_from_when_it_is_back(
         joining = ("--join", relay.url, "--join-token", a.key or "")
         with NodeProcess(tmp_path / "b", *joining) as b:
             b.key = a.key
-            await_links(b)
-            relay.forget()
-            a.put("/one")
-            wait_until(lambda: b.read("/one"))
+            paths = (f"/{number}" for number in count())
+
+            def is_pulled_soon() -> bool:
+                await_links(b)
+                relay.forget()
+                a.put(path := next(paths))
+                return seconds_until(lambda: b.read(path)) < SOON_S
+
+            wait_until(is_pulled_soon)
             relay.stall()
             wait_until(lambda: not is_active(b))
             a.put("/two")
