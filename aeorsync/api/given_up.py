@@ -16,7 +16,6 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import PastVersion, place_of
-from aeorsync.storage.snapshots.snapshots import not_here
 from aeorsync.wire.conflicts import Kept
 
 T = TypeVar("T")
@@ -95,4 +94,8 @@ def _lacking(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
 
 def bytes_not_here() -> UnavailableError:
     """Return the error for a file that cannot come back, since no node that answers has it."""
-    return not_here("the content of a file that was to come back")
+    return UnavailableError(
+        "no node that can be reached has the content to restore. If a node is away, try again"
+        " when it is back. Old versions are removed when disk space is short; then use another"
+        " version, or a backup"
+    )

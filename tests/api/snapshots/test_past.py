@@ -179,3 +179,13 @@ def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
     reply = call("GET", f"/files/d/a.txt?version={monday['version']}")
     assert (reply.status_code, "no longer has the content" in reply.text) == (404, True)
     assert call.status("GET", f"/files/d/a.txt?version={current}") == 500
+
+
+@pytest.mark.usefixtures("days")
+def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: Browser) -> None:
+    _, monday = kept(call, "d/a.txt")
+    lose(call.repository.store, [chunk_id(b"monday")])
+    reply = call("POST", "/versions/restore/d/a.txt", json={"version": monday["version"]})
+    assert reply.status_code == 503
+    assert "removed when disk space is short" in reply.text
+    assert call.read("/d/a.txt") == b"wednesday"
