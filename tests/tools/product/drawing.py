@@ -4,8 +4,7 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from tests.tools.folders.trees import Seen
-from tests.tools.product.laptop import PRIVATE_NAME
+from tests.tools.folders.trees import TEMP_PREFIX, Seen
 from tests.tools.product.laptop_steps import diary_laptop
 from tests.tools.product.scripts import (
     DENIED,
@@ -13,6 +12,7 @@ from tests.tools.product.scripts import (
     IGNORE_FILE,
     SECRET_NAME,
     SETUP,
+    VAULT,
     Step,
     is_within,
     parent_of,
@@ -48,8 +48,13 @@ class Drawing:
             (self._edit_concurrently, "conflicts", 5),
             (self._resolve, "conflicts", 2),
             (self._keep_a_secret, "ignore-rules", 3),
+            (self._release_a_secret, "ignore-rules", 1),
             (self._probe, "key-rules", 2),
             (self._write_diary, "private", 2),
+            (self._unmark, "private", 1),
+            (self._convert, "private", 1),
+            (self._chmod, "modes", 3),
+            (self._delete_many, "guard", 2),
             (self._symlink, "symlinks", 3),
             (self._restore, "restore", 3),
             (self._purge, "purge", 2),
@@ -105,8 +110,9 @@ class Drawing:
             for path, leaf in self._tree_of(who).tree.items()
             if leaf.kind in kinds
             and not path.endswith((SECRET_NAME, IGNORE_FILE))
-            and not is_within(path, PRIVATE_NAME)
+            and not any(laptop.is_private(path) for laptop in self._world.laptops.values())
             and " (conflict " not in path
+            and TEMP_PREFIX not in path
         )
         near = [
             one for one in paths if is_within(one, self._recent) or is_within(self._recent, one)
@@ -205,6 +211,53 @@ class Drawing:
             yield ["sync", owner]
             yield ["secret", owner, directory]
             yield from self._maybe_sync(owner)
+
+    def _release_a_secret(self) -> Iterator[Step]:
+        owner, directory = self._laptop(), self._directory()
+        yield from (["project", owner, directory], ["secret", owner, directory], ["sync", owner])
+        yield ["delete", self._route("delete"), f"{directory}/{IGNORE_FILE}"]
+        yield from (["sync", owner], ["release-withheld", owner], ["sync", owner])
+
+    def _chmod(self) -> Iterator[Step]:
+        who = self._laptop()
+        yield from self._maybe_sync(who)
+        path = self._existing(who, "file")
+        modes = sorted({"600", "644", "755"} - {self._world.laptops[who].mode_of(path)})
+        yield ["chmod", who, path, self._source.choice(modes)]
+        yield from self._maybe_sync(who, 0.8)
+        if self._chance(0.4):
+            yield self._save(self._route("save"), path)
+        yield from self._sync()
+
+    def _delete_many(self) -> Iterator[Step]:
+        """Delete a directory on one side, and go on using it while the guard holds."""
+        laptop, directory = self._laptop(), self._directory()
+        yield from (self._save(laptop, f"{directory}/{name}") for name in _NAMES[:2])
+        yield ["sync", laptop]
+        self._recent = directory
+        if "links" in self._world.features:
+            yield ["share", "http", directory, self._source.choice(["download", "upload"])]
+        if self._world.laptops[laptop].watcher:
+            yield ["hold", laptop]
+        yield ["delete", laptop if self._chance(0.6) else self._route("delete"), directory]
+        yield ["hold", laptop]
+        yield ["upload", _NAMES[2]] if self._chance(0.5) else next(self._edit())
+        yield from self._maybe_sync(laptop)
+
+    def _unmark(self) -> Iterator[Step]:
+        who = diary_laptop(self._world).name
+        yield from (["diary", who, self._source.choice(_NAMES)], ["copy-diary", who])
+        yield from self._maybe_sync(who)
+        yield from (["unmark", who], ["sync", who])
+
+    def _convert(self) -> Iterator[Step]:
+        if not self._world.converted:
+            yield self._save(self._route("save"), f"{VAULT}/{_NAMES[0]}")
+            yield from self._sync()
+            for _ in range(2):
+                yield self._save(self._actor("save"), f"{VAULT}/{self._source.choice(_NAMES)}")
+            yield ["convert"]
+            yield from self._sync()
 
     def _probe(self) -> Iterator[Step]:
         yield self._save(self._actor("save"), f"{DENIED}/{self._source.choice(_NAMES)}")

@@ -33,6 +33,11 @@ class Laptop:
         unsent: Versions on this disk that the server has not had yet.
         pending: Renames and deletions since the last sync, which public links will follow.
         synced_at: The number of the step in which the folder was last in sync.
+        chmods: The modes that the owner has set since the last sync, by path.
+        private: The paths that belong to private folders, which this sync must not upload.
+        released: A withheld file that the next sync must upload.
+        confirms: Whether the owner confirms a mass deletion when the guard holds it.
+        held: The paths that differ from the server while the guard holds deletions.
     """
 
     name: str
@@ -43,6 +48,11 @@ class Laptop:
     unsent: set[Placed] = field(default_factory=set)
     pending: list[tuple[str, str | None]] = field(default_factory=list)
     synced_at: int = 0
+    chmods: dict[str, str] = field(default_factory=dict)
+    private: set[str] = field(default_factory=lambda: {PRIVATE_NAME})
+    released: Placed | None = None
+    confirms: bool = True
+    held: set[str] = field(default_factory=set)
     watcher: subprocess.Popen | None = None
     is_asleep: bool = False
 
@@ -60,6 +70,12 @@ class Laptop:
     def tree(self, server: Seen | None = None) -> Seen:
         """Return the disk. A name like a conflict copy's is a file if the server has that file."""
         return look(self.folder, server.tree if server else ())
+
+    def mode_of(self, path: str) -> str | None:
+        try:
+            return f"{(self.folder / path).stat().st_mode & 0o777:o}"
+        except (FileNotFoundError, NotADirectoryError):
+            return None
 
     def write(self, path: str, body: bytes, *, is_renamed: bool = False) -> None:
         file = self.folder / path
@@ -84,10 +100,13 @@ class Laptop:
         (self.folder / source).rename(self.folder / target)
         self.pending.append((source, target))
 
+    def is_private(self, path: str) -> bool:
+        return any(is_within(path, one) for one in self.private)
+
     def is_meant_to_sync(self, path: str) -> bool:
         return not (
             Path(path).name == SECRET_NAME
-            or is_within(path, PRIVATE_NAME)
+            or self.is_private(path)
             or TEMP_PREFIX in path
             or (self.is_limited and is_within(path, DENIED))
         )
@@ -112,7 +131,11 @@ class Laptop:
     def _comparable(self, seen: Seen) -> dict[str, tuple[str, str, frozenset[str]]]:
         leaves = dict.fromkeys(seen.copies, Leaf("nothing")) | seen.tree
         return {
-            path: (leaf.kind, leaf.content, frozenset(seen.copies.get(path, ())))
+            path: (
+                "program" if leaf.executable else leaf.kind,
+                leaf.content,
+                frozenset(seen.copies.get(path, ())),
+            )
             for path, leaf in leaves.items()
             if self.is_meant_to_sync(path)
         }
@@ -133,6 +156,7 @@ class Laptop:
                 stdout=log,
                 stderr=log,
                 env=self.account.environment,
+                umask=0o022,
             )
 
     def set_asleep(self, *, is_asleep: bool) -> None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from tests.tools.folders.trees import Seen, digest, original_of
-from tests.tools.product.scripts import is_within, moved
+from tests.tools.product.scripts import is_within, moved, parent_of, touches
 
 Placed: TypeAlias = tuple[str, str]
 """The hash of a content, and the path of the file that has it as one of its versions."""
@@ -39,6 +39,19 @@ def versions_in(seen: Seen, below: str = "") -> set[Placed]:
         for content, path in found
         if is_within(path, below) and not content.startswith("link:")
     }
+
+
+def kind_at(seen: Seen, path: str) -> str | None:
+    return seen.tree[path].kind if path in seen.tree else None
+
+
+def can_create(seen: Seen, path: str) -> bool:
+    """Whether a path is free, and has only directories above it."""
+    above = path
+    while above := parent_of(above):
+        if above in seen.tree and seen.tree[above].kind != "folder":
+            return False
+    return path not in seen.tree and path not in seen.copies
 
 
 def hashes_of(versions: Iterable[Placed]) -> set[str]:
@@ -113,7 +126,7 @@ class Link:
 
     def restored(self, path: str) -> None:
         """A restore may delete the shared object, or bring it back where it once was."""
-        self.paths |= {one for one in self.former if is_within(one, path) or is_within(path, one)}
+        self.paths |= {one for one in self.former if touches(one, path)}
         self.must_work = False
 
 
@@ -127,6 +140,8 @@ class Model:
             have them.
         paths_of: All server paths that each content has had.
         changed_at: The number of the last step that changed each path on a server.
+        modes: For each file whose mode was changed, its content and the mode that all its copies
+            must have.
     """
 
     contents: Contents = field(default_factory=Contents)
@@ -135,11 +150,17 @@ class Model:
     paths_of: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     changed_at: dict[str, int] = field(default_factory=dict)
     links: list[Link] = field(default_factory=list)
+    modes: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     def observe(self, server: Seen) -> None:
         """Record what a server shows."""
         for content, path in versions_in(server):
             self.paths_of[content].add(path)
+        self.modes = {
+            path: (content, mode)
+            for path, (content, mode) in self.modes.items()
+            if versions_in(server, path) == {(content, path)}
+        }
         for link in self.links:
             for path in link.paths:
                 link.allowed |= hashes_of(versions_in(server, path))
@@ -147,6 +168,18 @@ class Model:
     def replace(self, old: Collection[Placed], new: Collection[Placed] = ()) -> None:
         """Record an acknowledged change by a writer that had read ``old``."""
         self.required = self.required - {*old} | {*new}
+
+    def edited(self, version: Placed) -> None:
+        """Record an edit, which must not open a file that ``chmod 600`` has closed."""
+        content, path = version
+        if path in self.modes and self.modes[path][1] == "600":
+            self.modes[path] = content, "600"
+
+    def uploaded_again(self, versions: Iterable[Placed]) -> None:
+        """A purge does not stop someone from uploading their own copy under another name."""
+        for content, _ in versions:
+            if self.secrets.get(content, ("",))[0] == "purged":
+                del self.secrets[content]
 
     def missing(self, server: Seen) -> set[Placed]:
         """Return the required versions whose content is neither current nor in a conflict."""
@@ -162,10 +195,7 @@ class Model:
 
     def is_unchanged_since(self, path: str, step: int) -> bool:
         """Whether nothing at, below or above a path has changed on a server after a step."""
-        return not any(
-            at > step and (is_within(one, path) or is_within(path, one))
-            for one, at in self.changed_at.items()
-        )
+        return not any(at > step and touches(one, path) for one, at in self.changed_at.items())
 
     def only_ever_within(self, directory: str) -> set[str]:
         """Return the contents that no server has had outside a path."""

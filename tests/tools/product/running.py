@@ -5,8 +5,8 @@ secrecy       Ignored, private, denied, unshared and purged content stays where 
 no loss       Acknowledged content is current, in a conflict, or replaced by someone who read it.
 truth         What a request or command reports as done is so, and nothing else has changed.
 
-`drawing` draws the steps, `laptop_steps` and `server_steps` perform them and update the `model`,
-and `world` compares the model with the nodes, the disks and the links after every step.
+`drawing` draws the steps. `syncing` and the modules named `*_steps` perform them and update the
+`model`. After every step, `world` compares the model with the nodes, the disks and the links.
 """
 
 import itertools
@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.tools.folders.trees import Seen
-from tests.tools.product import laptop_steps, server_steps
+from tests.tools.product import history_steps, laptop_steps, server_steps, syncing
 from tests.tools.product.drawing import Drawing, draw_features
 from tests.tools.product.model import InvariantError, versions_in
 from tests.tools.product.scripts import FEATURES, ROUTES, Script, Step
@@ -29,6 +29,8 @@ from tests.tools.product.world import World, changed_paths
 
 LENGTH: Final = 45
 _FINAL_ROUNDS: Final = 4
+_SITE_STEPS: Final = server_steps.SITE_STEPS | history_steps.SITE_STEPS
+_ROUTE_STEPS: Final = server_steps.ROUTE_STEPS | history_steps.ROUTE_STEPS
 
 
 @dataclass(frozen=True)
@@ -88,16 +90,16 @@ def _perform(world: World, step: Step) -> None:
     world.step_number += 1
     world.log.append(shlex.join(step))
     verb, *arguments = step
-    if verb in server_steps.SITE_STEPS:
-        server_steps.SITE_STEPS[verb](world, *arguments)
+    if verb in _SITE_STEPS:
+        _SITE_STEPS[verb](world, *arguments)
     elif laptop := world.laptops.get(arguments[0]):
         laptop_steps.perform(world, laptop, verb, *arguments[1:])
     elif route := world.routes.get(arguments[0]):
-        server_steps.ROUTE_STEPS[verb](world, route, *arguments[1:])
+        _ROUTE_STEPS[verb](world, route, *arguments[1:])
     _observe(world)
     for laptop in world.laptops.values():
         if laptop.watcher and not laptop.is_asleep:
-            laptop_steps.sync(world, laptop)
+            syncing.catch_up(world, laptop)
             _observe(world)
     world.check_nothing_is_lost()
     world.check_secrets()
@@ -120,7 +122,7 @@ def _finish(world: World) -> None:
         differences = [
             f"{laptop.name}: {one}"
             for laptop in world.laptops.values()
-            for one in laptop.differences(world.trees[laptop.node]).values()
+            for one in world.differences(laptop).values()
         ]
         if not differences:
             _require_searchable(world, world.trees[world.site.nodes[0]])

@@ -24,6 +24,8 @@ DENIED: Final = "a/Bu\u0308ro"
 """Hidden from limited keys. The name is stored decomposed, and the rule is typed composed."""
 NEWEST: Final = "b"
 """With policies, the last edit wins in this directory."""
+VAULT: Final = "vault"
+"""An ordinary directory, until ``private convert`` makes it a private folder."""
 SECRET_NAME: Final = ".env"
 IGNORE_FILE: Final = ".aeorsyncignore"
 
@@ -52,6 +54,7 @@ FEATURES: Final = (
     "placement",
     "forks",
     "guard",
+    "modes",
 )
 SETUP: Final = ("watching", "peer")
 """Routes that cost a process each, and are therefore switched on and off like features."""
@@ -94,6 +97,11 @@ def _without(script: Script, feature: str, fails: Callable[[Script], bool]) -> S
 def is_within(path: str, directory: str) -> bool:
     """Whether a path is that directory or lies below it. The empty path is the top."""
     return not directory or path == directory or path.startswith(f"{directory}/")
+
+
+def touches(path: str, other: str) -> bool:
+    """Whether two paths are equal, or one lies below the other."""
+    return is_within(path, other) or is_within(other, path)
 
 
 def parent_of(path: str) -> str:

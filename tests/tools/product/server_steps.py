@@ -1,61 +1,27 @@
 """Steps that change a server directly, each with the check that its reported result is true."""
 
-import time
-from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-from tests.support.nodes import wait_until
-from tests.tools.folders.trees import Seen, digest, original_of
+from tests.tools.folders.trees import Seen, digest
+from tests.tools.product.checks import attempt, require_versions, visible_to
 from tests.tools.product.laptop import PRIVATE_NAME
-from tests.tools.product.laptop_steps import can_create, kind_at
-from tests.tools.product.model import InvariantError, Link, Placed, hashes_of, versions_in
+from tests.tools.product.model import (
+    InvariantError,
+    Link,
+    can_create,
+    hashes_of,
+    kind_at,
+    versions_in,
+)
 from tests.tools.product.routes import RefusedError, Route
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, is_within, moved, parent_of
 from tests.tools.product.webdav import WebDav, temporary_names
-from tests.tools.product.world import Fork, World, changed_paths
+from tests.tools.product.world import Fork, World
 
 _FORK: Final = "trial"
 _MOST_LINKS: Final = 3
-
-
-def _visible(route: Route, versions: Collection[Placed]) -> set[Placed]:
-    return {one for one in versions if not (route.is_limited and is_within(one[1], DENIED))}
-
-
-def _require(world: World, rule: str, found: set[Placed], expected: set[Placed]) -> None:
-    if found != expected:
-        describe = world.model.contents.describe
-        detail = f"missing: {describe(expected - found)}; extra: {describe(found - expected)}"
-        raise InvariantError("truth", rule, detail)
-
-
-def _attempt(
-    world: World, route: Route, paths: Collection[str], action: Callable[[], object]
-) -> tuple[bool, Seen]:
-    """Run an action that may change only these paths; return its success, and the new tree."""
-    before = world.trees[route.node]
-    world.cover(route.name, paths)
-    try:
-        action()
-    except RefusedError as error:
-        world.log.append(f"  refused: {error}")
-        is_done = False
-    else:
-        is_done = True
-    after = world.site.tree(route.node)
-    # A WebDAV action is several requests, of which the first ones may have succeeded.
-    allowed = paths if is_done or isinstance(route, WebDav) else ()
-    changed = {
-        path
-        for path in changed_paths(before, after)
-        if not any(is_within(original_of(path), one) or is_within(one, path) for one in allowed)
-        or (route.is_limited and is_within(path, DENIED))
-    }
-    if changed:
-        raise InvariantError("truth", "an action changed other paths", str(sorted(changed)))
-    return is_done, after
 
 
 def open_file(world: World, route: Route, path: str) -> None:
@@ -85,24 +51,27 @@ def save(world: World, route: Route, path: str, style: str = "in-place") -> None
     body = world.model.contents.new()
     is_sequence = isinstance(route, WebDav)
     helpers = _choose_style(world, route, path, style, body) if is_sequence else []
-    is_done, after = _attempt(
+    is_done, after = attempt(
         world, route, [path, *helpers], lambda: route.save(f"{TOP}/{path}", body, base)
     )
     written = digest(body), path
     if is_done:
         if written not in versions_in(after) and not world.is_overruled(route.node, written):
-            _require(world, "a saved file is not there", set(), {written})
+            require_versions(world, "a saved file is not there", set(), {written})
         unread = hashes_of(versions_in(before, path)) - read
         hidden = {one for one in versions_in(after) if one[0] in unread and one[1] in helpers[:2]}
-        _require(world, "an unread edit is in a temporary file", hidden, set())
+        require_versions(world, "an unread edit is in a temporary file", hidden, set())
+        if not (is_sequence and route.style == "delete-put") and not world.site.is_cut:
+            world.model.edited(written)
+    # Without a temporary file, a link takes such a save for a new file (people-and-keys.md).
+    is_deleted = is_sequence and (
+        route.style == "delete-put" if is_done else path not in after.tree
+    )
     for link in world.model.links:
-        if is_done:
-            if is_sequence and route.style == "delete-put":
-                # Without a temporary file, a link takes this for a new file (people-and-keys.md).
-                link.deleted(path, route.name, is_certain=False)
-            link.saved(path, route.name)
-        elif is_sequence and path not in after.tree:
+        if is_deleted:
             link.deleted(path, route.name, is_certain=False)
+        if is_done:
+            link.saved(path, route.name)
     if is_done or is_sequence:
         world.model.replace({(content, path) for content in read}, [written] * is_done)
 
@@ -123,16 +92,16 @@ def delete(world: World, route: Route, path: str) -> None:
     before = world.trees[route.node]
     if path not in before.tree:
         return
-    is_done, after = _attempt(world, route, [path], lambda: route.delete(f"{TOP}/{path}"))
-    left = _visible(route, versions_in(after, path))
+    is_done, after = attempt(world, route, [path], lambda: route.delete(f"{TOP}/{path}"))
+    left = visible_to(route, versions_in(after, path))
     if is_done:
         # WebDAV lists conflict copies as files of their own, which this person has not deleted.
         is_one_file = isinstance(route, WebDav) and path in before.copies
         copies = {(content, path) for content in before.copies[path]} if is_one_file else set()
-        _require(world, "a deleted file is still there", left - copies, set())
+        require_versions(world, "a deleted file is still there", left - copies, set())
         world.deleted_through.add(route.name)
     if is_done or isinstance(route, WebDav):
-        world.model.replace(_visible(route, versions_in(before, path)) - left)
+        world.model.replace(visible_to(route, versions_in(before, path)) - left)
         for link in world.model.links:
             for gone in link.paths & (before.tree.keys() - after.tree.keys()):
                 link.deleted(gone, route.name, is_certain=not world.site.is_cut)
@@ -144,14 +113,14 @@ def _transfer(world: World, route: Route, verb: str, source: str, target: str) -
     if source not in before.tree or not can_create(before, target) or is_within(target, source):
         return False
     paths, action = [target, *[source] * (verb == "rename")], getattr(route, verb)
-    is_done, after = _attempt(
+    is_done, after = attempt(
         world, route, paths, lambda: action(f"{TOP}/{source}", f"{TOP}/{target}")
     )
     if not is_done:
         return False
-    old = _visible(route, versions_in(before, source))
+    old = visible_to(route, versions_in(before, source))
     if verb == "copy":  # copies the version that readers see
-        old = _visible(route, versions_in(Seen(before.tree, {}, []), source))
+        old = visible_to(route, versions_in(Seen(before.tree, {}, []), source))
     new = {(content, moved(path, source, target)) for content, path in old}
     found = versions_in(after, target)
     if "policies" in world.features:
@@ -161,14 +130,14 @@ def _transfer(world: World, route: Route, verb: str, source: str, target: str) -
             found &= new
     if isinstance(route, WebDav) and verb == "copy":
         found &= new  # it also copies what symlinks lead to, and the conflict copies it lists
-    _require(world, f"the result of {verb} is not at the target", found, new)
+    require_versions(world, f"the result of {verb} is not at the target", found, new)
     if route.is_limited:
         on_target = hashes_of(versions_in(after, target))
         if leaked := on_target & world.model.only_ever_within(DENIED):
             raise InvariantError("secrecy", "denied content was moved into view", str(leaked))
     if verb == "rename":
-        left = _visible(route, versions_in(after, source))
-        _require(world, "a renamed file is still there", left, set())
+        left = visible_to(route, versions_in(after, source))
+        require_versions(world, "a renamed file is still there", left, set())
     world.model.replace(old if verb == "rename" else (), new & versions_in(after, target))
     return True
 
@@ -189,17 +158,19 @@ def copy(world: World, route: Route, source: str, target: str) -> None:
 
 def symlink(world: World, route: Route, path: str, target: str) -> None:
     if can_create(world.trees[route.node], path):
-        _attempt(world, route, [path], lambda: route.symlink(f"{TOP}/{path}", target))
+        attempt(world, route, [path], lambda: route.symlink(f"{TOP}/{path}", target))
         world.cover(route.name, (), "symlinks")
 
 
 def resolve(world: World, route: Route, path: str, _keep: str = "file") -> None:
     before = world.trees[route.node]
     if path in before.copies and kind_at(before, path) == "file":
-        is_done, after = _attempt(world, route, [path], lambda: route.resolve(f"{TOP}/{path}"))
+        is_done, after = attempt(world, route, [path], lambda: route.resolve(f"{TOP}/{path}"))
         if is_done:
             winner = {(before.tree[path].content, path)}
-            _require(world, "a resolved conflict differs", versions_in(after, path), winner)
+            require_versions(
+                world, "a resolved conflict differs", versions_in(after, path), winner
+            )
             world.model.replace(versions_in(before, path) - winner)
 
 
@@ -238,73 +209,6 @@ def share(world: World, route: Route, path: str, kind: str = "download") -> None
         world.cover(route.name, [path], "links")
 
 
-def restore(world: World, route: Route, path: str) -> None:
-    """Restore a directory, or everything for ``.``, to the recorded time."""
-    path = path.strip(".")
-    if world.mark is None or world.site.is_cut:
-        return
-    (at_ms, then), before = world.mark, world.trees[route.node]
-    if path and kind_at(then, path) != "folder":
-        return
-    reported: list[str] = []
-    is_done, after = _attempt(
-        world,
-        route,
-        [path],
-        lambda: reported.extend(route.restore(f"{TOP}/{path}".rstrip("/"), at_ms)),
-    )
-    if not is_done:
-        return
-    world.log.append(f"  reported as not restored: {reported}")
-    world.history.add(("restore", path))
-    world.cover(route.name, (), "restore")
-    # A purge has removed its path from the past, and the report names what is not restored.
-    left_out = [one.removeprefix(f"{TOP}/") for one in reported]
-    left_out += [one for feature, one in world.history if feature == "purge"]
-
-    def restored(seen: Seen) -> set[Placed]:
-        current = _visible(route, versions_in(Seen(seen.tree, {}, []), path))
-        return {one for one in current if not any(is_within(one[1], out) for out in left_out)}
-
-    _require(world, "a restored directory is not as it was", restored(after), restored(then))
-    old, new = (_visible(route, versions_in(seen, path)) for seen in (before, after))
-    world.model.replace(old, new)
-    for link in world.model.links:
-        link.restored(path)
-
-
-def purge(world: World, route: Route, path: str) -> None:
-    before, model = world.trees[route.node], world.model
-    if kind_at(before, path) != "file" or world.site.is_cut:
-        return
-    is_done, after = _attempt(world, route, [path], lambda: route.purge(f"{TOP}/{path}"))
-    if not is_done:
-        return
-    _require(world, "a purged file is still there", versions_in(after, path), set())
-    model.replace({one for one in model.required if one[1] == path})
-    world.history.add(("purge", path))
-    world.cover(route.name, (), "purge")
-    for link in model.links:
-        link.deleted(path, route.name, is_certain=True)
-    if world.fork:
-        world.fork.written -= {one for one in world.fork.written if one[1] == path}
-
-    def is_finished() -> bool:
-        purges = world.site.observer(route.node).get("/system/purges").json()["items"]
-        return all(node["done"] for one in purges for node in one["nodes"])
-
-    # The manual states that placed content goes after 36 hours, and that copies stay.
-    if not world.site.is_placed and ("backup", "") not in world.history:
-        wait_until(is_finished)
-        for content in model.only_ever_within(path):
-            holders = {
-                laptop.name
-                for laptop in world.laptops.values()
-                if content in hashes_of(versions_in(laptop.tree()))
-            }
-            model.secrets[content] = "purged", holders
-
-
 def fork_save(world: World, route: Route, path: str) -> None:
     """Save a file in the fork: after reading it there, or as a new file without looking."""
     if world.site.is_cut:
@@ -324,7 +228,7 @@ def fork_save(world: World, route: Route, path: str) -> None:
             seen, base, is_in_conflict = route.read(full, _FORK)
             read = versions if is_in_conflict else {(digest(seen), path)}
     body = world.model.contents.new()
-    if _attempt(world, route, [], lambda: route.save(full, body, base, _FORK))[0]:
+    if attempt(world, route, [], lambda: route.save(full, body, base, _FORK))[0]:
         fork.replaced |= read
         fork.written = fork.written - read | {(digest(body), path)}
         world.cover(route.name, [path], "forks")
@@ -341,14 +245,6 @@ def promote(world: World) -> None:
         world.fork = None
 
 
-def mark(world: World) -> None:
-    """Record the tree, and let the current second end: commands take times in whole seconds."""
-    if not world.site.is_cut:
-        second = int(time.time())
-        world.mark = second * 1000 + 999, world.trees[world.site.nodes[0]]
-        time.sleep(second + 1.01 - time.time())
-
-
 def upload(world: World, name: str) -> None:
     for link in world.model.links:
         if link.is_upload:
@@ -358,7 +254,9 @@ def upload(world: World, name: str) -> None:
                     one for one in versions_in(world.site.tree(node)) if one[0] == digest(body)
                 }
                 if not stored:
-                    _require(world, "an uploaded file is not there", set(), {(digest(body), name)})
+                    require_versions(
+                        world, "an uploaded file is not there", set(), {(digest(body), name)}
+                    )
                 if not {parent_of(path) for _, path in stored} <= link.paths:
                     raise InvariantError("secrecy", "a link uploads elsewhere", str(stored))
                 world.model.replace((), stored)
@@ -400,8 +298,8 @@ def heal(world: World) -> None:
 
 ROUTE_STEPS: Final = {"open": open_file, "fork-save": fork_save} | {
     step.__name__: step
-    for step in (save, delete, rename, copy, symlink, resolve, probe, roam, share, restore, purge)
+    for step in (save, delete, rename, copy, symlink, resolve, probe, roam, share)
 }
 SITE_STEPS: Final = {
-    step.__name__: step for step in (promote, mark, upload, publish, revoke, restart, cut, heal)
+    step.__name__: step for step in (promote, upload, publish, revoke, restart, cut, heal)
 }

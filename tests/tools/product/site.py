@@ -8,13 +8,14 @@ import unicodedata
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import quote
 
 import httpx
 
 from tests.support import nodes
 from tests.support.nodes import NO_TLS, NodeProcess
 from tests.tools.folders.trees import Seen, look_at_server
-from tests.tools.product.scripts import DENIED, NEWEST, TOP
+from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
 
 PASSPHRASE: Final = "correct horse battery staple"
 _COMMAND_TIMEOUT_S: Final = 120
@@ -47,13 +48,18 @@ class Account:
             env=self.environment | more,
             timeout=_COMMAND_TIMEOUT_S,
             check=False,
+            umask=0o022,
         )
+
+    def require(self, *words: object, **more: str) -> bytes:
+        """Run a command that must succeed, and return its output."""
+        done = self.run(*words, **more)
+        assert done.returncode == 0, (words, done.stdout, done.stderr)
+        return done.stdout
 
     def json(self, *words: object) -> Any:
         """Run a command that must succeed, and return its JSON output."""
-        done = self.run(*words, "--json")
-        assert done.returncode == 0, (words, done.stdout, done.stderr)
-        return json.loads(done.stdout)
+        return json.loads(self.require(*words, "--json"))
 
 
 def _root_hash(client: httpx.Client) -> str:
@@ -122,6 +128,12 @@ class Site:
                 if _root_hash(client) == root:
                     self._trees[node.port, root] = seen
         return self._trees[node.port, root]
+
+    def mode_of(self, node: NodeProcess, path: str) -> str | None:
+        """Return the mode that a node lists for a file, such as ``600``."""
+        listed = self.observer(node).get(quote(f"/files{TOP}/{parent_of(path)}")).json()
+        modes = {item["path"]: item["mode"] for item in listed.get("items", ())}
+        return modes.get(f"{TOP}/{path}")
 
     def await_replication(self) -> None:
         """Wait until the nodes have the same tree, unless the connection between them is cut."""

@@ -15,7 +15,16 @@ from tests.tools.folders.trees import Seen, digest
 from tests.tools.product.laptop import Laptop
 from tests.tools.product.model import InvariantError, Link, Model, Placed, hashes_of, versions_in
 from tests.tools.product.routes import Commands, Console, Http, Library, Route
-from tests.tools.product.scripts import DENIED, IGNORE_FILE, NEWEST, TOP, is_within, parent_of
+from tests.tools.product.scripts import (
+    DENIED,
+    IGNORE_FILE,
+    NEWEST,
+    TOP,
+    VAULT,
+    is_within,
+    parent_of,
+    touches,
+)
 from tests.tools.product.site import Site
 from tests.tools.product.webdav import WebDav
 
@@ -36,6 +45,7 @@ class World:
         trees: What each node showed when it was last observed.
         mark: A recorded time in milliseconds, and the tree at that time.
         diary: The files that the private folder must have, by name.
+        converted: The versions that ``private convert`` has encrypted, which laptops must delete.
         covered: The pairs of route and feature that the steps have exercised.
         history: Features that were applied to paths earlier, such as a restore.
         deleted_through: The routes that have deleted files, which a laptop's guard may hold.
@@ -50,6 +60,7 @@ class World:
         self.mark: tuple[int, Seen] | None = None
         self.fork: Fork | None = None
         self.diary: dict[str, bytes] | None = None
+        self.converted: set[Placed] = set()
         self.covered: set[tuple[str, str]] = set()
         self.history: set[tuple[str, str]] = set()
         self.deleted_through: set[str] = set()
@@ -82,6 +93,22 @@ class World:
         self.model.observe(after)
         return after
 
+    # Convergence
+
+    def differences(self, laptop: Laptop) -> dict[str, str]:
+        """Describe each path at which a laptop or its node is not yet as a sync must leave it."""
+        server = self.site.tree(laptop.node)
+        found = laptop.differences(server)
+        for path, (_, mode) in self.model.modes.items():
+            modes = laptop.mode_of(path), self.site.mode_of(laptop.node, path)
+            if laptop.is_meant_to_sync(path) and modes != (mode, mode):
+                found.setdefault(path, f"{path}: chmod {mode}, but disk and server have {modes}")
+        if laptop.released and laptop.released not in versions_in(server):
+            found[laptop.released[1]] = f"{laptop.released[1]}: released, but not uploaded"
+        if VAULT in laptop.private and versions_in(laptop.tree(), VAULT) & self.converted:
+            found[f"{VAULT}.plaintext"] = f"{VAULT}: unchanged copies are still on the disk"
+        return found
+
     # Coverage
 
     def cover(self, route: str, paths: Iterable[str], *features: str) -> None:
@@ -90,24 +117,21 @@ class World:
         self.covered |= {(route, feature) for feature in met}
 
     def _features_at(self, path: str) -> set[str]:
-        def touches(other: str) -> bool:
-            return is_within(path, other) or is_within(other, path)
-
         trees = self.trees.values()
         leaves = [(one, leaf.kind) for seen in trees for one, leaf in seen.tree.items()]
         applies = {
             "ignore-rules": any(
-                one.endswith(IGNORE_FILE) and touches(parent_of(one)) for one, _ in leaves
+                one.endswith(IGNORE_FILE) and touches(path, parent_of(one)) for one, _ in leaves
             ),
-            "key-rules": "key-rules" in self.features and touches(DENIED),
-            "policies": "policies" in self.features and touches(NEWEST),
-            "symlinks": any(kind == "link" and touches(one) for one, kind in leaves),
-            "conflicts": any(touches(one) for seen in trees for one in seen.copies),
-            "links": any(touches(one) for link in self.model.links for one in link.paths),
+            "key-rules": "key-rules" in self.features and touches(path, DENIED),
+            "policies": "policies" in self.features and touches(path, NEWEST),
+            "symlinks": any(kind == "link" and touches(path, one) for one, kind in leaves),
+            "conflicts": any(touches(path, one) for seen in trees for one in seen.copies),
+            "links": any(touches(path, one) for link in self.model.links for one in link.paths),
             "placement": self.site.is_placed,
-            "forks": bool(self.fork) and any(touches(one) for _, one in self.fork.written),
+            "forks": bool(self.fork) and any(touches(path, one) for _, one in self.fork.written),
         }
-        earlier = {feature for feature, one in self.history if touches(one)}
+        earlier = {feature for feature, one in self.history if touches(path, one)}
         return earlier | {feature for feature, is_so in applies.items() if is_so}
 
     # No loss
@@ -188,6 +212,9 @@ class World:
                     detail = f"{path}: {response.status_code}"
                     raise InvariantError("truth", "a link does not serve what it shares", detail)
         self.cover("link", link.paths, "links")
+        held = [one for laptop in self.laptops.values() for one in laptop.held]
+        if link.must_work and any(touches(one, path) for one in held for path in link.paths):
+            self.cover("link", (), "guard")
 
     def download_through(self, address: str) -> dict[str, bytes]:
         return _unpacked(self._visitors[0].get(address, params={"download": "1"}))

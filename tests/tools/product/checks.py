@@ -1,0 +1,51 @@
+"""Checks of the invariant *truth* that several kinds of steps share."""
+
+from collections.abc import Callable, Collection
+
+from tests.tools.folders.trees import Seen, original_of
+from tests.tools.product.model import (
+    InvariantError,
+    Placed,
+)
+from tests.tools.product.routes import RefusedError, Route
+from tests.tools.product.scripts import DENIED, is_within
+from tests.tools.product.webdav import WebDav
+from tests.tools.product.world import World, changed_paths
+
+
+def visible_to(route: Route, versions: Collection[Placed]) -> set[Placed]:
+    return {one for one in versions if not (route.is_limited and is_within(one[1], DENIED))}
+
+
+def require_versions(world: World, rule: str, found: set[Placed], expected: set[Placed]) -> None:
+    if found != expected:
+        describe = world.model.contents.describe
+        detail = f"missing: {describe(expected - found)}; extra: {describe(found - expected)}"
+        raise InvariantError("truth", rule, detail)
+
+
+def attempt(
+    world: World, route: Route, paths: Collection[str], action: Callable[[], object]
+) -> tuple[bool, Seen]:
+    """Run an action that may change only these paths; return its success, and the new tree."""
+    before = world.trees[route.node]
+    world.cover(route.name, paths)
+    try:
+        action()
+    except RefusedError as error:
+        world.log.append(f"  refused: {error}")
+        is_done = False
+    else:
+        is_done = True
+    after = world.site.tree(route.node)
+    # A WebDAV action is several requests, of which the first ones may have succeeded.
+    allowed = paths if is_done or isinstance(route, WebDav) else ()
+    changed = {
+        path
+        for path in changed_paths(before, after)
+        if not any(is_within(original_of(path), one) or is_within(one, path) for one in allowed)
+        or (route.is_limited and is_within(path, DENIED))
+    }
+    if changed:
+        raise InvariantError("truth", "an action changed other paths", str(sorted(changed)))
+    return is_done, after
