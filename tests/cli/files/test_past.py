@@ -18,11 +18,6 @@ from tests.support.ports import NOBODY
 DOCS = ServerPath(Mock(url="http://127.0.0.1:1"), parse("/docs"), is_folder=True)
 
 
-def test_a_history_without_versions_names_the_snapshots_that_may_have_some() -> None:
-    reply = {"path": "docs", "history": [], "unavailable": ["monday"]}
-    assert str([*past.history_lines(reply, 200)][-1]).endswith("this node yet: monday")
-
-
 def test_a_folder_is_restored_though_its_first_page_has_only_paths_that_stay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

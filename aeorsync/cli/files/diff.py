@@ -1,0 +1,115 @@
+"""``aeorsync diff``: shows what changed between two versions of a file."""
+
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+from rich.text import Text
+
+from aeorsync.cli.commands import Commands, Server
+from aeorsync.cli.file_client import (
+    moment_of,
+    place,
+)
+from aeorsync.cli.files.listing import PathArgument
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import (
+    say,
+    size,
+    when,
+)
+from aeorsync.cli.private.opening import on_paths
+from aeorsync.config.settings import Exit
+from aeorsync.errors import NotFoundError
+
+if TYPE_CHECKING:
+    from aeorsync.client import AsyncClient
+    from aeorsync.client.model import Version
+
+DIFF_EPILOG: Final = """\
+Examples:
+
+aeorsync diff /docs/plan.txt
+
+aeorsync diff /docs/plan.txt --at yesterday
+
+aeorsync diff /docs/plan.txt --at 2026-12-18 --at 2026-12-20
+"""
+
+commands = Commands()
+
+
+@commands.command("diff", epilog=DIFF_EPILOG)
+def diff(
+    path: PathArgument,
+    *,
+    at: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--at",
+            metavar="WHEN",
+            help="Since then: 'yesterday 15:00', 2h, friday, 2026-12-20, ...",
+        ),
+    ] = None,
+    version: Annotated[
+        list[str] | None,
+        typer.Option("--version", metavar="ID", help="Since this version; see aeorsync history."),
+    ] = None,
+    server: Server,
+) -> None:
+    """Show what changed in a file: since its last version, or since another one.
+
+    With two versions or times, what changed between them.
+    """
+    from aeorsync.cli.files import comparing  # noqa: PLC0415
+
+    where = place(path, server)
+    moments = [moment for text in at or [] if (moment := moment_of(text)) is not None]
+    ids = version or []
+    if len(moments) + len(ids) > 2:  # noqa: PLR2004  # two sides
+        raise CommandError("at most two versions can be compared", Exit.USAGE)
+
+    async def look(client: "AsyncClient") -> list[tuple[str, bytes]]:
+        sides = await _sides(client, where.path, ids, moments)
+        if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
+            sizes = " and ".join(f"{size(one.size)} in {_named(one)}" for one in sides if one)
+            raise CommandError(f"{where.path} is too long to be compared: {sizes}")
+        return [(_named(one), await _text(client, where.path, one)) for one in sides]
+
+    old, new = on_paths([where], look)
+    if old == new:
+        say(Text(f"nothing changed: that is {old[0]}"))
+        return
+    comparing.say_difference(where.path, old, new)
+
+
+async def _text(client: "AsyncClient", path: str, one: "Version | None") -> bytes:
+    return b"" if one is None else await client.read(one.path or path, version=one.id)
+
+
+async def _sides(
+    client: "AsyncClient", path: str, ids: list[str], moments: list[int]
+) -> "list[Version | None]":
+    """Return the older and the newer version to compare; None stands for a deletion."""
+    from aeorsync.client.calls.moments import version_of  # noqa: PLC0415  # loaded by now
+
+    chosen = [await client.version_at(path, moment) for moment in moments]
+    if not moments or ids:
+        known = (await client.history(path, 1000)).versions
+        named = {one.id: one for one in known}
+        for name in ids or [one.id for one in known if one.end is not None][:1]:
+            one = named.get(name)
+            chosen.append(one or version_of(await client.stat(path, version=name)))
+    if not chosen:
+        raise NotFoundError(f"{path} has no older version that is kept")
+    if len(chosen) > 1:
+        return [*sorted(chosen, key=lambda one: one.written_at)]
+    try:
+        return [*chosen, version_of(await client.stat(path))]
+    except NotFoundError:
+        return [*chosen, None]
+
+
+def _named(one: "Version | None") -> str:
+    if one is None:
+        return "nothing, as it was deleted"
+    return f"the {'present ' if one.end is None else ''}version of {when(one.written_at)}"
