@@ -108,6 +108,7 @@ async def config(call: Call) -> Json[ConfigReply]:
             remembers=True,
             exact_modes=True,
             origins=True,
+            confirmations=True,
         )
     )
 

@@ -321,7 +321,7 @@ def to_batch(
         AeorError: A change is refused; ``path`` in the details names it.
     """
     deletes = [
-        Delete(*_place(node, caller, item, Op.DELETE), is_folder=item.folder)
+        Delete(*_place(node, caller, item, Op.DELETE), item.folder, item.confirmed)
         for item in request.deletes
     ]
     folders = [_folder(item) for item in request.folders]

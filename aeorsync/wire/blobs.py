@@ -39,6 +39,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
             answer.
         origins: Whether a commit may have ``origins``.
         exact_modes: Whether the files of a commit may have ``exact_mode``.
+        confirmations: Whether the deletions of a commit may have ``confirmed``.
     """
 
     hash_algorithm: str
@@ -51,6 +52,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
     remembers: bool = False
     origins: bool = False
     exact_modes: bool = False
+    confirmations: bool = False
 
 
 class CheckRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -173,11 +175,13 @@ class CommitDelete(
         path: Where.
         base: ETag of what is deleted; absent for whatever is there.
         folder: Delete a folder; something else that is there by now stays, which is no error.
+        confirmed: Whether a person has confirmed it, so that synced folders need not ask.
     """
 
     path: str
     base: str | None = None
     folder: bool = False
+    confirmed: bool = False
 
 
 class CommitOrigin(

@@ -27,6 +27,8 @@ from aeorsync.wire.limits import MAX_ETAGS, MAX_HEADER
 MTIME = "X-AeorSync-Mtime"
 MODE = "X-AeorSync-Mode"
 COMING = "X-AeorSync-Coming"
+CONFIRMED = "X-AeorSync-Confirmed"
+"""``true`` if a person has confirmed a deletion. A header, which older nodes ignore."""
 FROM_HEADER = "X-AeorSync-From"
 """Node id of the calling node, decimal; on every call of an aeorsync node."""
 RUN_HEADER = "X-AeorSync-Run"

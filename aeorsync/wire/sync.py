@@ -312,6 +312,7 @@ class SeenReply(msgspec.Struct, frozen=True, omit_defaults=True):
         diverged: Paths that were changed last on this node, where it may not write.
         older: Paths of ``contents`` that had this content once, as far back as the node keeps what
             was replaced, deleted or given up.
+        confirmed: Paths of ``past`` that were deleted with a person's confirmation.
     """
 
     stands: list[str]
@@ -320,6 +321,35 @@ class SeenReply(msgspec.Struct, frozen=True, omit_defaults=True):
     hidden: list[str] = []
     diverged: list[str] = []
     older: list[str] = []
+    confirmed: list[str] = []
+
+
+# POST /sync/deletions
+
+
+class DeletionsRequest(
+    msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
+):
+    """Versions that the caller holds or held, and that were deleted on the server.
+
+    Attributes:
+        versions: One for each path.
+        confirm: Whether a person confirms their deletions now. Paths that are not deleted, or
+            that the caller may not delete, are skipped.
+    """
+
+    versions: dict[str, Held]
+    confirm: bool = False
+
+
+class DeletionsReply(msgspec.Struct, frozen=True):
+    """When versions were deleted.
+
+    Attributes:
+        deleted_at: The time for each path that is deleted now.
+    """
+
+    deleted_at: dict[str, int]
 
 
 # POST /sync/chunks

@@ -278,6 +278,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
         Row("/sync/diff", SOMEBODY, {}),
         Row("/sync/diff", ROOT, {}, fields={"Accept": "application/vnd.aeorsync.frames"}),
     ],
+    ("POST", "/sync/deletions"): [Row("/sync/deletions", SOMEBODY, {"versions": {}})],
     ("POST", "/sync/seen"): [Row("/sync/seen", SOMEBODY, {"versions": {}})],
     ("POST", "/sync/chunks"): [Row("/sync/chunks", SOMEBODY, {"hashes": []})],
     ("POST", "/sync/nodes"): [

@@ -114,6 +114,13 @@ class HostileServer:
         """Whatever it is asked about was replaced, it says."""
         return SeenReply([], [*versions])
 
+    async def deletions(
+        self, versions: Mapping[str, Held], *, confirm: bool = False
+    ) -> dict[str, int]:
+        """It does not say when it deleted anything."""
+        del versions, confirm
+        return {}
+
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
         """None of these files was ever here."""
         del contents

@@ -1,4 +1,4 @@
-"""``POST /sync/seen``: tells a client what became of versions that it has.
+"""``POST /sync/seen`` and ``/sync/deletions``: tell a client what became of versions it has.
 
     this node                                            answer
     ---------                                            ------
@@ -20,10 +20,13 @@ Before this node answers so, it pulls from its own peers.
 The client proves with the ETag that it was given a version, so it learns nothing of others. Paths
 that it may not read are in none of these lists, and those where it may do nothing are called
 hidden: what is here of them was not deleted, it is only out of sight.
+
+For the mass-deletion guard of synced folders, the node also says which deletions were confirmed
+(`storage.commit.confirmations`) and when they were made, and accepts later confirmations.
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
 from itertools import chain
@@ -32,7 +35,7 @@ from aeorsync.api.cluster.members import require_not_away
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import base
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, answer
 from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.peers.behind import pending_paths
 from aeorsync.core import paths
@@ -43,7 +46,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import to_key
 from aeorsync.core.policies import OPEN, PathPolicy
 from aeorsync.core.replication.knowledge import Knowledge
-from aeorsync.core.versions import Dot, Entry, Vector, covers
+from aeorsync.core.versions import Dot, Entry, Vector, Version, covers
 from aeorsync.core.write_rights import EVERYTHING
 from aeorsync.errors import (
     AeorError,
@@ -52,11 +55,13 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import bridge
+from aeorsync.storage.commit.confirmations import Confirmations, confirm
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import past_versions
 from aeorsync.storage.snapshots.history import overruled
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
-from aeorsync.wire.sync import Held, SeenReply, SeenRequest
+from aeorsync.wire.sync import DeletionsReply, DeletionsRequest, Held, SeenReply, SeenRequest
 
 _BITS = 64
 _HEAR_S = 3.0
@@ -102,7 +107,66 @@ async def seen(call: Call) -> Json[SeenReply]:
     hidden = [path for path in unknown if not _may_anything(access, path)]
     diverged = await bridge.run(_diverged, node, (*stands, *past))
     older = await bridge.run(_older, node, request.contents, access)
-    return answer(SeenReply(stands, past, waits, hidden, diverged, older))
+    ended = {path: request.versions[path] for path in past}
+    confirmed = await bridge.run(_confirmed, node, ended, access) if ended else []
+    return answer(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
+
+
+@routes.add(
+    "POST",
+    "/sync/deletions",
+    access=Access.USER,
+    request=DeletionsRequest,
+    parameters=(ID,),
+    sees=Revisions.PRESENT,
+)
+async def deletions(call: Call) -> Json[DeletionsReply]:
+    """Tell when versions were deleted, and optionally confirm their deletions."""
+    permissions.require_login(call)
+    request = await call.body(DeletionsRequest, limits.MAX_BLOBS_JSON)
+    if len(request.versions) > limits.MAX_PAGE:
+        raise TooLargeError(f"one request asks about at most {limits.MAX_PAGE} versions")
+    node, access = call.node, call.caller.access
+
+    def find() -> tuple[DeletionsReply, dict[bytes, Entry | None]]:
+        with node.repository.view() as view:
+            found = list(_deletions(node, view, request.versions, access))
+            allowed = (key for text, key, _ in found if access.may(paths.parse(text), Op.DELETE))
+            entries = {key: view.entry(key) for key in allowed} if request.confirm else {}
+        return DeletionsReply({text: deletion.updated for text, _, deletion in found}), entries
+
+    reply, entries = await bridge.run(find)
+    if not entries:
+        return answer(reply)
+
+    def operation(draft: Draft) -> None:
+        confirm(draft, [key for key, entry in entries.items() if draft.entry(key) == entry])
+
+    return await call.commit(
+        lambda by: node.repository.commit(operation, by), lambda _: answer(reply)
+    )
+
+
+def _deletions(
+    node: Node, view: View, versions: Mapping[str, Held], access: rules.Access
+) -> Iterator[tuple[str, bytes, Version]]:
+    """Yield the path, tree key and deletions of each version whose path is deleted now."""
+    for text, held in versions.items():
+        path = paths.parse(text)
+        entry = view.entry(to_key(path)) if access.may(path, Op.READ) else None
+        if entry is None or visible_versions(entry).is_live:
+            continue
+        if (proved := _proved(node, path, held)) is not None:
+            for version in entry.versions:
+                if version.deleted and covers(version.vector, proved[0]):
+                    yield text, to_key(path), version
+
+
+def _confirmed(node: Node, versions: Mapping[str, Held], access: rules.Access) -> list[str]:
+    """Return the paths whose versions were deleted with a confirmation."""
+    with node.repository.view() as view:
+        records, found = Confirmations(view), _deletions(node, view, versions, access)
+        return sorted({text for text, key, one in found if records.has(key, one.dot)})
 
 
 async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:

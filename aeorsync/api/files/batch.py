@@ -83,7 +83,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     "/files/batch",
     access=Access.USER,
     request=BatchRequest,
-    parameters=(ID,),
+    parameters=(changes.CONFIRMED_FIELD, ID),
     sees=Revisions.PRESENT,
 )
 async def batch(call: Call) -> Json[BatchResults]:

@@ -59,11 +59,13 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes import moves, operations
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions
 from aeorsync.storage.changes.permissions import require_new
+from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
+from aeorsync.wire.headers import CONFIRMED
 
 _WORDS: dict[Kind, Literal["file", "symlink", "directory"]] = {
     Kind.FILE: "file",
@@ -71,8 +73,12 @@ _WORDS: dict[Kind, Literal["file", "symlink", "directory"]] = {
     Kind.DIRECTORY: "directory",
 }
 
+CONFIRMED_FIELD: Final = Parameter(
+    CONFIRMED, {"type": "boolean"}, "A person has confirmed the deletion.", "header"
+)
 DELETING: Final = (
     Parameter("recursive", {"type": "boolean"}, "A folder with all that is in it."),
+    CONFIRMED_FIELD,
     *CONDITIONS,
     ID,
     FORK,
@@ -118,12 +124,16 @@ async def prepare_delete(
 ) -> Callable[[Draft], tuple[Kind, list[Kept]]]:
     """Return the operation that deletes a path, and tells what it was and what it gave up."""
     permissions.require(call, path, Op.DELETE)
+    is_confirmed = call.request.headers.get(CONFIRMED) == "true"
 
     def operation(draft: Draft) -> Kind:
         _check_kind(draft, path, is_folder=is_folder)
-        return operations.delete(
+        kind = operations.delete(
             draft, path, recursive=recursive, conditions=conditions, access=call.caller.access
         )
+        if is_confirmed:
+            confirmations.confirm(draft)
+        return kind
 
     await keep_before(call, path)
     whole = partial(with_given_up, path=path, operation=operation, access=call.caller.access)

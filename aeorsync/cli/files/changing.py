@@ -267,7 +267,8 @@ async def _delete(
                     raise NotFoundError(f"{one.path} is not a folder")
                 if recursive and fork is None:
                     await wholes.require_none_split(client, one.path, "deleted")
-                await client.delete(one.path, recursive=recursive, fork=fork)
+                # Only ``-r`` asks the user, so only that counts as a confirmation.
+                await client.delete(one.path, recursive=recursive, fork=fork, confirmed=recursive)
         except AeorError as error:
             if len(wanted) == 1 or error.retry:
                 raise

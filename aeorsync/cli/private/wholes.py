@@ -95,7 +95,7 @@ async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
     await _require_all_of_it(client, root, "deleted", ["rm", "-r", root + SUFFIX, root])
     with suppress(NotFoundError):
         await client.delete(root)
-    await client.delete(root + SUFFIX, recursive=True)
+    await client.delete(root + SUFFIX, recursive=True, confirmed=True)
 
 
 async def undelete(client: AsyncClient, root: str) -> Undeleted | None:

@@ -39,6 +39,8 @@ from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
     IDS_TYPE,
+    DeletionsReply,
+    DeletionsRequest,
     DiffReply,
     DiffRequest,
     Held,
@@ -111,7 +113,7 @@ class SyncCalls(Caller):
         Args:
             versions: What is held, by its path there; all were given out by this cluster.
         """
-        found = SeenReply([], [], [], [])
+        found = SeenReply([], [])
         some = list(versions.items())
         for at in range(0, len(some), MAX_ASKED):
             asked = SeenRequest(dict(some[at : at + MAX_ASKED]))
@@ -121,6 +123,25 @@ class SyncCalls(Caller):
             found.past.extend(reply.past)
             found.late.extend(reply.late)
             found.hidden.extend(reply.hidden)
+            found.confirmed.extend(reply.confirmed)
+        return found
+
+    async def deletions(
+        self, versions: Mapping[str, Held], *, confirm: bool = False
+    ) -> dict[str, int]:
+        """Return when some versions were deleted, by path; a server that is too old knows none.
+
+        Args:
+            versions: What is or was held, by its path there.
+            confirm: A person confirms these deletions, so that no synced folder asks again.
+        """
+        found: dict[str, int] = {}
+        some = list(versions.items())
+        for at in range(0, len(some), MAX_ASKED):
+            asked = DeletionsRequest(dict(some[at : at + MAX_ASKED]), confirm)
+            call = Call(method="POST", path="/sync/deletions", body=asked, may_repeat=True)
+            with suppress(NotFoundError):
+                found |= (await self._ask(call, DeletionsReply)).deleted_at
         return found
 
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
@@ -231,6 +252,14 @@ class SyncCalls(Caller):
             AeorError: Where it is about one of the paths, nothing was changed, and the error's
                 ``path`` names it: leave that one out, and the rest may go. Else `committed` tells.
         """
+        if any(one.confirmed for one in request.deletes):
+            if (await self._known()).confirmations:
+                try:
+                    return await self._commit(request, chunks, along, consistency)
+                except InvalidFieldError:
+                    self._config = None  # an older node has answered this time
+            deletes = [msgspec.structs.replace(one, confirmed=False) for one in request.deletes]
+            request = msgspec.structs.replace(request, deletes=deletes)
         has_exact_modes = any(file.exact_mode for file in request.files)
         if (request.origins or has_exact_modes) and await self._takes_newer_fields():
             try:

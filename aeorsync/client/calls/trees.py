@@ -13,6 +13,7 @@ from aeorsync.client.call import LONG_S, Call, Caller, Consistency, Items, Query
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.wire.headers import CONFIRMED
 from aeorsync.wire.limits import MAX_PAGE
 
 MAX_ROWS: Final = 2_000
@@ -248,6 +249,7 @@ class TreeCalls(Caller):
         if_match: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
+        confirmed: bool = False,
     ) -> None:
         """Delete a file, a link (not what it points at) or a folder.
 
@@ -258,6 +260,8 @@ class TreeCalls(Caller):
             if_match: Only if it still has this ETag.
             fork: Name or id of a fork to delete in.
             consistency: For this call only; see `Consistency`.
+            confirmed: A person has confirmed it, so synced folders do not hold it as a mass
+                deletion.
 
         Raises:
             NotFoundError: Nothing is there.
@@ -266,12 +270,13 @@ class TreeCalls(Caller):
         """
         if not path.strip("/"):
             raise BadRequestError("the root cannot be deleted; delete what is in it")
-        conditions = {"X-AeorSync-Base": base, "If-Match": if_match}
+        fields = {"X-AeorSync-Base": base, "If-Match": if_match}
+        fields[CONFIRMED] = "true" if confirmed else None
         call = Call(
             method="DELETE",
             path=place("/files", path),
             query={"recursive": recursive or None, "fork": fork},
-            headers={name: tag for name, tag in conditions.items() if tag is not None},
+            headers={name: value for name, value in fields.items() if value is not None},
             deadline_s=LONG_S,
             # If the first request succeeded and its answer was lost, a second one would fail with
             # `NotFoundError`.

@@ -363,14 +363,28 @@ class PrivateServer:
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
         """Return what the node says has become of some versions."""
+        paths, asked = self._hide_versions(versions)
+        reply = await self._calls.seen(asked)
+        lists = reply.stands, reply.past, reply.late, reply.hidden, [], [], reply.confirmed
+        return SeenReply(*([paths[one] for one in some if one in paths] for some in lists))
+
+    async def deletions(
+        self, versions: Mapping[str, Held], *, confirm: bool = False
+    ) -> dict[str, int]:
+        """Return when some versions were deleted; with ``confirm``, confirm these deletions."""
+        paths, asked = self._hide_versions(versions)
+        times = await self._calls.deletions(asked, confirm=confirm)
+        return {paths[one]: when for one, when in times.items() if one in paths}
+
+    def _hide_versions(
+        self, versions: Mapping[str, Held]
+    ) -> tuple[dict[str, str], dict[str, Held]]:
+        """Return the plain paths, and the versions as the node knows them, by hidden path."""
         paths = {self.hide(path): path for path in versions}
-        asked = {
+        return paths, {
             hidden: replace(one, version=bare(one.version), etag=bare(one.etag))
             for hidden, one in zip(paths, versions.values(), strict=True)
         }
-        reply = await self._calls.seen(asked)
-        lists = reply.stands, reply.past, reply.late, reply.hidden
-        return SeenReply(*([paths[one] for one in some if one in paths] for some in lists))
 
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
         """Return no path: to ask would tell the node the hashes of plain files."""

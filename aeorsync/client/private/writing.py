@@ -194,6 +194,7 @@ class PrivateWrites(PrivateReads):
         if_match: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
+        confirmed: bool = False,
     ) -> None:
         """Delete a file, a link or a folder, and write the note that vouches for it."""
         own = self._target(path, fork)
@@ -203,10 +204,10 @@ class PrivateWrites(PrivateReads):
             inside = await self._server.below(own)
             if inside.keys() - {own} and not recursive:
                 raise BadRequestError(f"{own} is not empty; to delete all in it, say recursive")
-            gone = [deletion(inside[one]) for one in deepest_first(inside)]
+            gone = [deletion(inside[one], confirmed=confirmed) for one in deepest_first(inside)]
         else:
             seen = entry.etag if base is None else await self._base(own, base)
-            gone = [CommitDelete(path=own, base=seen)]
+            gone = [CommitDelete(path=own, base=seen, confirmed=confirmed)]
         await self.apply(([one] for one in gone), "refuse" if if_match else "keep", consistency)
 
     async def move(
@@ -309,11 +310,11 @@ class PrivateWrites(PrivateReads):
         return steps
 
 
-def deletion(one: Told) -> CommitDelete:
+def deletion(one: Told, *, confirmed: bool = False) -> CommitDelete:
     """Return the change that deletes what was seen; a folder has to be empty by then."""
     if isinstance(one, FolderAdded):
         return CommitDelete(path=one.path, folder=True)
-    return CommitDelete(path=one.path, base=one.etag)
+    return CommitDelete(path=one.path, base=one.etag, confirmed=confirmed)
 
 
 def deepest_first(some: Iterable[str]) -> list[str]:

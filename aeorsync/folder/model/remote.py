@@ -56,6 +56,11 @@ class Server(Protocol):
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
         """Return what became of some versions, by their paths on the server."""
 
+    async def deletions(
+        self, versions: Mapping[str, Held], *, confirm: bool = False
+    ) -> dict[str, int]:
+        """Return when some versions were deleted; with ``confirm``, confirm these deletions."""
+
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
         """Return the paths at which a file of this content was replaced or deleted."""
 

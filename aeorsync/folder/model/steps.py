@@ -125,11 +125,15 @@ class DeleteLocal(NamedTuple):
 
 
 class DeleteRemote(NamedTuple):
-    """Delete the version on the server whose ETag is ``base``, as in `wire.blobs`."""
+    """Delete the version on the server whose ETag is ``base``, as in `wire.blobs`.
+
+    If the user has confirmed the deletion, other machines do not ask again.
+    """
 
     path: str
     was: Agreed
     base: str
+    is_confirmed: bool = False
 
     @property
     def kind(self) -> Kind:

@@ -64,6 +64,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
         late: Paths whose version it will get from its peers: its report means nothing yet.
         ended: The last agreed state of paths that it shows though both sides had deleted them.
         hidden: Paths that this user may not see any more.
+        confirmed: Paths that were deleted with someone's confirmation.
     """
 
     stands: frozenset[str] = frozenset()
@@ -71,6 +72,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
     late: frozenset[str] = frozenset()
     ended: Mapping[str, Agreed] = {}
     hidden: frozenset[str] = frozenset()
+    confirmed: frozenset[str] = frozenset()
 
 
 async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> SeenAnswer:
@@ -116,7 +118,12 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (unheard | emptied) - late
     return SeenAnswer(
-        frozenset(stands | over), frozenset(unseen), frozenset(late), ended, frozenset(hidden)
+        frozenset(stands | over),
+        frozenset(unseen),
+        frozenset(late),
+        ended,
+        frozenset(hidden),
+        frozenset(held.keys() & set(map(relative, reply.confirmed))),
     )
 
 

@@ -682,4 +682,4 @@ def _delete(path: str, drop: DeleteRemote) -> CommitDelete:
     if drop.kind is Kind.DIRECTORY:
         # Folders have no version to name: the server deletes one if it is still an empty folder.
         return CommitDelete(path=path, folder=True)
-    return CommitDelete(path=path, base=drop.base)
+    return CommitDelete(path=path, base=drop.base, confirmed=drop.is_confirmed)

@@ -35,6 +35,7 @@ from aeorsync.storage.changes.operations import (
     put_link,
 )
 from aeorsync.storage.changes.permissions import has_known, require_new, require_put
+from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import sight_of
 
@@ -61,6 +62,7 @@ class Delete(msgspec.Struct, frozen=True, gc=False):
     path: TreePath
     base: Vector | None = None  # the versions that the client had seen; None for all
     is_folder: bool = False  # the client had seen a folder; anything else at the path stays
+    is_confirmed: bool = False  # a person has confirmed it; see `storage.commit.confirmations`
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +104,10 @@ class Outcome:
 
 def run(draft: Draft, batch: Batch) -> Outcome:
     """Make the changes of a batch; an error names the ``path`` of the one that failed."""
+    deleted = [_delete(draft, batch, change) for change in batch.deletes]
+    confirmations.confirm(draft, (to_key(one.path) for one in batch.deletes if one.is_confirmed))
     return Outcome(
-        [_delete(draft, batch, change) for change in batch.deletes],
+        deleted,
         [_make_folder(draft, batch, change) for change in batch.folders],
         list(_put_all(draft, batch)),
     )

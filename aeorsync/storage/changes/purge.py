@@ -28,7 +28,7 @@ from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Reader
 from aeorsync.core.versions import NO_BYTES, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.changes.operations import new_folder
-from aeorsync.storage.commit import arrivals
+from aeorsync.storage.commit import arrivals, confirmations
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State
 from aeorsync.storage.tree import move_records
@@ -125,8 +125,8 @@ def is_content(version: Version) -> bool:
 
 
 def is_bookkeeping(key: bytes) -> bool:
-    """Whether a trace only records a move or an arrival, and so is no file of the user."""
-    return move_records.is_record(key) or arrivals.is_record(key)
+    """Whether a trace records a move, arrival or confirmation, and is no file of the user."""
+    return any(kind.is_record(key) for kind in (move_records, arrivals, confirmations))
 
 
 def dot_of(key: bytes, version: Version) -> Dot:

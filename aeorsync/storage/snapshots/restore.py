@@ -25,7 +25,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, 
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.changes.permissions import require_put
-from aeorsync.storage.commit import past
+from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.repository import Repository
@@ -198,6 +198,7 @@ def _carry_out(
         elif entry is not None:
             gone = state_of(visible_versions(entry).winner, deleted=True, base=b"")
             draft.write(from_key(key), gone, context)
+    confirmations.confirm(draft)
     return Restored(len(steps), before, replaced, private)
 
 
