@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from aeorsync.cli.commands import Server
+from aeorsync.cli.file_client import ServerPath
 from aeorsync.config.settings import Target
 from aeorsync.errors import StartupError
 from aeorsync.runtime.redact import printable
@@ -17,11 +18,23 @@ def undo_command(node: Target, path: str, version: str) -> str:
 
 def undo_moment_command(node: Target, path: str, before_ms: int) -> str:
     """Return the command that makes a path, and all below it, what they were at a moment."""
-    moment = datetime.fromtimestamp(before_ms / 1000, UTC).astimezone()
+    return _command(node, "restore", path, "--at", exact_time(before_ms))
+
+
+def path_command(name: str, where: ServerPath, *options: str) -> str:
+    """Return a command about a path, named as the user did: on this disk, or on its server."""
+    if where.local is None:
+        return _command(where.node, name, where.path, *options)
+    return printable(shlex.join(("aeorsync", name, str(where.local), *options)))
+
+
+def exact_time(ms: int) -> str:
+    """Return a time to the millisecond, as ``--at`` reads it."""
+    moment = datetime.fromtimestamp(ms / 1000, UTC).astimezone()
     # When clocks are put back, a time without its offset means the first of two.
     if moment.replace(tzinfo=None).astimezone() == moment:
         moment = moment.replace(tzinfo=None)
-    return _command(node, "restore", path, "--at", moment.isoformat(" ", "milliseconds"))
+    return moment.isoformat(" ", "milliseconds")
 
 
 def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:
