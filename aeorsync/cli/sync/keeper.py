@@ -65,7 +65,7 @@ from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.database import LedgerFile, RecordsError, RecordsLostError
 from aeorsync.folder.ledger.lock import KeeperLock
 from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State, SyncedWith
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Offline, Online, Outcome, Report
 from aeorsync.folder.model.remote import Scope
@@ -318,6 +318,7 @@ class FolderKeeper:
             outputs = [] if is_once else await bridge.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
+            self._status.set(options=SyncedWith.of(options))
             path = self._folder.remote.path
             while True:
                 sync = FolderSync(

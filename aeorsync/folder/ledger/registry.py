@@ -5,6 +5,7 @@
             ledger.sqlite3                what both sides last agreed on (`folder.ledger`)
             note.json                     its last state, for ``aeorsync sync status``
             running                       locked as long as a process syncs the folder
+            pause                         locked while a command needs the folder (`pause`)
 
 The process that syncs a folder holds its ledger, and writes the note. So ``sync status`` needs
 only the note, and looks neither at the disk nor at the server. The note holds no secret. Losing a
@@ -31,6 +32,7 @@ import msgspec
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger.lock import PairLock, lock_of, lock_soon
 from aeorsync.folder.model.events import Conflicted
+from aeorsync.folder.model.options import Options
 from aeorsync.runtime.disk import durable
 
 MAX_LISTED: Final = 1000
@@ -71,6 +73,20 @@ class Late(msgspec.Struct, frozen=True):
     size: int = 0
 
 
+class SyncedWith(msgspec.Struct, frozen=True):
+    """The options that decide which files and deletions a sync covers; see `Options`."""
+
+    include: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = ()
+    delete_local: bool = True
+    delete_remote: bool = True
+
+    @classmethod
+    def of(cls, options: Options) -> "SyncedWith":
+        """Return the part of a sync's options that is recorded."""
+        return cls(options.include, options.exclude, options.delete_local, options.delete_remote)
+
+
 class Note(msgspec.Struct, frozen=True, kw_only=True):
     """The last state of one folder. Times are milliseconds since the Unix epoch, 0 for never.
 
@@ -78,6 +94,8 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
         url: The address by which the server was reached last.
         cluster: Name of its cluster; empty while that is not known.
         addresses: All other addresses by which the cluster was reached.
+        options: Those of the last sync, which ``aeorsync restore`` uses too. None if a version up
+            to 0.1.1907 made it; such a client does not pause for a restore either.
         reason: Why it is ``offline`` or ``stopped``, for the user.
         exit_code: Exit code of the process that stopped; 0 while it runs, or if it ended well.
         last_pass: When a pass ended that reached the server.
@@ -96,6 +114,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     addresses: list[str] = []
     profile: str | None = None
     direction: str = "both"
+    options: SyncedWith | None = None
     is_private: bool = False
     state: State = State.NEW
     reason: str = ""
