@@ -3,7 +3,7 @@
     observe    stores the server's changes since the cursor in the ledger, then the new cursor
     scan       finds what differs on the disk from the agreed state, at the same time
     plan       decides for each path (`folder.plan`, by `core.reconcile`)
-    limit      stops before a mass deletion: nothing is changed (`plan.deletion_limit`)
+    limit      holds mass deletions until a person decides (`plan.deletion_limit`)
     pull       changes the folder; then come push, edited conflict copies, and new copies
 
 Left to the next pass are paths that changed meanwhile, the server's report of what was committed,
@@ -51,14 +51,7 @@ from aeorsync.folder.observe.unseen import (
     withhold_hidden,
 )
 from aeorsync.folder.plan import deleted_directories, ignore_files_first, repositories, withheld
-from aeorsync.folder.plan.deletion_limit import (
-    MassDeletionError,
-    RecentDeletions,
-    Seen,
-    check_deletions,
-    hold_back,
-    stop_if_remote_gone,
-)
+from aeorsync.folder.plan.deletion_limit import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
 from aeorsync.folder.plan.plan import UNTOLD, Planner
 from aeorsync.folder.plan.settling import Settling
@@ -97,8 +90,8 @@ class Pair(msgspec.Struct):
     Attributes:
         private: The server once more, if the folder is private.
         private_folders: Recognizes the private folders of this machine on disk.
-        lately: Recent deletions, where the folder is watched: then too many deletions wait, and
-            everything else goes on. None for a single run, which too many deletions stop.
+        is_watching: Whether the folder is watched: then too many deletions wait, and everything
+            else goes on. They stop a single run.
         swept: Whether the temporary files of earlier runs were cleaned up.
         renewed: Whether this run has forgotten what cannot be relied on since the last one.
         is_behind: Whether the folder or its records were put back, and the server was not asked
@@ -120,7 +113,8 @@ class Pair(msgspec.Struct):
     traffic: Traffic
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
-    lately: RecentDeletions | None = None
+    is_watching: bool = False
+    lately: object = None
     swept: bool = False
     renewed: bool = False
     is_behind: bool = False
@@ -139,6 +133,7 @@ class Pass:
     def __init__(
         self, pair: Pair, look: LookScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
+        pair.is_watching |= pair.lately is not None
         self._pair = pair
         self._look = look
         self._work = PassContext(
@@ -219,7 +214,13 @@ class Pass:
         if not is_dry and plan.remove and await bridge.run(respell_folders, self._work, plan):
             self._work.rest.is_all = True
             return
-        goes_on = await bridge.run(self._limit_deletions, plan, answer.unseen)
+        scanned, is_watching = self._look.paths, self._pair.is_watching
+        guard = DeletionGuard(
+            self._work, self._options, plan, answer, scanned=scanned, is_watching=is_watching
+        )
+        goes_on = await guard.check()
+        if goes_on:
+            await bridge.run(self._plan_deleted_directories, plan)
         if is_dry:
             report_plan(self._work, plan)
         if is_dry or not goes_on:
@@ -227,6 +228,7 @@ class Pass:
         await self._stop_unwanted(plan)
         with self._pair.traffic.first():
             await self._carry_out(plan)
+        await guard.finish()
         await bridge.run(self._remove_stale_temps)
         self._rescan_kept_folders(plan)
         if self._look.paths is None:
@@ -297,24 +299,11 @@ class Pass:
             here = await bridge.run(places.problems, self._pair.root, self._places, rules)
             self._work.troubles(here + places.problems_there(self._own_there))
 
-    def _limit_deletions(self, plan: Plan, unseen: frozenset[str]) -> bool:
-        """Settle which deletions the plan may contain; return False if the pass has to stop."""
-        lately, options = self._pair.lately, self._options
-        if stop_if_remote_gone(self._work, options, plan, is_watching=lately is not None):
-            return False
-        try:
-            if lately is None:
-                check_deletions(self._ledger, options, plan, unseen)
-            else:
-                hold_back(self._work, lately, options, plan, Seen(unseen, self._look.paths))
-        except MassDeletionError as error:
-            if lately is not None or not options.dry_run:
-                raise
-            self._work.trouble("", Why.HELD, error.message)
+    def _plan_deleted_directories(self, plan: Plan) -> None:
+        """Add what becomes of the ignored files in deleted directories."""
         selection = Selection(self._pair.root, self._rules)
         deleted_directories.plan_remote(self._ledger, selection, plan)
         deleted_directories.plan_local(self._pair.root, self._ledger, selection, plan)
-        return True
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Have folders scanned whose status depends on contents that this pass has not seen."""
@@ -556,7 +545,7 @@ class Pass:
         if self._options.dry_run or not self._sends:
             return notes, set()
         others = {path: one for path, one in founds.items() if path not in notes}
-        is_watching = pair.lately is not None
+        is_watching = pair.is_watching
         growing = pair.settling.postpone(work, pair.clock, others, looked, is_watching=is_watching)
         return notes, growing
 

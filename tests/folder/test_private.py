@@ -17,7 +17,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Why
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
-from aeorsync.folder.plan.deletion_limit import release_forged
+from aeorsync.folder.plan.holds import release_forged
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest

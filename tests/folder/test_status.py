@@ -8,9 +8,10 @@ import pytest
 
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.ledger.ledger import Ledger, Part
-from aeorsync.folder.model.events import Mended, PassEnded, Problem, Why
+from aeorsync.folder.model.events import Mended, PassEnded, Problem, Side, Why
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.deletion_limit import MassDeletionError, release
+from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.holds import release
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
 from aeorsync.folder.sync_pass import LookScope, Pass
@@ -202,7 +203,7 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
         assert a.held == ["one"]
         if then == "released":
             with Ledger(a.ledger) as ledger:
-                assert release(ledger) == 1
+                assert release(ledger, Side.LOCAL) == 1
         else:
             _rename_on_server(a, f"{a.remote}-renamed", a.remote)
         await until(lambda: problems() == [])

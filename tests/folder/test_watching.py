@@ -14,9 +14,17 @@ from aeorsync.errors import AeorError
 from aeorsync.folder import session
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Offline, PassEnded, PassStarted, Problem, Uploaded, Why
+from aeorsync.folder.model.events import (
+    Offline,
+    PassEnded,
+    PassStarted,
+    Problem,
+    Side,
+    Uploaded,
+    Why,
+)
 from aeorsync.folder.model.options import DeleteLimit, Options
-from aeorsync.folder.plan.deletion_limit import release
+from aeorsync.folder.plan.holds import release
 from aeorsync.folder.watch.watch import Watch
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -230,7 +238,7 @@ async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_rel
         await arrives(b, held[0], "made anew")
         assert all((b.path / path).exists() for path in held)
         with Ledger(a.ledger) as ledger:
-            assert release(ledger) == len(held) - 1
+            assert release(ledger, Side.REMOTE) == len(held) - 1
         await is_gone(b, *set(names[:28]) - {held[0]})
         with Ledger(a.ledger) as ledger:
             await until(lambda: waiting(ledger) == 0)
@@ -255,7 +263,7 @@ async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
     await a.synced()
     await hold(a, "x")
     with Ledger(a.ledger) as ledger:
-        release(ledger)
+        release(ledger, Side.REMOTE)
     assert not (await asyncio.to_thread(a.sync, replace(a.options, dry_run=True))).problems
     assert (await a.synced()).deleted_remote == 1
 
@@ -268,7 +276,7 @@ async def test_while_the_deletion_of_a_file_waits_so_does_that_of_its_conflict_c
     await b.synced()
     assert b.held == ["by a", "by b"]
     with Ledger(a.ledger) as ledger:
-        release(ledger)
+        release(ledger, Side.REMOTE)
     await asyncio.to_thread(sync, a, b)
     assert a.names == b.names == []
 
@@ -282,7 +290,7 @@ async def test_a_release_lets_no_more_happen_than_what_waited(a: Person, b: Pers
         with Ledger(a.ledger) as ledger:
             await until(lambda: waiting(ledger) == 5)
             a.delete("photos")
-            assert release(ledger) == 5
+            assert release(ledger, Side.REMOTE) == 5
             await is_gone(b, "build")
             await until(lambda: waiting(ledger) == 5)
         assert len(list((b.path / "photos").iterdir())) == 5

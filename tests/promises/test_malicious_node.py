@@ -7,7 +7,7 @@ import pytest
 from aeorsync import AsyncClient
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.observe import forgeries
-from aeorsync.folder.plan.deletion_limit import release_forged
+from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import SeenReply
 from tests.support.nodes import NodeProcess, pair, root_of, wait_until

@@ -3,7 +3,7 @@
     aeorsync sync LOCAL REMOTE_URL[/path] [--watch] ...     syncs one folder
     aeorsync sync --all [--watch]                           syncs the folders of aeorsync.toml
     aeorsync sync status [LOCAL]                            shows the status of folders
-    aeorsync sync release LOCAL                             allows deletions that are waiting
+    aeorsync sync release LOCAL [--delete-local|-remote]    allows deletions that are held
     aeorsync sync release --withheld PATH                   allows uploads that are withheld
     aeorsync sync forget LOCAL                              ends the sync of a folder
 
@@ -25,6 +25,7 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given, parse_consistency
 from aeorsync.errors import StartupError
+from aeorsync.folder.model.events import Side
 
 _STATUS: Final = "status"
 _FORGET: Final = "forget"
@@ -101,7 +102,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         str | None,
         typer.Option(
             metavar="N|P%",
-            help="Ask, or stop, before a pass deletes more files than that. (default 50%)",
+            help="Ask before more files than that are deleted. (default 50%)",
         ),
     ] = None,
     delete_local: Annotated[
@@ -149,9 +150,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     aeorsync sync status [LOCAL] shows how folders stand: last pass, what
     waits and why, conflicts, problems. It asks neither the disk nor a server.
 
-    aeorsync sync release LOCAL lets deletions happen that wait, because they
-    were more than --max-delete allows. In a private folder it also puts back
-    what is here where a node has forged something.
+    aeorsync sync release LOCAL carries out the deletions that are held because
+    they exceed --max-delete. Add --delete-local or --delete-remote to choose
+    the side. In a private folder it first replaces what a node has forged.
 
     aeorsync sync release --withheld PATH allows the upload of files at or
     below PATH that were ignored until someone else removed their rule.
@@ -170,7 +171,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         private=private,
     )
     is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_
-    if is_word and flags != Flags():
+    sides = Flags(delete_local=delete_local or None, delete_remote=delete_remote or None)
+    if is_word and flags != (sides if local == _RELEASE and not withheld else Flags()):
         if not Path(str(local)).is_dir():
             text = f"aeorsync sync {local} takes no options of a folder; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
@@ -196,7 +198,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     if is_word:
         from aeorsync.cli.sync.records import release  # noqa: PLC0415  # opens a ledger
 
-        raise typer.Exit(release(remote, as_json=as_json))
+        chosen = {Side.LOCAL: delete_local, Side.REMOTE: delete_remote}
+        raise typer.Exit(release(remote, [one for one in Side if chosen[one]], as_json=as_json))
     from aeorsync.cli.sync.keeper import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
     folders = _chosen(local, remote, flags, config=config, is_all=all_)

@@ -6,6 +6,7 @@ for the user's consent.
 
 import json
 import shlex
+from collections.abc import Sequence
 from pathlib import Path
 
 from aeorsync.cli.sync.overlaps import remove_sign
@@ -16,9 +17,9 @@ from aeorsync.config.xdg import home
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import Side, Why
 from aeorsync.folder.observe.private_folders import PrivateFolders
-from aeorsync.folder.plan import deletion_limit
+from aeorsync.folder.plan import holds
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.redact import redact
 
@@ -60,34 +61,62 @@ def forget(text: str | None, *, as_json: bool) -> int:
     return Exit.OK
 
 
-def release(text: str | None, *, as_json: bool) -> int:
-    """Mend the forged paths of a folder, or else allow its deletions; return the exit code.
+def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> int:
+    """Carry out a folder's held deletions, or replace its forged paths; return the exit code.
 
-    ``text`` is the folder; or the URL it was synced with, if one folder has several.
+    ``text`` is the folder; or the URL it was synced with, if one folder has several. Without
+    ``sides``, there must be no doubt which deletions the user means.
     """
     place, note = _find(text, "release")
     name = redact(note.local)
     if not place.ledger.exists():
         raise StartupError(f"{name} was never synced to its end; nothing waits", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
-    with Ledger(place.ledger) as ledger:
-        # One kind at a time: who mends a forgery has not agreed to a mass deletion.
-        forged = deletion_limit.release_forged(ledger)
-        count = forged or deletion_limit.release(ledger)
-    if not count:
-        reason = f"no deletion waits in {name}; nothing was changed"
+    with Ledger(place.ledger) as ledger, ledger.transaction():
+        ledger.hear_others()
+        # One kind at a time: who replaces a forgery has not agreed to a mass deletion.
+        forged = 0 if sides else holds.release_forged(ledger)
+        chosen = () if forged else sides or _only_held_side(ledger, Path(note.local))
+        counts = {side: count for side in chosen if (count := holds.release(ledger, side))}
+    if not (forged or counts):
+        where = f" {holds.WHERE[sides[0]]}" if len(sides) == 1 else ""
+        reason = f"no deletion waits{where} in {name}; nothing was changed"
         if any(problem.why == Why.WITHHELD.value for problem in note.problems):
             reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
         raise StartupError(reason, Exit.USAGE)
     if as_json:
-        print(json.dumps({"released": {"local": note.local, "count": count}}))  # noqa: T201
+        facts = {"local": note.local, "count": forged or sum(counts.values())}
+        by_side = {"sides": {side.value: count for side, count in counts.items()}}
+        print(json.dumps({"released": facts | by_side}))  # noqa: T201
         return Exit.OK
     when = "now" if place.is_running else "with the next aeorsync sync"
-    what = (
-        "what is here replaces what was forged" if forged else "the deletions that waited happen"
-    )
-    print(f"{name}: {what} {when}")  # noqa: T201
+    if forged:
+        print(f"{name}: what is here replaces what was forged {when}")  # noqa: T201
+    for side in counts:
+        print(f"{name}: the held files are deleted {holds.WHERE[side]} {when}")  # noqa: T201
     return Exit.OK
+
+
+def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:
+    """Return the side on which deletions are held, if any; raise if the user has to name it."""
+    held = [side for side, paths in holds.held_paths(ledger).items() if paths]
+    for hold in ledger.journal.holds or []:
+        if hold.is_restored and hold.side in held:
+            raise StartupError(
+                "the server seems to have been restored, so this would delete restored files."
+                " Nothing was changed. To get them back, run"
+                f" `{holds.restore_command(root, hold)}`. To delete them anyway, run"
+                f" `{holds.release_command(root, hold.side)}`",
+                Exit.USAGE,
+            )
+    if len(held) > 1:
+        choices = (
+            f"To delete the files {holds.WHERE[side]}, run `{holds.release_command(root, side)}`"
+            for side in held
+        )
+        reason = "deletions are held on both sides, so nothing was changed"
+        raise StartupError(". ".join((reason, *choices)), Exit.USAGE)
+    return held
 
 
 def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:

@@ -76,6 +76,25 @@ CREATE TABLE notes (
     value TEXT NOT NULL
 ) WITHOUT ROWID;
 """
+_RECENT: Final = """
+BEGIN IMMEDIATE;
+CREATE TABLE IF NOT EXISTS recent_additions (
+    path  TEXT PRIMARY KEY,
+    side  TEXT NOT NULL,
+    added INTEGER NOT NULL,
+    born  INTEGER NOT NULL
+) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS recent_deletions (
+    path    TEXT PRIMARY KEY,
+    content BLOB NOT NULL,
+    born    INTEGER NOT NULL,
+    deleted INTEGER NOT NULL,
+    total   INTEGER NOT NULL,
+    side    TEXT NOT NULL
+) WITHOUT ROWID;
+COMMIT;
+"""
+"""The tables of `recent`, which are added to a ledger that lacks them."""
 
 
 class RecordsError(UnavailableError):
@@ -119,6 +138,9 @@ class LedgerFile:
         try:
             self._db = _open(path, only_reads=only_reads)
             permissions.add_table(self._db, only_reads=only_reads)
+            text = "SELECT 1 FROM sqlite_master WHERE name = 'recent_deletions'"
+            if not (only_reads or self.select(text)):
+                self._db.executescript(_RECENT)
             self._others = self.select("PRAGMA data_version")
             self._inode = path.stat().st_ino if path.exists() else 0  # it may be in memory
         except sqlite3.OperationalError as error:

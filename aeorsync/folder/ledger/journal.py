@@ -27,6 +27,7 @@ from typing import Final, Generic, TypeVar
 import msgspec
 
 from aeorsync.folder.ledger.database import LedgerFile
+from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.local import NOWHERE, Agreed
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Sent
@@ -243,6 +244,28 @@ class Tombstones:
         self._file.write("DELETE FROM notes WHERE name >= ? AND name < ?", [_ALL_GONE])
 
 
+class Hold(msgspec.Struct, frozen=True, kw_only=True):
+    """A summary of the deletions that are held on one side (`plan.holds`).
+
+    Attributes:
+        side: Where the files are kept.
+        directory: The deepest directory that has all of them.
+        before_ms: A moment just before the deletions began, in milliseconds since the Unix epoch.
+        earlier: How many deletions were carried out before the limit was reached.
+        total: How many files the folder has.
+        is_restored: Whether the server has undone changes that came with these deletions.
+    """
+
+    side: Side
+    directory: str
+    before_ms: int
+    earlier: int = 0
+    count: int = 0
+    total: int = 0
+    limit: str = ""
+    is_restored: bool = False
+
+
 _HELD: Final[Form[bool]] = Form(
     lambda is_released: "released" if is_released else "", lambda text: text == "released"
 )
@@ -285,6 +308,8 @@ class Journal:
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
     deletions = Value("deletions", TEXT)
     """Which deletions it carried out (`observe.renewal`)."""
+    limit = Value("limit", TEXT)
+    """Its `DeleteLimit`; raising that for a single run is a confirmation."""
     knows_permissions = Value("permissions", FLAG)
     """Whether the listing was begun that tells the permissions an older version did not record."""
     knows_places = Value("places", FLAG)
@@ -298,6 +323,8 @@ class Journal:
     """Path, reason and text of the last problems."""
     waiting = Value("waiting", NUMBER)
     """How many changes of the server still had to be applied after the last pass."""
+    holds = Value("holds", as_json(list[Hold]))
+    """A summary of `held` for each side."""
     released = Value("released", FLAG)
     """Whether the user has released deletions in `held`, and no pass has taken that up."""
     rescan = Value("rescan", FLAG)
@@ -315,7 +342,7 @@ class Journal:
         self.placing = Notes(texts, "placing", FLAG)
         """Paths whose agreed versions are being replaced here (`observe.interrupted`)."""
         self.held = Notes(texts, "held", _HELD)
-        """Deletions that wait for the user; whether they are released (`plan.deletion_limit`)."""
+        """Deletions that wait for the user; whether they are released (`plan.holds`)."""
 
         # What is not as everywhere else
 

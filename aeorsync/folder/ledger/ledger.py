@@ -11,6 +11,7 @@ transaction, so a crash leaves the state before or after it, and a pass can be r
     copies     a conflict copy beside a path: `Copy`     `add_copy`, `drop_copy`
     pending    a change of the server, not yet applied   `postpone`, `clear_pending`
     partials   a download that was interrupted           `begin_part`, `end_part`
+    recent_*   a file added or deleted today             `recent`
     notes      a value by name: cursor, folder id, ...   `journal`
 
 ``seen`` makes a scan fast: it is the digest of a folder's listing at a time when everything in the
@@ -34,6 +35,7 @@ import msgspec
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal
+from aeorsync.folder.ledger.recent import RecentChanges
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint
 from aeorsync.folder.model.permissions import Permissions
@@ -73,6 +75,7 @@ class Ledger(LedgerFile):
     def __init__(self, path: Path, *, only_reads: bool = False) -> None:
         super().__init__(path, only_reads=only_reads)
         self.journal = Journal(self)
+        self.recent = RecentChanges(self)
         self._numbers: OrderedDict[str, int] = OrderedDict()
         self._copies: dict[str, Copy] | None = None
         self._read_at = self.moment
@@ -282,6 +285,10 @@ class Ledger(LedgerFile):
     def pending_paths(self) -> set[str]:
         """Return the paths at which a change waits."""
         return {path for (path,) in self.select("SELECT path FROM pending")}
+
+    def pending_deletions(self) -> set[str]:
+        """Return the paths at which a deletion waits."""
+        return {path for (path,) in self.select("SELECT path FROM pending WHERE change = x''")}
 
     def count_pending(self) -> int:
         """Return how many changes wait."""

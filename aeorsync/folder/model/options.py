@@ -11,6 +11,7 @@ that would delete more stops before it has changed anything.
 """
 
 import re
+from enum import Enum, auto
 from typing import Final
 
 import msgspec
@@ -22,12 +23,13 @@ FEW: Final = 10
 """Every limit in percent but 0% allows so many deletions: small folders change all the time."""
 _LIMIT: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
 _ALL: Final = 100
+_HALF: Final = 50
 
 
 class DeleteLimit(msgspec.Struct, frozen=True):
     """How much a pass may delete on one side: so many paths, or percent of the agreed ones."""
 
-    number: int = 50
+    number: int = _HALF
     is_percent: bool = True
 
     @classmethod
@@ -43,6 +45,11 @@ class DeleteLimit(msgspec.Struct, frozen=True):
         """Whether everything may be deleted."""
         return self.is_percent and self.number >= _ALL
 
+    @property
+    def is_strict(self) -> bool:
+        """Whether the user has chosen a limit that also holds deletions confirmed elsewhere."""
+        return not self.is_percent or self.number < _HALF
+
     def allows(self, deleted: int, known: int) -> bool:
         """Whether ``deleted`` of ``known`` paths may be deleted."""
         if self.is_none:
@@ -53,6 +60,28 @@ class DeleteLimit(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"{self.number}{'%' * self.is_percent}"
+
+
+class RestoreStep(Enum):
+    """What a pass does for ``aeorsync restore``; see `folder.plan.restoring`."""
+
+    COMPARE = auto()
+    SAVE = auto()
+    APPLY = auto()
+    REFILL = auto()
+
+
+class RestorePass(msgspec.Struct, frozen=True):
+    """A pass that is one step of a restore.
+
+    Attributes:
+        path: What is restored, relative to the folder; empty for all of it.
+        spared: Paths that stay as they are on the disk, since the server cannot restore them.
+    """
+
+    step: RestoreStep
+    path: str = ""
+    spared: frozenset[str] = frozenset()
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,6 +97,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         dry_run: Whether to report what would be done, and change nothing.
         rescan_s: While watching, seconds between scans of the whole folder.
         debounce_s: While watching, seconds for which a burst of local changes is collected.
+        restore: Restricts the passes to a step of a restore; None for an ordinary sync.
     """
 
     direction: Direction = Direction.BOTH
@@ -80,3 +110,4 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     dry_run: bool = False
     rescan_s: float = 300.0
     debounce_s: float = 0.03
+    restore: RestorePass | None = None

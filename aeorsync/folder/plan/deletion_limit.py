@@ -1,278 +1,551 @@
-"""Limits what a pass may delete; beyond the limit the user decides.
+"""The mass-deletion guard: holds the deletions beyond a limit until a person decides.
 
-    what the pass would do                                      then
-    ----------------------                                      ----
-    delete more on one side than `Options.max_delete` allows    nothing is changed
-    delete or replace a version here that the server has        nothing is changed, be it a single
-    never seen, while `Journal.doubt` is noted                  file: it may be another server
-    delete files here because the synced path itself is gone    nothing is changed, be it a single
-    from the server (`Journal.remote_gone`)                     file: it may have been renamed
+Each side is judged on its own, by the first row that applies:
 
-While a folder is watched, only the deletions wait and everything else goes on (`hold_back`), until
-the user releases them or puts the files back. The journal has them, so that no later pass over a
-few paths carries them out. Deletions of the last minute count as well, since a burst of deletions
-arrives in pieces.
+    deletion                                                    result
+    --------                                                    ------
+    part of everyday work (`routine_deletions`)                 carried out, not counted
+    released here, or made by git (`git_checkouts`)             carried out as confirmed
+    confirmed on another machine, and the limit is not strict   carried out, not counted
+    agreed to at the terminal                                   carried out as confirmed
+    on a side that holds others already                         held
+    over the limit                                              held
+    over the limit of the previous run, in a single run         carried out as confirmed
+    any other                                                   carried out, and counted for a day
+
+The limit applies to the files that the folder had at any moment of the last day, so neither new
+files nor a slow pace hide a mass deletion (`_Count`). The server stores which deletions are
+confirmed, and tells the other machines.
+
+A hold stops a single run before it changes anything. A watching client leaves out the held
+deletions and goes on. A path stays in the journal (`holds`) until it is back or deleted, so a
+release survives a crash.
+
+Two cases stop every client, even for one file: the synced path is gone from the server, or the
+server may be another one and has never seen a version that it would delete or replace here.
 """
 
+import posixpath
+from bisect import bisect_left
 from collections.abc import Collection, Container, Iterable
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field
+from typing import Final
 
+from msgspec.structs import replace
+
+from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
-from aeorsync.errors import ConflictError
+from aeorsync.errors import AeorError, ConflictError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.journal import Hold
+from aeorsync.folder.ledger.recent import Deletion
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Why
-from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.events import Noted, Side, Why
+from aeorsync.folder.model.options import FEW, DeleteLimit, Options
 from aeorsync.folder.model.steps import Plan
-from aeorsync.runtime.clock import WallClock
+from aeorsync.folder.observe.unseen import SeenAnswer
+from aeorsync.folder.plan import git_checkouts, holds, routine_deletions
+from aeorsync.runtime import bridge
+from aeorsync.wire.sync import Held
 
-_ADVICE: Final = "These files were kept. If you want the change, run again with --max-delete 100%"
-_LATELY_S: Final = 60.0
-_HELD_TEXT: Final = (
-    "{count} of {known} files were deleted on one side, which is more than {limit}: the other side"
-    " keeps them for now, and everything else goes on. To delete them: aeorsync sync release"
-    " FOLDER. To keep them, put them back: aeorsync get fetches what is missing here, aeorsync"
-    " restore what is missing on the server"
-)
-_REMOTE_GONE: Final = (
-    "{path} was renamed, moved or deleted on the server. Syncing has stopped and your files are"
-    " kept. If it has a new path, run aeorsync sync forget FOLDER and sync with that path; a guest"
-    " needs a new invitation. To delete the files here too"
-)
+_BURST_MS: Final = 60_000
+"""Deletions that follow each other within this time are one event."""
+_DEFAULT_LIMIT: Final = DeleteLimit()
 
 
 class MassDeletionError(ConflictError):
     """A pass would delete more than it may. It changed nothing; earlier passes may have.
 
     Attributes:
-        paths: The files that the message counts; see `Options.agreed`.
+        paths: The files that the question is about; see `Options.agreed`.
+        question: What to ask at a terminal. It is about one side only.
     """
 
     code = "MASS_DELETION"
 
-    def __init__(self, message: str, paths: Iterable[str] = ()) -> None:
+    def __init__(self, message: str, paths: Iterable[str] = (), question: str = "") -> None:
         super().__init__(message)
         self.paths = frozenset(paths)
-
-
-def release(ledger: Ledger) -> int:
-    """Release the deletions that wait now; return how many there are. Blocking."""
-    with ledger.transaction():
-        ledger.hear_others()  # a client may be running
-        held = ledger.journal.held.all()
-        if held:
-            ledger.journal.held.update(dict.fromkeys(held, True))
-            ledger.journal.released = True
-    return len(held)
-
-
-def release_forged(ledger: Ledger) -> int:
-    """Release the forged paths that are not released yet; return their number. Blocking."""
-    with ledger.transaction():
-        ledger.hear_others()
-        paths = [path for path, is_free in ledger.journal.forged.all().items() if not is_free]
-        if paths:
-            ledger.journal.forged.update(dict.fromkeys(paths, True))
-            ledger.journal.released = True
-    return len(paths)
+        self.question = question or f"{message}\nDelete them all the same?"
 
 
 class RecentDeletions:
-    """Counts the files deleted within the last minute, here (side 0) and on the server (side 1).
+    """Marks a pair as watched; replaced by `Pair.is_watching`."""
+
+    def __init__(self, _clock: object) -> None:
+        pass
+
+
+@dataclass(frozen=True, slots=True)
+class _Count:
+    """The unconfirmed deletions on one side: those of the last day, and those of this pass."""
+
+    earlier: list[Deletion]
+    planned: list[Deletion]
+
+    def exceeded_since(self, limit: DeleteLimit, burst_ms: int) -> int | None:
+        """Return the latest moment of whose files too many are deleted; None if there is none.
+
+        Moments that are not within ``burst_ms`` count only if the default limit is exceeded too:
+        a limit of ten files does not mean ten files a day.
+        """
+        if not self.planned:
+            return None
+        now = self.planned[0]
+        if not limit.allows(len(self.planned), now.total):
+            return now.deleted_ms
+        births = sorted(one.born_ms for one in (*self.earlier, *self.planned))
+        deaths = sorted(one.deleted_ms for one in self.earlier)
+        moments = {(one.deleted_ms, one.total) for one in self.earlier}
+        for moment, total in sorted(moments, reverse=True):
+            gone = bisect_left(births, moment) - bisect_left(deaths, moment)
+            is_burst = 0 <= now.deleted_ms - moment < burst_ms
+            if not (
+                limit.allows(gone, total) or (not is_burst and _DEFAULT_LIMIT.allows(gone, total))
+            ):
+                return moment
+        return None
+
+    def burst_since(self, moment: int) -> list[Deletion]:
+        """Return the earlier deletions from the start of the burst that a moment is in."""
+        for time in sorted({one.deleted_ms for one in self.earlier}, reverse=True):
+            if 0 < moment - time < _BURST_MS:
+                moment = time
+        return [one for one in self.earlier if one.deleted_ms >= moment]
+
+
+@dataclass(slots=True)
+class _Decision:
+    """What happens to the deletions of one side.
 
     Attributes:
-        allowed: Paths that may be deleted, also when a pass leaves them to the next.
+        total: How many files the folder has.
+        held: Paths that wait for the user, also those that this pass has not looked at.
+        confirmed: Paths that are deleted with this machine's confirmation.
+        counted: Deletions that are carried out without a confirmation.
+        forgotten: Earlier deletions that no longer count, because a person has seen them.
+        burst: Earlier deletions that led to the hold.
+        births: When the renamed files were born, by their new paths.
     """
 
-    def __init__(self, clock: WallClock) -> None:
-        self.allowed: set[str] = set()
-        self._clock = clock
-        self._counts: list[tuple[float, int, int]] = []
-
-    def add(self, side: int, paths: Collection[str]) -> None:
-        """Allow some deletions, and count them from now on."""
-        if paths:
-            self.allowed.update(paths)
-            self._counts.append((self._clock.monotonic(), side, len(paths)))
-
-    def count(self, side: int) -> int:
-        """Return how many files were deleted on one side within the last minute."""
-        since = self._clock.monotonic() - _LATELY_S
-        self._counts = [one for one in self._counts if one[0] >= since]
-        return sum(count for _, where, count in self._counts if where == side)
+    side: Side
+    total: int = 0
+    held: set[str] = field(default_factory=set)
+    confirmed: set[str] = field(default_factory=set)
+    counted: list[Deletion] = field(default_factory=list)
+    forgotten: list[Deletion] = field(default_factory=list)
+    burst: list[Deletion] = field(default_factory=list)
+    births: dict[str, int] = field(default_factory=dict)
 
 
-def check_deletions(ledger: Ledger, options: Options, plan: Plan, unseen: Container[str]) -> None:
-    """Raise `MassDeletionError` if a plan deletes too much. Blocking.
+class DeletionGuard:
+    """Checks the plan of one pass: `check` before it is carried out, and `finish` afterwards."""
 
-    ``unseen`` are the paths whose version here the server has never seen.
-    """
-    limit, released = options.max_delete, _released(ledger, is_used=not options.dry_run)
-    known = ledger.count() if plan.remove or plan.drop else 0
-    for gone, where, other in (
-        (_gone_here(ledger, plan), "here", "on the server"),
-        (_gone_there(plan), "on the server", "here"),
-    ):
-        paths = set(gone) - released
-        count = len(paths)
-        if not limit.allows(count, known) and not paths <= options.agreed:
-            raise MassDeletionError(
-                f"{count} of {known} files would be deleted {where}, because they are"
-                f" gone {other}; the limit is {limit}. {_ADVICE}",
-                paths,
-            )
-    if not (options.dry_run and released):  # a release ends the doubt once it is used
-        _require_trust(ledger, options, plan, unseen)
+    def __init__(
+        self,
+        work: PassContext,
+        options: Options,
+        plan: Plan,
+        answer: SeenAnswer,
+        *,
+        scanned: Container[str] | None,
+        is_watching: bool,
+    ) -> None:
+        """``scanned`` are the local paths that the pass has looked at; None for all."""
+        self._work = work
+        self._ledger = work.ledger
+        self._journal = work.ledger.journal
+        self._options = options
+        self._plan = plan
+        self._answer = answer
+        self._scanned = scanned
+        self._is_watching = is_watching
+        self._now_ms = work.began_ns // 1_000_000
+        self._stored: dict[str, bool] = {}  # `Journal.held` as the pass found it
+        self._held: dict[Side, dict[str, bool]] = {}  # the same by side, as it applies now
+        self._summaries: dict[Side, Hold] = {}
+        self._has_notes = False
 
+    async def check(self) -> bool:
+        """Remove the held deletions from the plan; return False if the pass has to stop.
 
-def stop_if_remote_gone(
-    work: PassContext, options: Options, plan: Plan, *, is_watching: bool
-) -> bool:
-    """Return whether a full pass must stop because the synced path is gone from the server.
+        Raises:
+            MassDeletionError: A single run is over the limit or has lost its path on the server,
+                or the server may be another one.
+        """
+        by_git = await self._removed_by_git()
+        decisions = await bridge.run(self._decide_both, by_git)
+        if decisions is None:
+            return False
+        summaries = [await self._summarize(one) for one in decisions if one.held]
+        stops = bool(summaries) and not self._is_watching
+        if not self._options.dry_run:
+            await bridge.run(self._record, decisions, summaries, stops=stops)
+        message = holds.describe(self._work.root.path, summaries)
+        if stops:
+            first = next(one for one in decisions if one.held)
+            question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
+            self._stop(f"{message} Then sync again", first.held, question)
+            return True
+        if summaries:
+            _keep_files(self._plan, {path for one in decisions for path in one.held})
+            self._work.trouble("", Why.HELD, f"{message} Everything else is still synced")
+        for decision in decisions:
+            await self._share_confirmation(decision)
+        return True
 
-    A key for just that path cannot tell a rename from a deletion, so the user decides. Blocking.
+    async def finish(self) -> None:
+        """Forget the releases that were used, and notice what may end a hold."""
+        if self._has_notes:
+            await bridge.run(self._finish)
 
-    Raises:
-        MassDeletionError: Instead of returning True, in a single run.
-    """
-    journal = work.ledger.journal
-    if not journal.remote_gone:
-        return False
-    files = set(_gone_here(work.ledger, plan))
-    held = journal.held.all()
-    allowed = options.agreed.union(path for path, is_released in held.items() if is_released)
-    if options.max_delete.is_none or files <= allowed:
-        if not options.dry_run:
-            journal.remote_gone = None
-        return False
-    text = _REMOTE_GONE.format(path=local.printable(work.scope.absolute("")))
-    if not is_watching:
-        text += ", run again with --max-delete 100%"
-        if not options.dry_run:
-            raise MassDeletionError(text, files)
-    else:
-        text += ": aeorsync sync release FOLDER"
-        with work.ledger.transaction():
-            journal.held.update(dict.fromkeys(files - held.keys(), False))
-            journal.released = None  # an earlier release did not cover these files
-    work.trouble("", Why.HELD, text)
-    return True
+    def _finish(self) -> None:
+        held = self._journal.held.all()
+        self._journal.held.remove(x for x in held.keys() & self._work.stats.solved if held[x])
+        if all(held.values()):
+            return
+        # The second half of a rename, or the pack of ``git gc``, may come after the deletions.
+        for path in (*self._added(Side.LOCAL), *self._added(Side.REMOTE)):
+            agreed = self._ledger.agreed(path)
+            if agreed is not None and agreed.fingerprint.size:
+                copies = (copy for copy, _ in self._ledger.by_content(agreed.content, FEW))
+                if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
+                    self._work.rest.is_all = True
+                    return
 
+    # Deciding
 
-def hold_back(
-    work: PassContext, lately: RecentDeletions, options: Options, plan: Plan, pass_: "Seen"
-) -> None:
-    """Remove deletions from a plan that are too many, or wait since an earlier pass. Blocking.
+    def _decide_both(self, by_git: set[str]) -> list[_Decision] | None:
+        """Return the decision for each side; None if the pass has to stop. Blocking."""
+        self._ledger.hear_others()  # the user may have released something just now
+        self._held = holds.held_paths(self._ledger)
+        self._stored = self._held[Side.LOCAL] | self._held[Side.REMOTE]
+        self._summaries = {hold.side: hold for hold in self._journal.holds or []}
+        if self._scanned is None and not self._options.dry_run:
+            self._ledger.recent.expire(self._now_ms)
+        if self._journal.remote_gone and self._stop_for_missing_path():
+            return None
+        if self._journal.doubt:
+            self._check_server()
+        if self._held[Side.LOCAL].get(""):
+            self._held[Side.LOCAL].update(dict.fromkeys(self._deleted(Side.LOCAL), True))
+        if self._is_restored():
+            # Whoever released these files did not know that they would be restored.
+            self._held[Side.REMOTE] = dict.fromkeys(self._held[Side.REMOTE], False)
+            self._summaries[Side.REMOTE] = replace(self._summaries[Side.REMOTE], is_restored=True)
+        self._held[Side.REMOTE].update(dict.fromkeys(by_git, True))
+        return [self._decide(side) for side in Side]
 
-    Raises:
-        MassDeletionError: The server may be another one than before: nothing at all is done.
-    """
-    ledger, limit = work.ledger, options.max_delete
-    planned = {step.path for step in plan.remove} | {drop.path for drop in plan.drop}
-    if pass_.paths is None:
-        lately.allowed.clear()
-        released = _released(ledger)
-        # The empty path stands for all: the user was asked whether the server is the right one.
-        lately.allowed |= planned if "" in released else released
-    _require_trust(ledger, options, plan, pass_.unseen)
-    before = ledger.journal.held.all().keys()
-    if not (plan.remove or plan.drop or before):
-        return
-    known = ledger.count()
-    waiting = {path for path in before if path in planned or not pass_.looks_at(path)}
-    sides = _gone_here(ledger, plan), _gone_there(plan)
-    for side, gone in enumerate(sides):
-        fresh = [path for path in gone if path not in before and path not in lately.allowed]
-        recent = lately.count(side)
-        if limit.allows(len(fresh) + recent, known + recent):
-            lately.add(side, fresh)
+    def _decide(self, side: Side) -> _Decision:
+        """Apply the table at the top of this module to one side."""
+        deleted, notes = self._deleted(side), self._held[side]
+        unchecked = self._unchecked(notes.keys() - deleted.keys())
+        decision = _Decision(side, held={path for path in unchecked if not notes[path]})
+        if not deleted:
+            return decision
+        limit, recent = self._options.max_delete, self._ledger.recent
+        moves = self._moves(side, deleted)
+        decision.births = {new: recent.born_ms(old) for old, new in moves.items()}
+        paths = deleted.keys() - moves.keys()
+        regenerable = set[str]()
+        if limit.number:
+            written = self._written(side)
+            regenerable = routine_deletions.find_regenerable(self._work, side, paths, written)
+        paths -= regenerable
+        decision.total = self._total() - len(regenerable)
+        decision.confirmed = {path for path in paths if notes.get(path)}
+        paths -= decision.confirmed
+        is_trusting = side is Side.LOCAL and not limit.is_strict
+        elsewhere = paths & self._answer.confirmed if is_trusting else set()
+        paths -= elsewhere
+        earlier = [one for one in recent.deletions(side) if one.path not in deleted]
+
+        def count(some: set[str]) -> _Count:
+            now, total = self._now_ms, decision.total
+            planned = [Deletion(x, deleted[x], recent.born_ms(x), now, total) for x in some]
+            return _Count(earlier, planned)
+
+        self._apply_limit(decision, count(paths))
+        is_reviewed = bool(decision.confirmed) or (
+            bool(elsewhere) and count(paths | elsewhere).exceeded_since(limit, 0) is not None
+        )
+        if is_reviewed and not decision.held:
+            decision.forgotten = earlier
+        return decision
+
+    def _apply_limit(self, decision: _Decision, count: _Count) -> None:
+        """Decide about the deletions that nobody has confirmed so far."""
+        paths = {one.path for one in count.planned}
+        limit = self._options.max_delete
+        previous = DeleteLimit.parse(self._journal.limit or str(limit))
+        was_held = bool(decision.held) or not paths.isdisjoint(self._held[decision.side])
+        since = count.exceeded_since(limit, _BURST_MS if self._is_watching else 0)
+        if paths <= self._options.agreed:
+            decision.confirmed |= paths
+        elif since is not None or (was_held and limit == previous and not limit.is_none):
+            decision.held |= paths
+            decision.burst = count.burst_since(since or self._now_ms)
+        elif not self._is_watching and (was_held or count.exceeded_since(previous, 0)):
+            decision.confirmed |= paths
         else:
-            waiting.update(fresh)
-    changed = dict.fromkeys(before - waiting) | dict.fromkeys(waiting - before, False)
-    ledger.journal.held.update(changed)
-    if waiting:
-        _keep_files(plan, waiting)
-        work.trouble("", Why.HELD, _HELD_TEXT.format(count=len(waiting), known=known, limit=limit))
-    elif before:
-        # The reported problem is over: only a full scan withdraws it.
-        work.rest.is_all = True
+            decision.counted = count.planned
 
+    def _deleted(self, side: Side) -> dict[str, bytes]:
+        """Return the content of each file or symlink that the plan deletes on a side, by path."""
+        if side is Side.REMOTE:
+            drops = (drop for drop in self._plan.drop if drop.kind is not Kind.DIRECTORY)
+            return {drop.path: drop.was.content for drop in drops}
+        paths = (step.path for step in self._plan.remove if step.here.kind is not Kind.DIRECTORY)
+        return {path: was.content if (was := self._ledger.agreed(path)) else b"" for path in paths}
 
-class Seen(NamedTuple):
-    """The paths whose version the server has never seen, and those looked at (None for all)."""
+    def _written(self, side: Side) -> list[str]:
+        """Return the paths that the plan writes on a side."""
+        return [step.path for step in (self._plan.take if side is Side.LOCAL else self._plan.give)]
 
-    unseen: Container[str]
-    paths: Container[str] | None
+    def _added(self, side: Side) -> list[str]:
+        """Return the new files that the plan writes on a side, and the packs that it replaces."""
+        if side is Side.LOCAL:
+            steps = [(take.path, take.was, take.told.kind) for take in self._plan.take]
+        else:
+            steps = [(give.path, give.was, give.here.kind) for give in self._plan.give]
+        return [
+            path
+            for path, was, kind in steps
+            if kind != Kind.DIRECTORY and (was is None or routine_deletions.is_pack(path))
+        ]
 
-    def looks_at(self, path: str) -> bool:
-        """Whether the pass would notice that nothing is to be deleted at a path any more."""
-        return self.paths is None or any(way in self.paths for way in local.ways(path))
+    def _moves(self, side: Side, deleted: dict[str, bytes]) -> dict[str, str]:
+        """Return the new path of each deleted file that was only moved."""
+        plan = self._plan
+        if side is Side.LOCAL:
+            arriving = {take.told.content: take.path for take in plan.take}
+        else:
+            arriving = {give.content.hash: give.path for give in plan.give if give.content}
+        changing = self._planned_paths().union(*self._held.values())
+        return routine_deletions.find_moves(self._ledger, deleted, arriving, changing)
 
+    def _planned_paths(self) -> set[str]:
+        plan = self._plan
+        lists = plan.take, plan.give, plan.remove, plan.drop
+        return {step.path for steps in lists for step in steps}
 
-def _released(ledger: Ledger, *, is_used: bool = True) -> set[str]:
-    """Return the deletions that the user has released; a release ``is_used`` only once."""
-    journal = ledger.journal
-    if not journal.released:
-        return set()
-    with ledger.transaction():
-        ledger.hear_others()  # the user may release more just now
-        released = {path for path, is_released in journal.held.all().items() if is_released}
-        if is_used:
-            journal.held.remove(released)
-            journal.released = journal.doubt = None
-    return released
+    def _total(self) -> int:
+        """Return how many files both sides have, with those that this pass first finds equal."""
+        settled = self._plan.settle.items()
+        equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
+        return self._ledger.count() + sum(self._ledger.agreed(path) is None for path in equal)
 
+    def _unchecked(self, paths: set[str]) -> set[str]:
+        """Return those of some paths without a planned deletion that may still be missing."""
+        paths = paths - {""}
+        if self._work.rest.is_all or not paths:  # then a part of the plan may have been put off
+            return paths
+        if self._scanned is None:
+            return set()
+        paths -= self._planned_paths().union(self._plan.settle, self._work.stats.solved)
+        return {x for x in paths if not any(way in self._scanned for way in local.ways(x))}
 
-def _require_trust(ledger: Ledger, options: Options, plan: Plan, unseen: Container[str]) -> None:
-    """Raise if a server that has never seen our versions would cost one of them. Blocking."""
-    if not ledger.journal.doubt:
-        return
-    is_trusted = options.max_delete.is_none
-    if not is_trusted:
-        arriving = {take.told.content for take in plan.take}
-        files = [step.path for step in plan.remove if step.here.kind is not Kind.DIRECTORY]
-        lost = [path for path in files if path in unseen]
-        gone = [path for path in lost if _content(ledger, path) not in arriving]
-        takes = [take for take in plan.take if take.path in unseen and not take.is_held]
-        replaced = [take.path for take in takes if take.here is not None]
-        paths = {*gone, *replaced}
-        if not paths <= options.agreed:
-            raise MassDeletionError(
-                f"{len(gone)} files would be deleted here and {len(replaced)} replaced by"
-                " other versions, because the server has never seen what is here: it may be"
-                " another one, or was put back to an older copy, or the key may see less than"
-                f" before. {_ADVICE}",
-                paths,
+    def _is_restored(self) -> bool:
+        """Whether the server has just undone a change that belongs to the remote side's hold.
+
+        A restore leaves the held files as they are, since the server never lost them. It shows in
+        the files that were deleted before the hold began, or uploaded since.
+        """
+        hold, held = self._summaries.get(Side.REMOTE), self._held[Side.REMOTE]
+        if hold is None or hold.is_restored or not held:
+            return False
+        recent = self._ledger.recent
+        additions = filter(None, (recent.addition(step.path) for step in self._plan.remove))
+        since = hold.before_ms - _BURST_MS
+        if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
+            return True
+        downloads = set(self._written(Side.LOCAL))
+        deleted = (one.path for one in recent.deletions(Side.REMOTE)) if downloads else ()
+        return not (downloads.isdisjoint(held) and downloads.isdisjoint(deleted))
+
+    async def _removed_by_git(self) -> set[str]:
+        """Return the planned, held and recent deletions on the server that git has caused."""
+        indexes = git_checkouts.changed_indexes(self._plan)
+        if not indexes or not self._options.max_delete.number or self._options.max_delete.is_none:
+            return set()
+
+        def deleted_here() -> set[str]:
+            recent = self._ledger.recent.deletions(Side.REMOTE)
+            latest = {one.path for one in recent if self._now_ms - one.deleted_ms < _BURST_MS}
+            return latest.union(
+                self._deleted(Side.REMOTE), holds.held_paths(self._ledger)[Side.REMOTE]
             )
-        is_trusted = bool(paths)
-    waits = not all(row for _, row in ledger.pending())
-    if (is_trusted or not waits) and not options.dry_run:
-        ledger.journal.doubt = None
+
+        deleted, found = await bridge.run(deleted_here), set[str]()
+        for index, was in indexes.items() if len(deleted) > FEW else ():
+            found |= await git_checkouts.removed_by_git(self._work, index, was, deleted)
+        return found
+
+    # The two cases that stop every client
+
+    def _stop_for_missing_path(self) -> bool:
+        """Return whether the pass stops because the synced path is gone from the server.
+
+        A key for just that path cannot tell a rename from a deletion, so the user decides.
+        """
+        options, deleted, notes = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
+        files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
+        if options.max_delete.is_none or all(x in options.agreed or notes.get(x) for x in files):
+            if not options.dry_run:
+                self._journal.remote_gone = None
+            return False
+        root = self._work.root.path
+        message = (
+            f"{local.printable(self._work.scope.absolute(''))} was renamed, moved or deleted on"
+            " the server. Syncing has stopped and your files are kept. If it has a new path, run"
+            f" `{holds.command('sync', 'forget', root)}` and sync with that path; a guest needs a"
+            " new invitation. To delete the files here too, run"
+            f" `{holds.release_command(root, Side.LOCAL)}`"
+        )
+        if not options.dry_run:
+            self._hold_everything(files - notes.keys())
+        if self._is_watching:
+            self._work.trouble("", Why.HELD, message)
+        else:
+            self._stop(f"{message}. Then sync again", files)
+        return True
+
+    def _check_server(self) -> None:
+        """Stop if a server that has never seen our versions would delete or replace one."""
+        options, unseen = self._options, self._answer.unseen
+        is_trusted = options.max_delete.is_none or bool(self._held[Side.LOCAL].get(""))
+        if not is_trusted:
+            arriving = {take.told.content for take in self._plan.take}
+            deleted = self._deleted(Side.LOCAL).items()
+            gone = [
+                path for path, content in deleted if path in unseen and content not in arriving
+            ]
+            takes = [take for take in self._plan.take if take.path in unseen and not take.is_held]
+            replaced = [take.path for take in takes if take.here is not None]
+            paths = {*gone, *replaced}
+            if not paths <= options.agreed:
+                if not options.dry_run:
+                    self._hold_everything([""])
+                self._stop(
+                    f"{len(gone)} files would be deleted here and {len(replaced)} replaced by"
+                    " other versions, because the server has never seen what is here. It may be"
+                    " another server or an older backup, or the key may see less than before."
+                    " These files were kept. To accept the server's state, run"
+                    f" `{holds.release_command(self._work.root.path, Side.LOCAL)}`"
+                    + ("" if self._is_watching else ". Then sync again"),
+                    paths,
+                )
+                return
+            is_trusted = bool(paths)
+        if (is_trusted or not self._ledger.pending_deletions()) and not options.dry_run:
+            self._journal.doubt = None
+
+    def _hold_everything(self, paths: Iterable[str]) -> None:
+        """Store paths whose release lets the client go on; an earlier release is not enough."""
+        with self._ledger.transaction():
+            self._journal.held.update(dict.fromkeys(paths, False))
+            self._journal.released = None
+
+    def _stop(self, message: str, paths: Iterable[str], question: str = "") -> None:
+        """Raise `MassDeletionError`; a dry run only reports it."""
+        if self._is_watching or not self._options.dry_run:
+            raise MassDeletionError(message, paths, question)
+        self._work.trouble("", Why.HELD, message)
+
+    # Recording and reporting
+
+    async def _summarize(self, decision: _Decision) -> Hold:
+        """Return the summary of a side's hold; its start stays what it was when it began."""
+        paths = [*decision.held, *(one.path for one in decision.burst)]
+        limit = str(self._options.max_delete)
+        hold = self._summaries.get(decision.side)
+        if hold is None or decision.held.isdisjoint(self._held[decision.side]):
+            # The server knows best when files were deleted there, and by which clock.
+            asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
+            versions = await bridge.run(self._versions, asked)
+            on_server = await self._work.server.deletions(versions)
+            times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
+            hold = Hold(
+                side=decision.side,
+                directory=local.parent(paths[0]),
+                before_ms=max(0, min(times) - 1),
+                earlier=len(decision.burst),
+            )
+        directory = posixpath.commonpath([hold.directory, *set(map(local.parent, paths))])
+        total = decision.total or hold.total or await bridge.run(self._ledger.count)
+        count = len(decision.held)
+        return replace(hold, count=count, total=total, limit=limit, directory=directory)
+
+    def _versions(self, paths: Iterable[str]) -> dict[str, Held]:
+        """Return the last agreed version of some files, by their paths on the server."""
+        agreed = ((x, self._ledger.agreed(x) or self._journal.tombstones.get(x)) for x in paths)
+        absolute = self._work.scope.absolute
+        return {absolute(x): Held(was.version, was.base) for x, was in agreed if was and was.base}
+
+    def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
+        """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
+        journal, recent = self._journal, self._ledger.recent
+        with self._ledger.transaction(lasts=bool(summaries) or any(self._held.values())):
+            self._record_held(decisions, stops=stops)
+            waiting = holds.held_paths(self._ledger)
+            kept = {side: hold for side, hold in self._summaries.items() if waiting[side]}
+            journal.holds = [*(kept | {hold.side: hold for hold in summaries}).values()] or None
+            if stops or not self._work.rest.is_all:
+                journal.limit = str(self._options.max_delete)
+            for decision in () if stops or self._ledger.is_empty() else decisions:
+                added = self._added(decision.side)
+                recent.record_additions(decision.side, added, self._now_ms)
+                recent.record_births(decision.births)
+                recent.forget_deletions(one.path for one in decision.forgotten)
+                recent.record_deletions(decision.side, decision.counted)
+                if packed := routine_deletions.packed_directories(added):
+                    gone = (one.path for one in recent.deletions(decision.side))
+                    recent.forget_deletions(path for path in gone if path.startswith(packed))
+
+    def _record_held(self, decisions: list[_Decision], *, stops: bool) -> None:
+        """Bring `Journal.held` up to date; a release that came during the pass stays."""
+        journal, stored = self._journal, self._stored
+        self._ledger.hear_others()
+        released_since = {x for x, now in journal.held.all().items() if now and not stored.get(x)}
+        notes: dict[str, bool | None] = dict.fromkeys(stored)
+        for decision in decisions:
+            released = {
+                path for path, is_released in self._held[decision.side].items() if is_released
+            }
+            pending = self._unchecked(released & stored.keys()) | (released & decision.confirmed)
+            notes |= dict.fromkeys(pending if stops else pending | decision.confirmed, True)
+            notes |= {path: path in released_since for path in decision.held}
+            self._ledger.recent.forget_deletions(released)
+        journal.held.update(notes)
+        self._has_notes = bool(journal.held)
+        if self._scanned is None and not released_since:
+            journal.released = None
+        was_holding = not all(stored.values())
+        is_holding = any(decision.held for decision in decisions)
+        if self._scanned is not None and was_holding and not is_holding:
+            self._work.rest.is_all = True  # only a full pass withdraws the reported problem
+
+    async def _share_confirmation(self, decision: _Decision) -> None:
+        """Tell the server of this machine's confirmation, so that no other machine asks."""
+        options, confirmed = self._options, decision.confirmed
+        if not confirmed or options.dry_run or options.direction is Direction.PULL:
+            return
+        if decision.side is Side.REMOTE:
+            self._plan.drop = [
+                x._replace(is_confirmed=x.path in confirmed) for x in self._plan.drop
+            ]
+        elif not self._held[Side.LOCAL].get(""):  # that answer was about the server, not the files
+            versions = await bridge.run(self._versions, confirmed - self._answer.confirmed)
+            try:
+                await self._work.server.deletions(versions, confirm=True)
+            except AeorError as error:
+                text = f"other machines may ask about these deletions again: {error.message}"
+                self._work.report(Noted("", text))
 
 
-def _gone_here(ledger: Ledger, plan: Plan) -> list[str]:
-    """Return the files that the plan deletes here, without those that only move."""
-    paths = [step.path for step in plan.remove if step.here.kind is not Kind.DIRECTORY]
-    arriving = {take.told.content for take in plan.take}
-    return [path for path in paths if not arriving or _content(ledger, path) not in arriving]
-
-
-def _gone_there(plan: Plan) -> list[str]:
-    """Return the files that the plan deletes on the server, without those that only move."""
-    leaving = {give.content.hash for give in plan.give if give.content is not None}
-    drops = (drop for drop in plan.drop if drop.kind is not Kind.DIRECTORY)
-    return [drop.path for drop in drops if drop.was.content not in leaving]
-
-
-def _keep_files(plan: Plan, waiting: Iterable[str]) -> None:
+def _keep_files(plan: Plan, held: Collection[str]) -> None:
     """Remove the deletions of some files from a plan, with their folders and conflict copies."""
-    kept = local.folders_above(waiting).union(waiting)
+    kept = local.folders_above(held).union(held)
     plan.remove = [step for step in plan.remove if step.path not in kept]
     plan.drop = [drop for drop in plan.drop if drop.path not in kept]
     plan.edits = [one for one in plan.edits if one.found.fingerprint or one.path not in kept]
-
-
-def _content(ledger: Ledger, path: str) -> bytes:
-    agreed = ledger.agreed(path)
-    return b"" if agreed is None else agreed.content

@@ -1,0 +1,34 @@
+"""Shows the deletions that the mass-deletion guard holds, for ``aeorsync sync status``."""
+
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from aeorsync.errors import AeorError
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.registry import FolderRecord, Note
+from aeorsync.folder.plan import holds
+
+_COMMAND: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
+
+
+def held_facts(place: FolderRecord, note: Note) -> list[dict[str, Any]]:
+    """Return one JSON object for each side of a folder on which deletions are held."""
+    root = Path(note.local)
+    with suppress(AeorError), Ledger(place.ledger, only_reads=True) as ledger:
+        return [
+            {
+                "side": hold.side.value,
+                "count": hold.count,
+                "restore": holds.restore_command(root, hold),
+                "release": None if hold.is_restored else holds.release_command(root, hold.side),
+            }
+            for hold in holds.open_holds(ledger)
+        ]
+    return []
+
+
+def with_command_lines(message: str) -> str:
+    """Return a message of the guard with each command on a line of its own, ready to copy."""
+    return _COMMAND.sub(r":\n      \1\n  ", message).rstrip()

@@ -1,0 +1,89 @@
+"""Recognizes the files that git itself has removed from a working tree, as in ``git checkout``.
+
+Such a file is listed in the repository's index as the server still has it, and not in the index on
+the disk. Its content stays in the repository. A file that was deleted with ``rm`` is either still
+listed, or never was. If anything is in doubt, no file is recognized.
+"""
+
+import os
+import struct
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final
+
+from aeorsync.errors import CorruptError, StaleError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.root import DiskError
+from aeorsync.folder.download.chunks import fetch, unpack
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.steps import Plan
+from aeorsync.runtime import bridge
+from aeorsync.wire.limits import MIB
+
+_INDEX: Final = ".git/index"
+_MAX_SIZE: Final = 64 * MIB
+_HEADER: Final = struct.Struct(">4sII")
+_ENTRY: Final = struct.Struct(">60xH")
+"""File status and SHA-1, then flags; the name follows."""
+_EXTENSION: Final = struct.Struct(">4sI")
+_CHECKSUM_SIZE: Final = 20
+_HAS_MORE_FLAGS: Final = 0x4000
+_NAME_LENGTH: Final = 0xFFF
+
+
+def changed_indexes(plan: Plan) -> dict[str, Agreed]:
+    """Return the agreed state of each git index that a plan uploads."""
+    edits = (give for give in plan.give if f"/{give.path}".endswith(f"/{_INDEX}"))
+    return {give.path: give.was for give in edits if give.was is not None}
+
+
+async def removed_by_git(
+    work: PassContext, index: str, was: Agreed, deleted: Collection[str]
+) -> set[str]:
+    """Return those of the locally deleted files that git has dropped from an index."""
+    top = index.removesuffix(_INDEX)
+    # A repository that loses objects may not hold the files' contents any more.
+    if was.fingerprint.size > _MAX_SIZE or any(
+        path.startswith(f"{top}.git/objects/") for path in deleted
+    ):
+        return set()
+    ids = local.ids(was.chunks)
+    chunks = {chunk.id: chunk for chunk in await fetch(work, ids)}
+
+    def compare() -> set[str]:
+        with suppress(KeyError, OSError, CorruptError, StaleError, DiskError):
+            old = b"".join(unpack(chunks[one], work.root.chunking) for one in ids)
+            with work.root.at(index) as (at, name), os.fdopen(at.open(name), "rb") as file:
+                before, after = parse_index(old), parse_index(file.read(_MAX_SIZE))
+            if before is not None and after is not None:
+                return {top + path for path in before - after}.intersection(deleted)
+        return set()
+
+    return await bridge.run(compare)
+
+
+def parse_index(data: bytes) -> set[str] | None:
+    """Return the paths in a git index; None unless it is a whole one of version 2 or 3."""
+    paths = set()
+    try:
+        signature, version, count = _HEADER.unpack_from(data)
+        if signature != b"DIRC" or version not in {2, 3}:
+            return None
+        at = _HEADER.size
+        for _ in range(count):
+            (flags,) = _ENTRY.unpack_from(data, at)
+            start = at + _ENTRY.size + (2 if flags & _HAS_MORE_FLAGS else 0)
+            end = data.index(b"\0", start)
+            if min(end - start, _NAME_LENGTH) != flags & _NAME_LENGTH:
+                return None
+            paths.add(data[start:end].decode(errors="replace"))
+            at += (end - at) // 8 * 8 + 8
+        while at < len(data) - _CHECKSUM_SIZE:
+            name, size = _EXTENSION.unpack_from(data, at)
+            if not name[:1].isupper():  # a split or sparse index does not list all paths
+                return None
+            at += _EXTENSION.size + size
+    except (struct.error, ValueError):
+        return None
+    return paths if at == len(data) - _CHECKSUM_SIZE else None

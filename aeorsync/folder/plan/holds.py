@@ -1,0 +1,120 @@
+"""Reads, releases and describes the deletions that the mass-deletion guard holds.
+
+`Journal.held` has each held path, and whether the user has released it. `Journal.holds` has a
+summary for each side. The *side* of a deletion is where it would take place: a file that was
+deleted here is held on the remote side.
+
+The empty path stands for a question about the whole folder, such as whether the server is the
+right one. It belongs to the local side. Blocking.
+"""
+
+import shlex
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.folder.ledger.journal import Hold
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local
+from aeorsync.folder.model.events import Side
+
+WHERE: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
+_OPPOSITE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+
+
+def held_paths(ledger: Ledger) -> dict[Side, dict[str, bool]]:
+    """Return for each side its held paths, and whether each is released."""
+    found: dict[Side, dict[str, bool]] = {side: {} for side in Side}
+    held = ledger.journal.held.all()
+    gone_there = ledger.pending_deletions() | {""} if held else set()
+    for path, is_released in held.items():
+        found[Side.LOCAL if path in gone_there else Side.REMOTE][path] = is_released
+    return found
+
+
+def unreleased_counts(ledger: Ledger) -> dict[Side, int]:
+    """Return how many deletions wait for the user, for each side that has any."""
+    counts = {side: [*held.values()].count(False) for side, held in held_paths(ledger).items()}
+    return {side: count for side, count in counts.items() if count}
+
+
+def open_holds(ledger: Ledger) -> list[Hold]:
+    """Return the summaries of the sides that wait for the user."""
+    counts, holds = unreleased_counts(ledger), ledger.journal.holds or []
+    return [replace(hold, count=counts[hold.side]) for hold in holds if hold.side in counts]
+
+
+def release(ledger: Ledger, side: Side) -> int:
+    """Release the deletions that are held on one side now; return how many there are."""
+    with ledger.transaction():
+        ledger.hear_others()  # a client may be running
+        held = held_paths(ledger)[side]
+        if held:
+            ledger.journal.held.update(dict.fromkeys(held, True))
+            ledger.journal.released = True
+    return len(held)
+
+
+def release_forged(ledger: Ledger) -> int:
+    """Release the forged paths that are not released yet; return their number."""
+    with ledger.transaction():
+        ledger.hear_others()
+        paths = [path for path, is_free in ledger.journal.forged.all().items() if not is_free]
+        if paths:
+            ledger.journal.forged.update(dict.fromkeys(paths, True))
+            ledger.journal.released = True
+    return len(paths)
+
+
+def forget_held(ledger: Ledger, path: str) -> None:
+    """Forget the held, released and recent deletions of both sides at or below a path."""
+    with ledger.transaction():
+        held = ledger.journal.held
+        held.remove(one for one in held.all() if local.is_inside(one, path))
+        recent = [one.path for side in Side for one in ledger.recent.deletions(side)]
+        ledger.recent.forget_deletions(one for one in recent if local.is_inside(one, path))
+
+
+def command(*words: str | Path) -> str:
+    """Return an ``aeorsync`` command as the user types it."""
+    return shlex.join(["aeorsync", *map(str, words)])
+
+
+def release_command(root: Path, side: Side) -> str:
+    """Return the command that carries out the held deletions of one side."""
+    return command("sync", "release", root, f"--delete-{side.value}")
+
+
+def restore_command(root: Path, hold: Hold) -> str:
+    """Return the command that brings back the files of a hold, on both sides."""
+    moment = (_EPOCH + timedelta(milliseconds=hold.before_ms)).astimezone()
+    # After a restore the server is as the user wants it, and only this disk lacks the files.
+    at = "now" if hold.is_restored else moment.isoformat(timespec="milliseconds")
+    return command("restore", root / hold.directory, "--at", at)
+
+
+def summary(hold: Hold) -> str:
+    """Return one sentence that says what is held on a side."""
+    earlier = f", after {hold.earlier} others within a day" if hold.earlier else ""
+    return (
+        f"{hold.count} of {hold.total} files were deleted {WHERE[_OPPOSITE[hold.side]]}{earlier}."
+        f" That is over the limit of {hold.limit}, so they are kept {WHERE[hold.side]}."
+    )
+
+
+def describe(root: Path, holds: Iterable[Hold]) -> str:
+    """Return what is held on each side and what to do about it; commands are in backticks."""
+    sentences = []
+    for hold in holds:
+        sentences.append(summary(hold))
+        if hold.is_restored:
+            sentences.append("The server seems to have been restored since.")
+        sentences.append(f"To get them back, run `{restore_command(root, hold)}`.")
+        if not hold.is_restored:
+            run = release_command(root, hold.side)
+            sentences.append(f"To delete them {WHERE[hold.side]} too, run `{run}`.")
+    return " ".join(sentences)

@@ -1,0 +1,102 @@
+"""Recognizes the deletions of everyday work, which the mass-deletion guard does not count.
+
+    deleted file                          does not count if
+    ------------                          -----------------
+    any                                   its content arrives at another path, or did so today
+    in ``.git/objects`` or ``.git/refs``  a pack or ``packed-refs`` has just arrived and is still
+                                          there: ``git gc`` has moved it into that file
+    in ``node_modules`` and the like      always: a program makes it again
+
+Deleting a whole repository deletes its packs too, so all of its files count. For the files that
+``git checkout`` removes, see `git_checkouts`.
+"""
+
+import re
+from collections.abc import Collection, Container, Iterable, Mapping
+from functools import cache
+from typing import Final
+
+from aeorsync.core.versions import NO_BYTES
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local
+from aeorsync.folder.model.events import Side
+
+_CACHE_NAMES: Final = frozenset(("node_modules", "__pycache__", ".venv", ".tox"))
+_CACHE_TAG: Final = "CACHEDIR.TAG"
+"""Cargo, pytest and other tools mark their output directories with this file."""
+_PACK: Final = re.compile(r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.pack|packed-refs)")
+_PACKING_MS: Final = 600_000
+"""How long after a pack has arrived the files that it replaces may be deleted."""
+_MAX_COPIES: Final = 8
+"""Files of equal content among which a renamed one is looked for."""
+
+
+def find_moves(
+    ledger: Ledger,
+    deleted: Mapping[str, bytes],
+    arriving: Mapping[bytes, str],
+    changing: Container[str],
+) -> dict[str, str]:
+    """Return the new path of each deleted file that was only moved. Blocking.
+
+    Args:
+        ledger: The folder's ledger.
+        deleted: The content of each deleted file, by path.
+        arriving: The paths that this pass writes on the same side, by content.
+        changing: Paths that may not keep their agreed content.
+    """
+
+    @cache
+    def new_path(content: bytes) -> str | None:
+        if content in arriving or content == NO_BYTES:
+            return arriving.get(content)
+        copies = (path for path, _ in ledger.by_content(content, _MAX_COPIES))
+        return next((x for x in copies if x not in changing and ledger.recent.addition(x)), None)
+
+    return {path: new for path, content in deleted.items() if (new := new_path(content))}
+
+
+def find_regenerable(
+    work: PassContext, side: Side, deleted: Collection[str], written: Iterable[str]
+) -> set[str]:
+    """Return the deleted files that git has packed, or that a program makes again. Blocking.
+
+    ``written`` are the paths that this pass writes on the ``side`` on which it deletes.
+    """
+    ledger = work.ledger
+
+    def is_there(pack: str) -> bool:
+        if side is Side.REMOTE:
+            return work.root.is_there(pack)
+        change = ledger.change_of(pack)
+        return ledger.agreed(pack) is not None if change is None else bool(change)
+
+    @cache
+    def is_cache(directory: str) -> bool:
+        if not directory:
+            return False
+        tag = local.join(directory, _CACHE_TAG)
+        return (
+            local.name(directory) in _CACHE_NAMES
+            or bool(ledger.agreed(tag) or ledger.journal.tombstones.get(tag))
+            or is_cache(local.parent(directory))
+        )
+
+    packed: tuple[str, ...] = ()
+    if any(".git/" in path for path in deleted):
+        recent = ledger.recent.added_since(work.began_ns // 1_000_000 - _PACKING_MS)
+        packs = (path for path in (*written, *recent) if is_pack(path) and is_there(path))
+        packed = packed_directories(packs)
+    return {path for path in deleted if path.startswith(packed) or is_cache(local.parent(path))}
+
+
+def is_pack(path: str) -> bool:
+    """Whether git replaces many small files by this one."""
+    return path.endswith((".pack", "packed-refs")) and _PACK.fullmatch(path) is not None
+
+
+def packed_directories(paths: Iterable[str]) -> tuple[str, ...]:
+    """Return the directories, with a final slash, whose files the packs among some paths hold."""
+    matches = filter(None, map(_PACK.fullmatch, paths))
+    return tuple({f"{found[1]}{found[2] or 'refs'}/" for found in matches})

@@ -1,0 +1,389 @@
+"""The mass-deletion guard: what it counts and holds, and whom a confirmation reaches."""
+
+import asyncio
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.errors import UnavailableError
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.recent import DAY_MS
+from aeorsync.folder.model.events import PassEnded, Side
+from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.plan import holds
+from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.plan.git_checkouts import parse_index
+from aeorsync.folder.sync_pass import LookScope
+from tests.folder.stories import ANY, Make, Person, are_equal, interrupt, share, sync, watched
+from tests.support.loops import until
+from tests.support.nodes import NodeProcess
+from tests.support.people import Synced
+from tests.support.private import Diary
+
+PHOTOS = [f"photos/{number}" for number in range(30)]
+NOTES = [f"notes/{number}" for number in range(5)]
+
+
+@pytest.fixture
+def a(person: Make) -> Person:
+    return person("a", Options())
+
+
+@pytest.fixture
+def b(person: Make) -> Person:
+    return person("b", Options())
+
+
+def held(who: Synced) -> dict[Side, int]:
+    with Ledger(who.ledger) as ledger:
+        return holds.unreleased_counts(ledger)
+
+
+def stops(who: Synced) -> dict[Side, int]:
+    """Make a single run that the guard stops; return what it holds."""
+    with pytest.raises(MassDeletionError):
+        who.sync()
+    return held(who)
+
+
+def release(who: Synced, side: Side) -> None:
+    with Ledger(who.ledger) as ledger:
+        assert holds.release(ledger, side)
+
+
+def delete_on_server(who: Person, path: str, **headers: str) -> None:
+    who.ask("DELETE", f"/files{who.remote}/{path}?recursive=true", headers=headers)
+
+
+def has_problems(who: Person) -> bool:
+    return bool([one for one in who.events if isinstance(one, PassEnded)][-1].outcome.problems)
+
+
+def shell(who: Person, script: str) -> None:
+    names = dict.fromkeys(("GIT_AUTHOR_NAME", "GIT_COMMITTER_NAME", "EMAIL"), "a")
+    environment = {"PATH": "/usr/bin:/bin", "HOME": str(who.path.parent), **names}
+    subprocess.run(["/bin/sh", "-ec", script], cwd=who.path, env=environment, check=True)
+
+
+# Two sides
+
+
+def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
+    a.options = Options(max_delete=DeleteLimit.parse("2"))
+    a.make(*PHOTOS, *NOTES)
+    a.sync()
+    a.delete("photos")
+    delete_on_server(a, "notes")
+    with pytest.raises(MassDeletionError) as stopped:
+        a.sync()
+    assert "30 of 35 files were deleted here" in stopped.value.message
+    assert "5 of 35 files were deleted on the server" in stopped.value.message
+    assert (stopped.value.paths, "30 of" in stopped.value.question) == (set(NOTES), False)
+    release(a, Side.LOCAL)
+    assert stops(a) == {Side.REMOTE: 30}
+    a.make(*PHOTOS)
+    assert a.sync().deleted_remote == 0
+    assert (a.held, held(a)) == (sorted(PHOTOS), {})
+
+
+def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) -> None:
+    a.make(*PHOTOS)
+    a.sync()
+    a.ask("POST", "/versions/snapshots", json={"name": a.remote[1:]})
+    a.delete(*PHOTOS[:10])
+    a.sync()
+    a.delete(*PHOTOS[10:])
+    assert stops(a) == {Side.REMOTE: 20}
+    release(a, Side.REMOTE)
+    a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
+    assert stops(a) == {Side.REMOTE: 20}
+
+
+# Slow deletion
+
+
+@pytest.mark.parametrize("renames_first", [False, True])
+def test_deleting_file_by_file_while_adding_others_is_held(
+    a: Person, *, renames_first: bool
+) -> None:
+    a.make(*PHOTOS)
+    a.sync()
+
+    def encrypt(path: str) -> None:
+        if renames_first:
+            a.move(path, f"{path}.work")
+            a.sync()
+        a.write(f"{path}.locked", f"encrypted {path}")
+        a.delete(f"{path}.work" if renames_first else path)
+
+    for path in PHOTOS[:15]:
+        encrypt(path)
+        a.sync()
+    encrypt(PHOTOS[15])
+    assert stops(a) == {Side.REMOTE: 1}
+
+
+def test_deletions_stop_counting_after_a_day(a: Person) -> None:
+    a.make(*PHOTOS)
+    a.sync()
+    a.delete(*PHOTOS[:15])
+    a.sync()
+    with Ledger(a.ledger) as ledger:
+        ledger.write("UPDATE recent_deletions SET deleted = deleted - ?, born = 0", [(DAY_MS,)])
+    a.delete(*PHOTOS[15:20])
+    assert a.sync().deleted_remote == 5
+
+
+def test_a_limit_in_files_is_not_a_limit_per_day(a: Person) -> None:
+    a.options = Options(max_delete=DeleteLimit.parse("3"))
+    a.make(*PHOTOS)
+    a.sync()
+    for start in (0, 3, 6):
+        a.delete(*PHOTOS[start : start + 3])
+        assert a.sync().deleted_remote == 3
+
+
+# Confirmations
+
+
+@pytest.mark.parametrize("how", ["release", "terminal", "raised limit"])
+def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how: str) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    a.delete("photos")
+    stops(a)
+    if how == "release":
+        release(a, Side.REMOTE)
+    a.sync({"terminal": Options(agreed=frozenset(PHOTOS)), "raised limit": ANY}.get(how))
+    b.sync()
+    assert b.held == NOTES
+
+
+def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    a.delete("photos")
+    a.options = Options(agreed=frozenset(PHOTOS))
+    interrupt(a, SyncCalls, "commit", UnavailableError("gone"))
+    a.sync(Options())
+    b.sync()
+    assert b.held == NOTES
+
+
+def test_a_machine_that_never_asks_confirms_nothing(b: Person, c: Person) -> None:
+    share(c, b, *PHOTOS, *NOTES)
+    c.delete("photos")
+    c.sync()
+    assert stops(b) == {Side.LOCAL: 30}
+
+
+def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    delete_on_server(a, "photos")
+    assert stops(a) == stops(b) == {Side.LOCAL: 30}
+    release(a, Side.LOCAL)
+    sync(a, b)
+    assert a.held == b.held == NOTES
+
+
+def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    rules = [{"/**": "-r--l---"}]
+    a.token = a.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    delete_on_server(a, "photos")
+    stops(a)
+    release(a, Side.LOCAL)
+    a.sync()
+    assert (a.held, stops(b)) == (NOTES, {Side.LOCAL: 30})
+
+
+def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    a.delete(*PHOTOS[::3])
+    a.sync(Options(agreed=frozenset(PHOTOS[::3])))
+    a.write(PHOTOS[0], "another one")
+    a.sync()
+    delete_on_server(a, "photos")
+    assert stops(b) == {Side.LOCAL: 21}
+
+
+@pytest.mark.parametrize("limit", ["0", "20", "49%"])
+def test_a_strict_limit_also_holds_confirmed_deletions(a: Person, b: Person, limit: str) -> None:
+    b.options = Options(max_delete=DeleteLimit.parse(limit))
+    share(a, b, *PHOTOS, *NOTES)
+    delete_on_server(a, "photos", **{"X-AeorSync-Confirmed": "true"})
+    assert (a.sync().deleted_local, stops(b)) == (31, {Side.LOCAL: 30})
+
+
+def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
+    a.make(*NOTES)
+    a.sync()
+    a.ask("POST", "/versions/snapshots", json={"name": a.remote[1:]})
+    a.make(*PHOTOS)
+    a.sync()
+    a.ask("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
+    a.sync()
+    assert a.held == NOTES
+
+
+@pytest.mark.parametrize("confirming", [Side.REMOTE, Side.LOCAL])
+def test_a_confirmation_travels_in_a_private_folder(
+    node: NodeProcess, tmp_path: Path, confirming: Side
+) -> None:
+    diary = Diary(node, f"/{tmp_path.name}-{confirming.value}", tmp_path)
+    one, two, three = diary.home(), diary.home(), diary.home()
+    two.options = three.options = Options()
+    for path in (*PHOTOS, *NOTES):
+        one.write(path, path)
+    sync(one, two, three)
+    shutil.rmtree((two if confirming is Side.REMOTE else one).path / "photos")
+    one.sync()
+    assert stops(two) == {confirming: 30}
+    release(two, confirming)
+    sync(two, three)
+    assert three.names == ["notes", *NOTES]
+
+
+def test_a_node_without_confirmations_still_deletes(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config = SyncCalls.blob_config
+
+    async def released_config(self: SyncCalls) -> object:
+        return replace(await config(self), confirmations=False)
+
+    monkeypatch.setattr(SyncCalls, "blob_config", released_config)
+    share(a, b, *PHOTOS, *NOTES)
+    a.delete("photos")
+    a.sync(ANY)
+    assert stops(b) == {Side.LOCAL: 30}
+
+
+# Everyday work
+
+COMMITS = (
+    "git init -qb main; for i in $(seq 20); do echo $i >f; git add f; git commit -qm $i; done"
+)
+
+
+def test_git_gc_is_no_mass_deletion(a: Person, b: Person) -> None:
+    shell(a, f"{COMMITS}; for i in $(seq 60); do git tag v$i; done")
+    sync(a, b)
+    shell(a, "git gc -q")
+    sync(a, b)
+    assert are_equal(a, b)
+
+
+@pytest.mark.parametrize("path", [".git", ".git/objects", ".git/objects/??"])
+def test_deleting_a_git_repository_or_its_objects_is_held(a: Person, path: str) -> None:
+    shell(a, f"git init -qb main; echo >g; git add g; git commit -qm g; git gc -q; {COMMITS}")
+    a.sync()
+    shell(a, f"rm -rf {path}")
+    assert stops(a)[Side.REMOTE] >= 60
+
+
+def make_branches(who: Person) -> None:
+    shell(who, "git init -qb empty; git commit -q --allow-empty -m 0; git checkout -qb main")
+    who.make(*(f"src/{number}" for number in range(80)))
+    shell(who, "git add .; git commit -qm 1; git gc -q")
+
+
+def test_git_checkout_of_another_branch_is_no_mass_deletion(a: Person, b: Person) -> None:
+    make_branches(a)
+    sync(a, b)
+    for branch in ("empty", "main", "empty"):
+        shell(a, f"git checkout -q {branch}")
+        sync(a, b)
+        assert are_equal(a, b)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "rm -r src; echo >new; git add new",
+        "rm -rf src .git; git init -q; echo >new; git add new",
+        "rm -r src; git update-index --split-index",
+    ],
+)
+def test_deleting_a_working_tree_is_held_although_the_index_changes(
+    a: Person, script: str
+) -> None:
+    make_branches(a)
+    a.sync()
+    shell(a, script)
+    assert stops(a)[Side.REMOTE] >= 80
+
+
+def test_a_damaged_git_index_lists_nothing(a: Person) -> None:
+    make_branches(a)
+    index = (a.path / ".git/index").read_bytes()
+    assert parse_index(index) == {f"src/{number}" for number in range(80)}
+    assert {parse_index(index[:size]) for size in (0, 11, 100, len(index) - 1)} == {None}
+
+
+@pytest.mark.parametrize("cache", ["node_modules", "target"])
+def test_deleting_a_build_cache_is_not_held_but_its_project_is(a: Person, cache: str) -> None:
+    built = [f"{cache}/{number}" for number in range(90)] + ["target/CACHEDIR.TAG"]
+    a.make(*PHOTOS, *built)
+    a.sync()
+    a.delete(cache)
+    a.sync()
+    a.make(*built)
+    a.sync()
+    a.delete(cache, "photos")
+    assert stops(a) == {Side.REMOTE: 30}
+
+
+def test_short_lived_files_do_not_add_up(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS[:12])
+    for build in range(4):
+        names = [f"build/{build}-{number}.tmp" for number in range(11)]
+        share(a, b, *names)
+        a.delete(*names)
+        sync(a, b)
+    assert b.held == sorted(PHOTOS[:12])
+
+
+def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person) -> None:
+    a.options = Options(max_delete=DeleteLimit.parse("5"))
+    a.make(*PHOTOS)
+    a.sync()
+    for old, new in (("photos", "one"), ("one", "two")):
+        a.move(old, new)
+        a.look(LookScope(paths=frozenset({new})))
+        a.sync()
+    assert {path.partition("/")[0] for path in a.names} == {"two"}
+
+
+# The end of a hold
+
+
+@pytest.mark.parametrize("back", ["here", "on the server", "under another name"])
+async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None:
+    a.make(*PHOTOS, *NOTES)
+    await a.synced()
+    outside = a.path.parent / "outside"
+    if back == "on the server":
+        await asyncio.to_thread(delete_on_server, a, "photos")
+    else:
+        (a.path / "photos").rename(outside)
+    async with watched(a):
+        await until(lambda: has_problems(a))
+        if back == "on the server":
+            body = {"path": f"{a.remote}/photos", "recursive": True}
+            await asyncio.to_thread(a.ask, "POST", "/files/restore", json=body)
+        else:
+            outside.rename(a.path / ("photos" if back == "here" else "pictures"))
+        await until(lambda: not (has_problems(a) or a.status().problems))
+    assert (held(a), (await a.synced()).changes, len(a.held)) == ({}, 0, 35)
+
+
+def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
+    a.make(*PHOTOS)
+    a.sync()
+    a.delete("photos")
+    stops(a)
+    a.make(*PHOTOS[:25])
+    assert stops(a) == {Side.REMOTE: 5}
