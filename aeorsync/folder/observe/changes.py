@@ -56,7 +56,7 @@ _SOME: Final = 200
 _OTHER: Final = (
     "another cluster answers there than the one this folder was synced with. Nothing was changed."
     " If it took that one's place for good: aeorsync sync forget FOLDER, then sync again; both"
-    " sides are joined then, and nothing is deleted"
+    " sides are joined then, and nothing is lost"
 )
 
 

@@ -14,7 +14,8 @@ What is not agreed is never deleted: it comes from the side that has it. But wha
 older than what the server has, as in an old copy that is synced for the first time, or on a disk
 that another computer syncs, too. The server knows its own past by the content (`recall`), and then
 its state is the newer one. After a folder or its records were put back, that holds for what others
-have deleted, too, and for conflict copies that are left of what was settled meanwhile.
+have deleted, too, and for conflict copies that are left of what was settled meanwhile. After any
+other fresh start, `observe.stale_copies` finds what others have deleted.
 
 Whether the folder or its records were put back is told by the *generation* of the folder. Both
 carry it, and it grows in both together, after changes:
@@ -139,6 +140,20 @@ def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[Found]) -> None:
         journal.cursor = None
 
 
+def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
+    """Have the next full pass look for `observe.stale_copies`. Blocking.
+
+    With ``trusts_dates``, files that were written after the last full pass are none.
+    """
+    journal = ledger.journal
+    with ledger.transaction():
+        if journal.fresh_start is None or not trusts_dates:
+            journal.fresh_start = (journal.ended or 0) if trusts_dates else 0
+        # These paths were created again, so their tombstones do not show that a file was put back.
+        gone = journal.tombstones
+        gone.remove(path for path in gone.paths() if ledger.agreed(path.removesuffix("/")))
+
+
 async def recall(
     work: PassContext,
     founds: dict[str, Found],
@@ -160,7 +175,7 @@ async def recall(
     new = {path for path, found in founds.items() if found.was is None and not shown.get(path)}
     copies = {path for path in new if looks_like_copy(local.name(path))}
     if not is_behind:
-        # On a first pass, what the server has deleted comes back from who has it.
+        # Other files that the server has deleted are left to `observe.stale_copies`.
         is_first = bool(copies) and await bridge.run(work.ledger.is_empty)
         new = copies if is_first else set()
     if not (new or shown):
@@ -192,9 +207,9 @@ async def give_way(
     The ``older`` files are taken out of ``founds``, unless they changed again. ``told`` are the
     paths at which a change of the server waits. Returns what `recall` does.
     """
-    contents = await bridge.run(_read, work, {path: founds[path] for path in older})
+    contents = await bridge.run(read_contents, work, {path: founds[path] for path in older})
     gone = {path: b"" for path in contents if path not in told}
-    agreed = [(path, _as_agreed(founds.pop(path), contents[path])) for path in sorted(contents)]
+    agreed = [(path, as_agreed(founds.pop(path), contents[path])) for path in sorted(contents)]
 
     def record() -> None:
         with work.ledger.transaction():
@@ -223,7 +238,7 @@ def _is_in_question(
     return is_behind and found.path in shown and is_news
 
 
-def _read(work: PassContext, files: Mapping[str, Found]) -> dict[str, Content]:
+def read_contents(work: PassContext, files: Mapping[str, Found]) -> dict[str, Content]:
     """Return the contents of those files that are still as the scan found them. Blocking."""
     contents = {path: found.content for path, found in files.items() if found.content is not None}
     unread = {
@@ -245,7 +260,7 @@ def _compare(
     ``about`` has the path at which the server has each of them, or had it; ``shown`` what it
     shows, where that is not as agreed.
     """
-    contents = _read(work, files)
+    contents = read_contents(work, files)
     alike = set()
     for path, content in contents.items():
         at = about[path]
@@ -271,7 +286,7 @@ async def _past(
     return found
 
 
-def _as_agreed(found: Found, content: Content) -> Agreed:
+def as_agreed(found: Found, content: Content) -> Agreed:
     """Return the agreed state of a file whose version is not known."""
     assert found.fingerprint is not None, "it was found"  # noqa: S101
     return Agreed(

@@ -42,6 +42,7 @@ from aeorsync.folder.model.steps import (
     Plan,
     Upload,
 )
+from aeorsync.folder.plan.deleted_repositories import delete_git_records
 from aeorsync.folder.plan.mode_changes import decide_mode, keep_mode
 from aeorsync.folder.scan import program_files
 
@@ -87,6 +88,7 @@ class Planner:
         self._conflicted = conflicted
         self._deleted: set[tuple[str, str]] = set()
         self._notes: dict[str, _Facts] = {}
+        self._kept: set[str] = set()
         self._plan = Plan()
 
     def add(
@@ -122,6 +124,8 @@ class Planner:
         if is_deleted:
             # This version was deleted here, as a copy, and the other one there: nothing is left.
             known, decision = None, reconcile(before, here, None, self._policy)
+        if decision.reason is Reason.REMOTE_CHANGE and there is None:
+            self._kept.add(path)
         if decision.is_conflict and program_files.is_note(path):
             self._notes[path] = _Facts(agreed, found, known)
             return
@@ -189,6 +193,7 @@ class Planner:
     def finish(self) -> Plan:
         """Return the plan; folders stay that are needed for what is in them."""
         self._choose_notes()
+        delete_git_records(self._plan, self._kept)
         _report_replaced_folders(self._plan)
         _keep_needed_folders(self._plan)
         return self._plan

@@ -1,0 +1,71 @@
+"""Translates ``POST /sync/trash`` for a private folder.
+
+The node gets encrypted paths and no hashes. A version counts only if its seal holds and a deletion
+note covers it, so a node cannot pass off a file as deleted that nobody with the key has deleted.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.client.private.notes import DeletionNotes
+from aeorsync.client.private.pieces import Splitter
+from aeorsync.core.private import seals
+from aeorsync.core.private.keys import FolderKey
+from aeorsync.errors import ForgedError, TooDeepError
+from aeorsync.runtime import bridge
+from aeorsync.wire.deleted import DeletedPath, DeletedReply, DeletedRequest, DeletedVersion
+
+
+class PrivateDeletions:
+    """The deleted paths of one private folder; all paths are absolute and unencrypted."""
+
+    def __init__(
+        self,
+        calls: SyncCalls,
+        root: str,
+        key: FolderKey,
+        notes: DeletionNotes,
+        hide: Callable[[str], str],
+    ) -> None:
+        self._calls = calls
+        self._root = root
+        self._key = key
+        self._notes = notes
+        self._hide = hide
+
+    async def ask(self, request: DeletedRequest) -> DeletedReply:
+        """Return what `SyncCalls.deleted` would for an unencrypted folder."""
+        paths = await bridge.run(self._by_encrypted_path, request.paths)
+        wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
+        versions = {hidden: request.versions[path] for hidden, path in wanted.items()}
+        reply = await self._calls.deleted(DeletedRequest(list(paths), versions))
+        # What was deleted before the store was moved cannot be restored through this folder.
+        items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
+        if items:
+            await self._notes.read()
+        opened = await bridge.run(lambda: [self._opened(paths[one.path], one) for one in items])
+        return DeletedReply(opened, [wanted[one] for one in reply.restorable if one in wanted])
+
+    def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
+        found = {}
+        for path in paths:
+            with suppress(TooDeepError):  # the node never had it
+                found[self._hide(path)] = path
+        return found
+
+    def _opened(self, path: str, item: DeletedPath) -> DeletedPath:
+        return replace(item, path=path, kept_at=path, versions=list(self._genuine(path, item)))
+
+    def _genuine(self, path: str, item: DeletedPath) -> Iterator[DeletedVersion]:
+        deleted, inner = self._notes.deleted(path), path[len(self._root) + 1 :]
+        for one in item.versions:
+            try:
+                piece = b"".join(Splitter().feed(one.seal)[:1])
+                seal = seals.open_seal(self._key, piece, inner, None)
+            except ForgedError:
+                continue
+            if seal.history and seals.covers(deleted, seal.history):
+                yield DeletedVersion(one.version, seal.content.hex(), seal.target)

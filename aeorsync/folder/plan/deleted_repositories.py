@@ -1,0 +1,58 @@
+"""Deletes git's own records together with their repository.
+
+An edit normally outlasts a deletion. But ``git status`` alone rewrites ``.git/index``, and a
+repository must not return as that one file. So if one side has deleted ``HEAD``, and the other one
+has changed nothing in the repository but git's records (`program_files.is_note`), these go too.
+Staged or committed work always adds other files, and then the records stay.
+"""
+
+from collections.abc import Collection, Iterable
+
+from aeorsync.core.versions import Kind
+from aeorsync.folder.model import local
+from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
+from aeorsync.folder.scan.program_files import GIT, is_note
+
+
+def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
+    """Turn the transfers of records in deleted repositories into deletions.
+
+    ``kept`` are the paths that were deleted on the server, and stay here because of the options.
+    """
+    gone = _only_records(plan.give, (step.path for step in plan.remove))
+    skipped = _only_records(plan.give, kept)
+    if gone or skipped:
+        plan.remove += [
+            DeleteLocal(give.path, give.here) for give in plan.give if give.path in gone
+        ]
+        plan.remove.sort(key=lambda step: step.path)
+        plan.give = [give for give in plan.give if not (give.path in gone or give.path in skipped)]
+    if gone := _only_records(plan.take, (step.path for step in plan.drop)):
+        plan.drop += [_remote_deletion(take) for take in plan.take if take.path in gone]
+        plan.drop.sort(key=lambda step: step.path)
+        plan.take = [take for take in plan.take if take.path not in gone]
+
+
+def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]) -> set[str]:
+    """Return the transferred paths in deleted repositories in which only records have changed."""
+    heads = (path for path in deleted if f"/{path}".endswith(f"/{GIT}/HEAD"))
+    changed: dict[str, list[Upload | Download]] = {local.parent(path): [] for path in heads}
+    for step in transfers if changed else ():
+        for directory in changed.keys() & local.ways(step.path):
+            changed[directory].append(step)
+    return {
+        step.path
+        for steps in changed.values()
+        if all(_kind(step) == Kind.DIRECTORY or is_note(step.path) for step in steps)
+        for step in steps
+    }
+
+
+def _kind(step: Upload | Download) -> int:
+    return step.here.kind if isinstance(step, Upload) else step.told.kind
+
+
+def _remote_deletion(take: Download) -> DeleteRemote:
+    there = take.told
+    look = local.Fingerprint(Kind(there.kind), there.size)
+    return DeleteRemote(take.path, there.agreed(look, None), there.etag or there.base)
