@@ -283,13 +283,17 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
         path: Which; None for everything.
         name: Name of the snapshot that everything came from.
         kept: What a single version replaced.
-        changes: What came from a moment: each path; with ``unknown`` at most 1000.
-        unknown: Those that changed since that moment, and of which no version from before is kept:
-            they stay as they are.
+        changes: What came from a moment: each path; with ``unknown`` at most 1000, or ``limit``.
+        unknown: Those that changed since that moment, and of which no version from before is kept,
+            or no reachable node has the content: they stay as they are.
         stays: How many these are in all.
         next: What the others come after: ``after`` of a dry run lists them. None without any.
         before: The moment right before: ``restore(path, at=...)`` with it undoes this.
         private: Private folders that were different, and stay as they are.
+        content_checked: After a dry run: whether the node has checked that the content of
+            ``changes`` still exists. Nodes up to 0.1.1907 cannot.
+        earliest: After a dry run, if the path had never had a file by that moment, so that all its
+            files would be deleted: the earliest useful moment.
     """
 
     changed: int
@@ -303,6 +307,13 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     stays: int = 0
     next: str | None = None
     private: list[str] = []
+    content_checked: bool = False
+    earliest: int | None = None
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether no path stays as it is; see ``unknown`` and ``private``."""
+        return not (self.stays or self.unknown or self.private)
 
 
 class Version(msgspec.Struct, frozen=True, kw_only=True):

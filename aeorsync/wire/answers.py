@@ -106,6 +106,7 @@ class MomentChange(msgspec.Struct, frozen=True, kw_only=True):
         written_at: When that was written, in milliseconds since the Unix epoch.
         kind: What it was: ``file``, ``symlink`` or ``directory``; None when ``gone``.
         was_at: Where it was, if it has been moved since: the version is read there.
+        others: Ids of the versions that were in conflict with it, best first.
     """
 
     path: str
@@ -115,6 +116,7 @@ class MomentChange(msgspec.Struct, frozen=True, kw_only=True):
     written_at: int | None = None
     kind: str | None = None
     was_at: str | None = None
+    others: list[str] = []
 
 
 class Unanswered(msgspec.Struct, frozen=True):

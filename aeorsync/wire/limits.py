@@ -36,6 +36,7 @@ MAX_DOWNLOAD = 1 << 63  # bytes in one archive: no limit any more; released prog
 MAX_DOWNLOAD_ENTRIES = 120_000  # of one archive, whose index stays in memory until its end
 MAX_COMMIT = 10_000  # changes of one POST /blobs/commit
 MAX_PAGE = 10_000  # entries of a listing or a diff
+MAX_RESTORE_PAGE = 100_000  # paths in one preview of a restore
 MAX_CYCLES = 1_000  # that one node tells another of at a time
 MAX_MEMBERS = 10_000  # of a cluster, as one node tells another
 

@@ -26,10 +26,12 @@ from aeorsync.storage.changes.conditions import NO_CONDITIONS, check
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.snapshots import restore
+from aeorsync.storage.snapshots.beginning import earliest_time
 from aeorsync.storage.snapshots.history import find_earlier, other_sides
 from aeorsync.storage.snapshots.moment import (
     Then,
     differences,
+    restorable,
     restore_moment,
     snapshots_around,
     without_private,
@@ -77,7 +79,7 @@ class MomentReply(msgspec.Struct, frozen=True):
         path: Which.
         at: The moment.
         changed: How many paths are, or were, different.
-        changes: The first of them; with ``unknown`` at most 1000.
+        changes: The first of them; with ``unknown`` at most 1000, or ``limit``.
         unknown: Paths that changed since, and of which no version from before is kept, or no node
             that can be reached has its bytes: they stay as they are.
         stays: How many these are in all.
@@ -86,6 +88,9 @@ class MomentReply(msgspec.Struct, frozen=True):
         before: The moment right before it was restored: ``at`` to undo that. Null after a dry run.
         private: Private folders that were different, and stay as they are; absent without any.
             What is different in one is only told by a dry run of a path in it.
+        content_checked: True after a dry run with ``check_content``; else absent.
+        earliest: Only if the path had never had a file by then, so that all its files would be
+            deleted: the earliest time at which the first of them had all arrived.
     """
 
     restored: bool
@@ -98,6 +103,8 @@ class MomentReply(msgspec.Struct, frozen=True):
     stays: int = 0
     next: str | None = None
     private: list[str] | UnsetType = UNSET
+    content_checked: bool | UnsetType = UNSET
+    earliest: int | UnsetType = UNSET
 
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
@@ -153,12 +160,19 @@ def _find(call: Call, path: TreePath, version_id: str) -> Version | None:
 
 
 async def restore_at(
-    call: Call, path: TreePath, when_ms: int, *, is_dry: bool, after: str = ""
+    call: Call,
+    path: TreePath,
+    when_ms: int,
+    *,
+    is_dry: bool,
+    after: str = "",
+    limit: int | None = None,
+    check_content: bool = False,
 ) -> Json[MomentReply]:
     """Restore a path to a moment, or with ``is_dry`` only tell what would change.
 
-    It tells of what comes ``after`` a path. Nothing changes if the caller may not write to one of
-    the paths.
+    A dry run lists at most ``limit`` paths that come ``after`` one; with ``check_content`` it
+    knows whose content is gone. Nothing changes if the caller may not write to one of the paths.
     """
     node, access = call.node, call.caller.access
     # Versions have later times than the clock while that of a peer is ahead.
@@ -178,16 +192,29 @@ async def restore_at(
 
     around, found, private = await call.in_turn(look)
     tell = partial(_reply, path, when_ms, private)
-    if is_dry:
-        rest = [one for one in found if to_key(one.path) > key_of(after)] if after else found
-        return tell(found, rest, None)
-    require = unless_changed(call)
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
-    absent = frozenset(await bring_here(node, lambda: files))
-    if absent and absent.issuperset(files):
-        raise bytes_not_here()
+    is_checked = check_content or not is_dry
+    absent = frozenset(await bring_here(node, lambda: files) if is_checked else ())
+    is_hopeless = bool(absent) and absent.issuperset(files)
     stays = [one for one in found if not one.is_known or one.lacks(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in stays]
+    if is_dry:
+
+        def preview() -> MomentReply:
+            changes = [] if is_hopeless else restorable(found, absent)
+            # Without the check, clients read the past this way: they need every difference.
+            listed = _in_order([*changes, *unknown]) if is_checked else found
+            rest = [one for one in listed if to_key(one.path) > key_of(after)] if after else listed
+            with node.repository.view() as view:
+                earliest = earliest_time(view, path, when_ms, found, access)
+            reply = tell(listed, rest, None, limit or _MOST)
+            facts = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
+            return msgspec.structs.replace(reply, **facts)
+
+        return answer(await call.in_turn(preview))
+    if is_hopeless:
+        raise bytes_not_here()
+    require = unless_changed(call)
 
     def operation(draft: Draft) -> tuple[list[Then], int]:
         require(draft)
@@ -196,11 +223,15 @@ async def restore_at(
 
     def reply(done: tuple[list[Then], int]) -> Json[MomentReply]:
         restored, before = done
-        all_of_it = sorted([*restored, *unknown], key=lambda one: to_key(one.path))
-        return tell(all_of_it, all_of_it, before)
+        all_of_it = _in_order([*restored, *unknown])
+        return answer(tell(all_of_it, all_of_it, before, _MOST))
 
     ready = await call.in_turn(partial(node.repository.run_apart, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
+
+
+def _in_order(found: Sequence[Then]) -> list[Then]:
+    return sorted(found, key=lambda one: to_key(one.path))
 
 
 def _reply(
@@ -210,11 +241,12 @@ def _reply(
     found: Sequence[Then],
     rest: Sequence[Then],
     before: int | None,
-) -> Json[MomentReply]:
+    limit: int,
+) -> MomentReply:
     """Tell what was found, and list the first of ``rest``."""
-    page = rest[:_MOST]
+    page = rest[:limit]
     changed = sum(one.is_known for one in found)
-    reply = MomentReply(
+    return MomentReply(
         restored=before is not None,
         path=path,
         at=when_ms,
@@ -226,7 +258,6 @@ def _reply(
         next=page[-1].path if len(rest) > len(page) else None,
         private=[*private] or UNSET,
     )
-    return answer(reply)
 
 
 def _change(then: Then) -> MomentChange:
@@ -240,4 +271,5 @@ def _change(then: Then) -> MomentChange:
         written_at=then.written,
         kind=Kind(then.was.kind).name.lower(),
         was_at=then.was_at,
+        others=[version.id for version in then.others],
     )

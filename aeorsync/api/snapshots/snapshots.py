@@ -8,7 +8,7 @@ One exception: a caller that may write at a path may restore a version that was 
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Annotated, Final, TypeVar
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -42,6 +42,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.restore import Restored
 from aeorsync.storage.snapshots.snapshots import Snapshot
+from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _IF_MATCH: Final = Parameter(
     "If-Match", {"type": "string"}, "Only if the path still has this ETag.", "header"
@@ -88,6 +89,9 @@ class SourceRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         at: A moment, in milliseconds since the Unix epoch; no snapshot is needed.
         dry_run: Only tell what would change; with ``at``.
         after: With ``dry_run``: only tell of what comes after this path.
+        limit: With ``dry_run``: list at most so many paths; 1000 by default.
+        check_content: With ``dry_run``: also find out whose content no reachable node has. This
+            node fetches what it lacks, as the restore would.
     """
 
     id: str | None = None
@@ -96,6 +100,8 @@ class SourceRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     at: int | None = None
     dry_run: bool = False
     after: str | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=MAX_RESTORE_PAGE)] | None = None
+    check_content: bool = False
 
 
 class SnapshotReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -286,9 +292,18 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     word, text = _one_of(
         id=request.id, snapshot=request.snapshot, version=request.version, at=moment
     )
+    if not request.dry_run and (request.limit is not None or request.check_content):
+        raise BadRequestError("limit and check_content go with dry_run; nothing was changed")
     if request.at is not None:
-        after = request.after or ""
-        return await restore_at(call, path, request.at, is_dry=request.dry_run, after=after)
+        return await restore_at(
+            call,
+            path,
+            request.at,
+            is_dry=request.dry_run,
+            after=request.after or "",
+            limit=request.limit,
+            check_content=request.check_content,
+        )
     if request.dry_run or request.after is not None:
         raise BadRequestError("dry_run goes with at; nothing was changed")
     if path != ROOT and word == "version":

@@ -39,7 +39,9 @@ class FolderThen:
         """Add what is different by now; stop if it was no folder."""
         after, inside = None, f"{self.path.rstrip('/')}/"
         while True:
-            page = await client.restore(self.path, at=self.at, dry_run=True, after=after)
+            page = await client.restore(
+                self.path, at=self.at, dry_run=True, after=after, check_content=False
+            )
             self.changes.update((one.path, one) for one in page.changes)
             self.unknown += page.unknown
             # Asked for a path in one, they tell all.

@@ -1,7 +1,7 @@
 """Asks what was there at a moment, and makes it that again; the server decides what it was."""
 
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.client.call import LONG_S, Call, place
 from aeorsync.client.calls.reading import ReadCalls
@@ -18,6 +18,14 @@ Moment: TypeAlias = datetime | int
 
 _REFUSAL: Final = "must say what to bring back"
 """How the oldest servers refuse it; newer ones name the field that they do not know."""
+
+
+class Preview(NamedTuple):
+    """The options of a dry run; see `restore`."""
+
+    after: str | None = None
+    limit: int | None = None
+    check_content: bool = False
 
 
 class MomentCalls(ReadCalls):
@@ -41,7 +49,7 @@ class MomentCalls(ReadCalls):
         """
         own, when = "/" + path.strip("/"), in_ms(at)
         now = await self._present(own)
-        then = await self._make_it_as_at(own, when, dry_run=True)
+        then = await self._make_it_as_at(own, when, Preview())
         change = next((one for one in then.changes if one.path == own), None)
         if own in then.unknown:
             raise NotFoundError(f"what {own} was then is not kept")
@@ -68,24 +76,26 @@ class MomentCalls(ReadCalls):
         except NotFoundError:
             return None
 
-    async def _make_it_as_at(
-        self, path: str, at: Moment, *, dry_run: bool, after: str | None = None
-    ) -> Restored:
-        """Make a path, and all below it, what they were at a moment, or tell what would change.
+    async def _make_it_as_at(self, path: str, at: Moment, preview: Preview | None) -> Restored:
+        """Make a path, and all below it, what they were at a moment, or only ``preview`` that.
 
         Raises:
             BadRequestError: The moment is still to come, or the server is too old.
         """
+        given = {name: one for name, one in (preview or Preview())._asdict().items() if one}
         call = Call(
             method="POST",
             path=place("/versions/restore", path) + "/" * (not path.strip("/")),
-            body={"at": in_ms(at), "dry_run": dry_run, **({"after": after} if after else {})},
+            body={"at": in_ms(at), "dry_run": preview is not None, **given},
             may_repeat=True,
             deadline_s=LONG_S,
         )
         try:
             return await self._ask(call, Restored)
         except BadRequestError as error:
+            if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
+                # Nodes up to 0.1.1907 know only ``after``.
+                return await self._make_it_as_at(path, at, Preview(preview.after))
             if isinstance(error, InvalidFieldError) or error.message.endswith(_REFUSAL):
                 text = f"{self.address} is too old to know what was there at a moment"
                 raise BadRequestError(f"{text}; nothing was changed") from error

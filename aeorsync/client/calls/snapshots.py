@@ -6,7 +6,7 @@ from urllib.parse import quote
 import msgspec
 
 from aeorsync.client.call import LONG_S, Call, Consistency, Items, place
-from aeorsync.client.calls.moments import Moment, MomentCalls
+from aeorsync.client.calls.moments import Moment, MomentCalls, Preview
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.client.past import versions_of
 from aeorsync.errors import BadRequestError
@@ -51,7 +51,7 @@ class VersionCalls(MomentCalls):
                 versions = versions_of(rows, kept)[:limit]
                 return msgspec.structs.replace(found, versions=versions)
 
-    async def restore(
+    async def restore(  # noqa: PLR0913  # all but the path are keywords
         self,
         path: str | None = None,
         *,
@@ -60,6 +60,8 @@ class VersionCalls(MomentCalls):
         at: Moment | None = None,
         dry_run: bool = False,
         after: str | None = None,
+        limit: int | None = None,
+        check_content: bool = True,
         consistency: Consistency | None = None,
     ) -> Restored:
         """Make everything, or a file or folder, what it was.
@@ -72,11 +74,15 @@ class VersionCalls(MomentCalls):
                 is back. No snapshot is needed.
             dry_run: With ``at``: only tell what would change.
             after: With that: only what comes after this path; ``next`` of what was told before.
+            limit: With ``dry_run``: list at most so many paths, up to 100 000; by default 1000.
+            check_content: With ``dry_run``: whether the node checks that the content still exists,
+                for which it may fetch it from other nodes.
             consistency: For this call only; see `Consistency`.
 
         Returns:
-            What was changed. What was there before is kept as ``auto_snapshot`` or in ``kept``;
-            after ``at``, ``restore(path, at=...)`` with ``before`` brings it back.
+            What was changed; ``is_complete`` is false if something could not be restored. What was
+            there before is kept as ``auto_snapshot`` or in ``kept``; after ``at``,
+            ``restore(path, at=...)`` with ``before`` brings it back.
 
         Raises:
             BadRequestError: Not exactly one of the three is given; or a version of everything.
@@ -92,7 +98,8 @@ class VersionCalls(MomentCalls):
             if consistency is not None:
                 text = "at goes by the consistency of the client; nothing was changed"
                 raise BadRequestError(text)
-            return await self._make_it_as_at(path or "/", at, dry_run=dry_run, after=after)
+            page = Preview(after, limit, check_content) if dry_run else None
+            return await self._make_it_as_at(path or "/", at, page)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after go with at; nothing was changed")
         body = {"snapshot": snapshot} if snapshot is not None else {"version": version}

@@ -7,12 +7,13 @@ only they tell their ids, and back only if the node asks for them.
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Final
 
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment, in_ms
+from aeorsync.client.calls.moments import Moment, Preview, in_ms
 from aeorsync.client.model import (
     DIRECTORY,
     Entry,
@@ -30,7 +31,7 @@ from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
 from aeorsync.client.private.store import NOW, SHORT, ForgedEntry, State, each
 from aeorsync.client.private.vault import as_chunk
-from aeorsync.client.private.writing import Change, PrivateWrites, Step, deepest_first
+from aeorsync.client.private.writing import Change, PrivateWrites, Step, Told, deepest_first
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
     BadRequestError,
@@ -40,13 +41,16 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
+from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 FORGED: Final = "forged"
 """The kind of a past version whose seal does not hold."""
 PAUSE_MS: Final = 60_000
 """Deletions without so long a pause between them count as one, as on a node."""
-_Wanted = Mapping[str, tuple[Entry, State] | None]
-"""What is to be at some paths, and where that is read; None for nothing."""
+_Source = tuple[Entry, State]
+"""A past version, and where it is read."""
+_Wanted = Mapping[str, _Source | None]
+"""What is to be at some paths; None for nothing."""
 
 
 class PrivatePast(PrivateWrites):
@@ -171,7 +175,7 @@ class PrivatePast(PrivateWrites):
 
     # Versions, snapshots and moments
 
-    async def restore(
+    async def restore(  # noqa: PLR0913  # all but the path are keywords
         self,
         path: str | None = None,
         *,
@@ -180,14 +184,20 @@ class PrivatePast(PrivateWrites):
         at: Moment | None = None,
         dry_run: bool = False,
         after: str | None = None,
+        limit: int | None = None,
+        check_content: bool = True,
         consistency: Consistency | None = None,
     ) -> Restored:
-        """Make a file or folder what it was, with new seals; no snapshot is made before."""
+        """Make a file or folder what it was, with new seals; no snapshot is made before.
+
+        A dry run lists all paths, whatever the ``limit``.
+        """
         own, ways = self._inside(path), (snapshot, version, at)
         if ways.count(None) != len(ways) - 1:
             raise BadRequestError("say a snapshot, a moment, or for a path a version; one of them")
         if at is not None:
-            return await self._as_at(own, at, consistency, dry_run=dry_run, after=after)
+            preview = Preview(after, limit, check_content) if dry_run else None
+            return await self._as_at(own, at, consistency, preview)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after go with at; nothing was changed")
         state = State(version, snapshot)
@@ -214,40 +224,36 @@ class PrivatePast(PrivateWrites):
         _, there = await self._listed(top.path, state, None, is_deep=True)
         return {one.path: one for one in (top, *await self._opened(there, state))}
 
-    async def _make_it_as_at(
-        self, path: str, at: Moment, *, dry_run: bool, after: str | None = None
-    ) -> Restored:
-        return await self._as_at(self._inside(path), at, None, dry_run=dry_run, after=after)
+    async def _make_it_as_at(self, path: str, at: Moment, preview: Preview | None) -> Restored:
+        return await self._as_at(self._inside(path), at, None, preview)
 
     async def _as_at(
-        self,
-        path: str,
-        at: Moment,
-        consistency: Consistency | None,
-        *,
-        dry_run: bool,
-        after: str | None,
+        self, path: str, at: Moment, consistency: Consistency | None, preview: Preview | None
     ) -> Restored:
-        told, unknown = await self._different(path, at)
+        check = preview is None or preview.check_content
+        reply = await self._different(path, at, check_content=check)
+        told, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         there = await self._present(path)
         now = {} if there is None or not told else await self._all(there, NOW)
-        if told and not unknown and path != self.root and _came_later(told, now):
-            told, unknown = await self._before_move(path, at, now) or (told, unknown)
-
-        async def was(change: MomentChange) -> tuple[Entry, State] | None:
-            if change.kind == "directory":
-                return _folder(change.path), NOW
-            place = change.was_at or change.path
-            found = change.version and await self._version(place, change.version)
-            return (found, State(change.version)) if found else None
-
-        wanted: dict[str, tuple[Entry, State] | None] = {}
+        is_new = told and not unknown and path != self.root and _came_later(told, now)
+        if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
+            (told, unknown), earliest = moved, None
+        conflicts = await self._server.look_up(
+            one.path for one in told if one.path in now and now[one.path].conflict
+        )
+        wanted: dict[str, _Source | None] = {}
+        others: dict[str, list[_Source]] = {}
         changes = []
-        for change, then in zip(told, await each(was, told), strict=True):
+        for change, sides in zip(told, await each(self._sides, told), strict=True):
+            then, losers = next(iter(sides), None), sides[1:]
             if then is None and change.change != "gone":
                 unknown.append(change.path)
-            elif then is None or not _is_same(then[0], now.get(change.path)):
-                wanted[change.path] = then
+            elif not (
+                then is not None
+                and _is_same(then[0], now.get(change.path))
+                and _has_losers(conflicts.get(change.path), losers)
+            ):
+                wanted[change.path], others[change.path] = then, losers
                 facts = {"size": then[0].size, "kind": then[0].kind} if then else {}
                 changes.append(replace(change, **facts))
         # Nodes keep no past of folders, so one that was made anew seems to have come later.
@@ -255,8 +261,8 @@ class PrivatePast(PrivateWrites):
             if wanted[one] is None and now[one].is_folder:
                 del wanted[one]
         changes = [one for one in changes if one.path in wanted]
-        before = None if dry_run else await self._make(wanted, now, consistency)
-        behind = (after or "").split("/")
+        before = None if preview else await self._make(wanted, now, consistency, others)
+        behind = ((preview and preview.after) or "").split("/")
         return Restored(
             changed=len(changes),
             path=path,
@@ -264,12 +270,28 @@ class PrivatePast(PrivateWrites):
             unknown=sorted(unknown),
             stays=len(unknown),
             before=before,
+            content_checked=reply.content_checked and preview is not None,
+            earliest=earliest,
         )
 
+    async def _sides(self, change: MomentChange) -> list[_Source]:
+        """Return the versions that a path had, best first; none if one of them cannot be read."""
+        if change.kind == "directory":
+            return [(_folder(change.path), NOW)]
+        sides = []
+        for version in (change.version, *change.others) if change.version else ():
+            found = await self._version(change.was_at or change.path, version)
+            if found is None:
+                return []
+            # A forged side must not keep the genuine one from coming back.
+            if not (sides and (found.is_folder or isinstance(found, ForgedEntry))):
+                sides.append((found, State(version)))
+        return sides
+
     async def _before_move(
-        self, path: str, at: Moment, now: Mapping[str, Entry]
+        self, path: str, at: Moment, now: Mapping[str, Entry], *, check_content: bool
     ) -> tuple[list[MomentChange], list[str]] | None:
-        """Return `_different` for a path that was moved since a moment; None if it is new."""
+        """Return the changes and unknown paths of a path that was moved; None if it is new."""
 
         async def versions(file: str) -> list[Version]:
             return (await self.history(file)).versions
@@ -289,12 +311,13 @@ class PrivatePast(PrivateWrites):
                 return None
             top = await self._present(origin)
             place, there = origin, {} if top is None else await self._all(top, NOW)
-            told, unknown = await self._different(place, at)
+            reply = await self._different(place, at, check_content=check_content)
+            told, unknown = reply.changes, reply.unknown
             if unknown or not _came_later(told, there):
                 return _as_moved(place, told, unknown, path, now, is_gone=top is None)
         return None
 
-    async def _different(self, path: str, at: Moment) -> tuple[list[MomentChange], list[str]]:
+    async def _different(self, path: str, at: Moment, *, check_content: bool) -> Restored:
         """Return what the node says was different at a moment, and of which paths it cannot."""
         try:
             kdf = await self._node.version_at(self.store.kdf, at)
@@ -304,25 +327,49 @@ class PrivatePast(PrivateWrites):
         except (NotFoundError, OtherFolderError) as error:
             # To the node all of today would look as if it came later, and had to go.
             text = f"{self.root} was not there then, or had another key. Nothing was changed"
-            raise NotFoundError(text) from error
+            raise NotFoundError(text + await self._beginning(at)) from error
         changes, unknown, after = [], list[str](), None
         while True:
             with self._server.plainly():
-                hidden = self._server.hide(path)
-                page = await self._node.restore(hidden, at=at, dry_run=True, after=after)
+                page = await self._node.restore(
+                    self._server.hide(path),
+                    at=at,
+                    dry_run=True,
+                    after=after,
+                    limit=MAX_RESTORE_PAGE,
+                    check_content=check_content,
+                )
             for one in page.changes:
                 if (own := self._server.show(one.path)) not in {None, self.root}:
                     changes.append(replace(one, path=own, was_at=None))
                     if one.was_at is not None and one.version is not None:
-                        self.store.moved[one.version] = one.was_at
+                        versions = one.version, *one.others
+                        self.store.moved.update(dict.fromkeys(versions, one.was_at))
             unknown += filter(None, map(self._server.show, page.unknown))
             if (after := page.next) is None:
-                return sorted(changes, key=lambda one: one.path.split("/")), unknown
+                changes.sort(key=lambda one: one.path.split("/"))
+                return replace(page, changes=changes, unknown=unknown)
+
+    async def _beginning(self, at: Moment) -> str:
+        """Return a sentence that says when the folder's history begins, if after ``at``."""
+        store = self._server.hide(self.root)
+        found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
+        if found.earliest is None:
+            return ""
+        moment = datetime.fromtimestamp(found.earliest / 1000, UTC).astimezone()
+        return f". Its history begins at {moment.isoformat(timespec='milliseconds')}"
 
     async def _make(
-        self, wanted: _Wanted, now: Mapping[str, Entry], consistency: Consistency | None
+        self,
+        wanted: _Wanted,
+        now: Mapping[str, Entry],
+        consistency: Consistency | None,
+        others: Mapping[str, Sequence[_Source]] | None = None,
     ) -> int | None:
-        """Write and delete what it takes; return the moment right before, by the node's clock."""
+        """Write and delete what it takes; return the moment right before, by the node's clock.
+
+        ``others`` has the versions that are to be in conflict with the wanted ones.
+        """
         gone, made = [], []
         stays = _holding(now, wanted)
         for path in deepest_first(wanted):
@@ -330,13 +377,24 @@ class PrivatePast(PrivateWrites):
             is_other = there is not None and (then is None or then[0].is_folder != there.is_folder)
             if there is not None and is_other and not (there.is_folder and path in stays):
                 base = None if there.is_folder else there.etag
-                gone.append(CommitDelete(path=path, base=base, folder=there.is_folder))
+                gone.append(
+                    CommitDelete(path=path, base=base, folder=there.is_folder, confirmed=True)
+                )
             if then is not None:
-                made.append((path, *then, "" if there is None or is_other else there.etag or ""))
-        written = await each(lambda one: self._again(*one), reversed(made))
-        steps: list[Step] = [[one] for one in (*gone, *written)]
+                made.append((path, then, "" if there is None or is_other else there.etag or ""))
+
+        async def write(path: str, then: _Source, base: str) -> Step:
+            # A version without a base replaces nothing, and readers see the one written last.
+            losers = reversed((others or {}).get(path, ()))
+            sides = [await self._again(path, *loser, "") for loser in losers]
+            return [*sides, await self._again(path, *then, base)]
+
+        written = await each(lambda one: write(*one), reversed(made))
+        steps: list[Step] = [*([one] for one in gone), *(one for one in written if len(one) == 1)]
+        conflicts = [one for one in written if len(one) > 1]
         await self.apply(steps, consistency=consistency)
-        for first in (step[0] for step in steps[:1]):
+        await self.apply(conflicts, "keep", consistency)
+        for first in (step[0] for step in (*steps, *conflicts)[:1]):
             with suppress(NotFoundError, UnavailableError):
                 latest = (await self._node.history(self._server.hide(first.path), 1)).versions
                 return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
@@ -416,6 +474,13 @@ def _is_same(was: Entry, now: Entry | None) -> bool:
         return False
     facts = ("content_hash", "target", "executable", "mtime_ns")
     return all(getattr(was, fact) == getattr(now, fact) for fact in facts)
+
+
+def _has_losers(now: Told | None, losers: Sequence[_Source]) -> bool:
+    """Whether the contents that are in conflict at a path now are just those of ``losers``."""
+    live = [] if now is None else [one for one in now.losers if not one.deleted]
+    contents = sorted(one.target or one.content_hash or "" for one in live)
+    return contents == sorted(one.target or one.content_hash or "" for one, _ in losers)
 
 
 def _together(

@@ -35,7 +35,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import ConflictError, CorruptError
 from aeorsync.storage.changes.operations import delete_one, make_folder
 from aeorsync.storage.changes.permissions import require_put
-from aeorsync.storage.commit import past
+from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import PastVersion
 from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
@@ -280,6 +280,20 @@ def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list
     return [one for one in found if one.path not in left], private
 
 
+def restorable(found: Sequence[Then], absent: AbstractSet[Content]) -> list[Then]:
+    """Return the differences that a restore takes back, if nobody has the ``absent`` contents.
+
+    A directory that came later stays if something in it does.
+    """
+    stays = {one.path for one in found if not one.is_known or one.lacks(absent)}
+    kept = {up for one in found if one.path in stays and one.now for up in ancestors(one.path)}
+    return [
+        one
+        for one in found
+        if one.path not in stays and not (one.was is None and one.path in kept)
+    ]
+
+
 def restore_moment(
     draft: Draft,
     path: TreePath,
@@ -296,13 +310,14 @@ def restore_moment(
     """
     draft.inside(path)  # whatever changes there meanwhile matters
     found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
-    found = [one for one in found if one.is_known and not one.lacks(absent)]
+    found = restorable(found, absent)
     for then in reversed(found):
         if then.now is not None and (then.was is None or then.was.kind != then.now.kind):
             _remove(draft, then, access, when_ms)
     for then in found:
         if then.versions:
             _write_back(draft, then, access, is_top=then.path == path)
+    confirmations.confirm(draft)
     return found
 
 

@@ -1,0 +1,61 @@
+"""Recognizes a restore to a time before a folder had any file, and finds when its history begins.
+
+Such a restore would only delete. A folder whose files had been deleted by that time is different:
+returning to that state is how a restore of them is undone.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.paths import TreePath, from_key
+from aeorsync.core.versions import Kind
+from aeorsync.storage.snapshots.moment import Then
+from aeorsync.storage.snapshots.timeline import timelines
+from aeorsync.storage.tree.views import View
+
+_PAUSE_MS: Final = 60_000
+"""Files that arrive without so long a pause between them belong to one upload."""
+
+
+def earliest_time(
+    view: View, path: TreePath, when_ms: int, found: Sequence[Then], access: Access
+) -> int | None:
+    """Return the earliest useful time if a path had never had a file by ``when_ms``; else None.
+
+    That is when its first upload was complete, or just before one of those files was changed.
+    ``found`` is what differs from ``when_ms``. Blocking.
+    """
+    later = {one.path for one in found if one.was is None and one.is_known}
+    if not later or any(one.was is not None and one.was.kind != Kind.DIRECTORY for one in found):
+        return None
+    spans: list[tuple[int, int]] = []
+    for key, entry, line in timelines(view, path, when_ms):
+        is_directory = all(version.kind == Kind.DIRECTORY for version in entry.versions)
+        if is_directory or not access.may(from_key(key), Op.READ):
+            continue
+        is_live = any(not version.deleted for version in entry.versions)
+        # A live file that is not among the later ones was moved here, or its past is not known.
+        if (
+            line.present
+            or line.replaced
+            or line.deleted_ms
+            or (is_live and from_key(key) not in later)
+        ):
+            return None
+        if (first := line.first_after) is not None:
+            is_current = is_live and first.version in entry.versions
+            spans.append((first.written, 0 if is_current else first.until))
+    return _end_of_first_upload(sorted(spans))
+
+
+def _end_of_first_upload(spans: Sequence[tuple[int, int]]) -> int | None:
+    """``spans`` say when the first version of each file arrived and ended (0: never), in order."""
+    last, ended = None, None
+    for arrived, until in spans:
+        if last is not None and (arrived - last > _PAUSE_MS or (ended and arrived >= ended)):
+            break
+        last = arrived
+        if until:
+            ended = min(ended or until, until)
+    return last
