@@ -17,7 +17,7 @@ It ends when the user releases it, when a rule ignores the path again, or with t
 """
 
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final, TypeAlias
 
@@ -67,6 +67,19 @@ class _StoredRules:
         else:
             rules = self._rules[local.parent(folder)].enter(local.name(folder), None)
             self._rules[folder] = rules.with_texts(self._texts.get(folder, ()))
+
+
+def protection(ledger: Ledger) -> Callable[[str, bool], bool]:
+    """Return a test of whether a new file or directory is withheld, or about to be. Blocking."""
+    notes, accepted = ledger.journal.withheld.all(), ledger.journal.accepted_rules.all()
+    rules = _StoredRules(accepted)
+
+    def is_protected(path: str, is_directory: bool) -> bool:  # noqa: FBT001
+        if notes and not notes.keys().isdisjoint(local.ways(path)):
+            return True
+        return bool(accepted and rules.outermost_ignored(path, is_folder=is_directory))
+
+    return is_protected
 
 
 class Withholding:
@@ -119,7 +132,9 @@ class Withholding:
 
     def _no_longer_ignored(self, accepted: Texts, *, is_full: bool) -> set[str]:
         """Return the outermost new paths that the accepted rules ignore."""
-        texts = self._with_own_changes(accepted) if is_full else accepted
+        # During a restore, a local change of an ignore file may be part of the damage.
+        trusts_own_changes = is_full and self._options.restore is None
+        texts = self._with_own_changes(accepted) if trusts_own_changes else accepted
         rules = _StoredRules(texts)
         found = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new.items()}
         loosened = {

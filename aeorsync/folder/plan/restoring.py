@@ -1,0 +1,128 @@
+"""Restricts the passes that ``aeorsync restore`` makes to one path and one direction.
+
+    step       the pass may
+    ----       ------------
+    compare    nothing: it is a dry run over the whole folder
+    save       upload new and edited files, so that the server has them as versions
+    apply      download and delete here, until the disk has what the server has
+    refill     download what is missing here; it replaces and deletes nothing
+
+No step sends a deletion, except of a directory that a file has replaced. A file that is missing
+here is downloaded again instead. No step replaces a local change that the server does not have.
+The user has asked for what these passes delete, so the mass-deletion guard does not apply.
+"""
+
+from collections.abc import Container, Iterable
+
+from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local
+from aeorsync.folder.model.events import Act, Planned, Why
+from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.options import RestorePass, RestoreStep
+from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.scan.ignore import FILE_NAME
+
+
+def forget_missing(ledger: Ledger, restore: RestorePass | None, founds: Iterable[Found]) -> bool:
+    """Forget that missing paths were synced, so that the next pass downloads them. Blocking.
+
+    Returns whether there were any; then the server has to list everything again.
+    """
+    if restore is None or restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
+        return False
+    gone = [one for one in founds if one.fingerprint is None]
+    paths = [one.path for one in gone if one.was is not None and _needs(restore, one.path)]
+    copies = [one.path for one in gone if one.copy and _covers(restore, one.copy.path)]
+    if not (paths or copies):
+        return False
+    with ledger.transaction():
+        ledger.forget(paths)
+        for path in copies:
+            ledger.drop_copy(path)
+        ledger.journal.cursor = None
+    return True
+
+
+def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
+    """Remove the steps from a plan that a pass of a restore must not make."""
+    if restore.step is RestoreStep.COMPARE:
+        for edit in plan.edits:  # an ordinary dry run does not list conflict copies
+            act = Act.DELETE_REMOTE if edit.found.fingerprint is None else Act.UPLOAD
+            work.report(Planned(edit.found.path, act))
+        return
+    if restore.step is RestoreStep.SAVE:
+        _keep_uploads(restore, plan)
+    else:
+        _keep_downloads(restore, plan)
+    # Recording such a path as equal would drop the server's change before its copies are updated.
+    postponed = {path for path in plan.show if not _shows(restore, path)}
+    plan.settle = {path: one for path, one in plan.settle.items() if path not in postponed}
+    plan.show = {path: state for path, state in plan.show.items() if path not in postponed}
+
+
+def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
+    """Keep the files whose version the server has never seen, while it may be another server.
+
+    This is the one check of the guard that a restore needs: such a file has no other copy.
+    Blocking.
+    """
+    if not work.ledger.journal.doubt:
+        return
+    steps = (*plan.remove, *(take for take in plan.take if take.here and not take.is_held))
+    kept = {step.path for step in steps if step.path in unseen}
+    for path in sorted(kept):
+        work.trouble(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
+    above = local.folders_above(kept)
+    plan.remove = [step for step in plan.remove if not (step.path in kept or step.path in above)]
+    plan.take = [step for step in plan.take if step.path not in kept]
+
+
+def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
+    plan.give = [step for step in plan.give if _needs(restore, step.path)]
+    files = {step.path for step in plan.give if step.here.kind is not Kind.DIRECTORY}
+    plan.drop = [step for step in plan.drop if not files.isdisjoint(local.ways(step.path))]
+    plan.edits = [
+        one for one in plan.edits if one.found.fingerprint and _covers(restore, one.path)
+    ]
+    # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
+    # disk may have the last good copy of a file.
+    rules = {step.path for step in plan.take if _has_rules(restore, step.path)}
+    rules |= local.folders_above(rules)
+    plan.take = [step for step in plan.take if step.path in rules]
+    plan.remove = []
+
+
+def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
+    plan.give, plan.drop, plan.edits = [], [], []
+    plan.take = [step for step in plan.take if _needs(restore, step.path)]
+    if restore.step is RestoreStep.REFILL:
+        plan.take, plan.remove = [step for step in plan.take if step.here is None], []
+    above_spared = local.folders_above(restore.spared)
+    plan.remove = [
+        step
+        for step in plan.remove
+        if _covers(restore, step.path) and step.path not in above_spared
+    ]
+
+
+def _shows(restore: RestorePass, path: str) -> bool:
+    """Whether the conflict copies of a path are brought up to date."""
+    return (_has_rules if restore.step is RestoreStep.SAVE else _covers)(restore, path)
+
+
+def _covers(restore: RestorePass, path: str) -> bool:
+    return local.is_inside(path, restore.path) and path not in restore.spared
+
+
+def _needs(restore: RestorePass, path: str) -> bool:
+    """Whether a path is restored, or is a directory above what is."""
+    return _covers(restore, path) or restore.path.startswith(f"{path}/")
+
+
+def _has_rules(restore: RestorePass, path: str) -> bool:
+    """Whether a path is an ignore file that applies to something that is restored."""
+    if local.name(path) != FILE_NAME or path in restore.spared:
+        return False
+    return _covers(restore, path) or local.is_inside(restore.path, local.parent(path))
