@@ -74,7 +74,15 @@ from aeorsync.api.queries import queries
 from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
 from aeorsync.api.request.credentials import DAV, challenges, is_forwarded
-from aeorsync.api.snapshots import forks, histories, import_export, retention, since, snapshots
+from aeorsync.api.snapshots import (
+    forks,
+    histories,
+    import_export,
+    retention,
+    since,
+    snapshots,
+    timelines,
+)
 from aeorsync.api.state.node import Node
 from aeorsync.api.web import problems
 from aeorsync.api.web.cors import NO_CORS, Cors
@@ -95,7 +103,7 @@ API: tuple[Endpoint, ...] = tuple(
         *(health, logins, keys, invitations, users),
         *(downloads, uploads, changes, batch, fetch, zip_download),
         *(queries, trash, symlinks, search),
-        *(purge, blobs, commits, snapshots, forks, import_export, histories, since),
+        *(purge, blobs, commits, snapshots, forks, import_export, histories, timelines, since),
         *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(absence, orphans, conflicts, events, peer_events),

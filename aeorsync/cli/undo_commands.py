@@ -29,12 +29,8 @@ def path_command(name: str, where: ServerPath, *options: str) -> str:
 
 
 def exact_time(ms: int) -> str:
-    """Return a time to the millisecond, as ``--at`` reads it."""
-    moment = datetime.fromtimestamp(ms / 1000, UTC).astimezone()
-    # When clocks are put back, a time without its offset means the first of two.
-    if moment.replace(tzinfo=None).astimezone() == moment:
-        moment = moment.replace(tzinfo=None)
-    return moment.isoformat(" ", "milliseconds")
+    """Return a time to the millisecond, as ``--at`` reads it in any time zone."""
+    return datetime.fromtimestamp(ms / 1000, UTC).astimezone().isoformat(" ", "milliseconds")
 
 
 def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:

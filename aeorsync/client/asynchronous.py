@@ -11,6 +11,7 @@ from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.searching import SearchCalls
 from aeorsync.client.calls.server import NodeCalls
 from aeorsync.client.calls.snapshots import VersionCalls
+from aeorsync.client.calls.timelines import TimelineCalls
 from aeorsync.client.calls.trees import TreeCalls
 from aeorsync.client.calls.writing import WriteCalls
 from aeorsync.core.paths import parse
@@ -26,6 +27,7 @@ class AsyncClient(  # one server, so one thing to call
     TreeCalls,
     SearchCalls,
     VersionCalls,
+    TimelineCalls,
     ConflictCalls,
     QueryCalls,
     KeyCalls,

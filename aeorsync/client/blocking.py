@@ -366,6 +366,7 @@ class Client:
     undelete = _waits(AsyncClient.undelete)
 
     history = _waits(AsyncClient.history)
+    timeline = _waits(AsyncClient.timeline)
     version_at = _waits(AsyncClient.version_at)
     restore = _waits(AsyncClient.restore)
     snapshots = _waits(AsyncClient.snapshots)

@@ -98,6 +98,7 @@ from aeorsync.wire.sync import (
     PathOnly,
     SeenReply,
 )
+from aeorsync.wire.timeline import Timeline, TimelineEntry
 
 __all__ = [
     "AeorError",
@@ -181,6 +182,8 @@ __all__ = [
     "Source",
     "StaleError",
     "StartupError",
+    "Timeline",
+    "TimelineEntry",
     "TooDeepError",
     "TooLargeError",
     "Trashed",

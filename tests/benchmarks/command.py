@@ -34,6 +34,7 @@ from tests.benchmarks.search import SEARCH_WORKS
 from tests.benchmarks.shared_store import SHARED_WORKS
 from tests.benchmarks.shared_store_growth import SHARED_GROWTH_WORKS
 from tests.benchmarks.stages import STAGES_WORKS
+from tests.benchmarks.timeline import TIMELINE_WORKS
 
 WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **NODE_WORKS,
@@ -43,6 +44,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **CONTEST_WORKS,
     **GROWTH_WORKS,
     **HISTORY_WORKS,
+    **TIMELINE_WORKS,
     **DELTA_WORKS,
     **LISTING_WORKS,
     **LOAD_WORKS,

@@ -270,6 +270,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/versions/forks/{name}/changes"): [Row("/versions/forks/apart/changes", ROOT)],
     ("DELETE", "/versions/forks/{name}"): [Row("/versions/forks/apart", ROOT)],
     ("GET", "/versions/history/{path:path}"): [Row("/versions/history/{top}/a.txt", "r")],
+    ("GET", "/versions/timeline/{path:path}"): [Row("/versions/timeline/{top}/d", "r")],
     # This node does not search, and says so to those who may ask.
     ("GET", "/search"): [Row("/search?q=a", SOMEBODY, status=404)],
     ("POST", "/sync/search"): [Row("/sync/search", ROOT, {"q": "a"}, 404)],

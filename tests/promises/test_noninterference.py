@@ -279,6 +279,7 @@ QUESTIONS = (
     "/files{}?fork=apart",
     "/links{}",
     "/versions/history{}",
+    "/versions/timeline{}",
     "/files/deleted?path={}",
     "/sync/conflicts{}",
 )

@@ -68,7 +68,10 @@ class Authors:
 
         Of a key that is not known here any more, only the first digits of its id are left.
         """
-        mark = version.author
+        return self.of_mark(version.author)
+
+    def of_mark(self, mark: int) -> Author | None:
+        """Return the key with a mark (`core.dots`); see `of`."""
         if mark == dots.NOBODY:
             return None
         return self._all().get(mark) or Author(key_id=f"{mark:08x}")

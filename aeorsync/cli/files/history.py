@@ -1,15 +1,16 @@
-"""``aeorsync history``: lists the versions of a file."""
+"""``aeorsync history``: lists the versions of a file, or the timeline of a directory."""
 
 import shlex
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import pairwise
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 from urllib.parse import quote
 
 import typer
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.amounts import name_moment, parse_moment
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import (
     ServerPath,
@@ -17,30 +18,43 @@ from aeorsync.cli.file_client import (
     place,
 )
 from aeorsync.cli.files.listing import PathArgument
+from aeorsync.cli.files.timeline import timeline_lines
 from aeorsync.cli.node_call import CommandError, Reply, show
 from aeorsync.cli.output.text import (
     author_name,
     joined,
     listed,
+    say,
+    say_json,
     size,
 )
 from aeorsync.cli.private.opening import as_private, on_paths
+from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit
+from aeorsync.core.versions import Kind
+from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
     from aeorsync.client.model import Version
+    from aeorsync.wire.timeline import Timeline
 
 HISTORY_EPILOG: Final = """\
 Examples:
 
 aeorsync history /docs/plan.txt
 
+aeorsync history /docs
+
+aeorsync history /docs --before 9d --commands
+
 aeorsync cat /docs/plan.txt --at 'yesterday 15:00'
 """
 _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in conflict": "yellow"}
 _PAGE: Final = 1000
+_VERSIONS: Final = 200
+_ENTRIES: Final = 20
 
 commands = Commands()
 
@@ -49,23 +63,110 @@ commands = Commands()
 def history(
     path: PathArgument,
     *,
-    limit: Annotated[int, typer.Option(min=1, max=100_000, help="Most versions to show.")] = 200,
+    limit: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=100_000,
+            help=f"Versions to show ({_VERSIONS}), or lines of a timeline ({_ENTRIES}).",
+        ),
+    ] = None,
+    before: Annotated[
+        str | None,
+        typer.Option(metavar="WHEN", help="For a directory: only changes before this time."),
+    ] = None,
+    all_commands: Annotated[
+        bool,
+        typer.Option("--commands", help="For a directory: print a restore command for each line."),
+    ] = False,
     caller: Caller,
 ) -> None:
-    """Show all versions of a file that can be had again, the newest first."""
+    """Show the versions of a file, or the timeline of a directory; the newest first.
+
+    A timeline says when files were added, changed, renamed or deleted, and by whom.
+    It marks possible damage, and prints the command that returns to just before it.
+    """
     try:
         where = place(path, caller)
     except CommandError as error:
         if hint := _local_hint(path):  # such as ./plan.txt
             raise CommandError(f"{path} is no path on a server. {hint}", Exit.USAGE) from error
         raise
+    before_ms = None if before is None else parse_moment(before, "--before")
     try:
-        reply = on_paths([where], lambda client: _pages(client, where, limit))
+        found = on_paths([where], lambda client: _read(client, where, limit, before_ms))
     except CommandError as error:
         if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where, path)):
             raise CommandError(hint, Exit.NOT_FOUND) from error
         raise
-    show(reply, lambda it: history_lines(it, limit), as_json=caller.as_json)
+    if found.timeline is not None:
+        _show_timeline(
+            where, found, found.timeline, all_commands=all_commands, as_json=caller.as_json
+        )
+        if found.is_deleted:
+            raise CommandError(_hint(where, path) or f"{where.path} was deleted", Exit.NOT_FOUND)
+        return
+    if before is not None or all_commands:
+        reason = found.no_timeline or f"{where.path} is a file"
+        raise CommandError(f"--before and --commands need a timeline: {reason}", Exit.USAGE)
+    show(found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json)
+    if found.no_timeline:
+        say(Text(f"note: {printable(found.no_timeline)}", "yellow"), err=True)
+
+
+class _Found(NamedTuple):
+    """What a server knows of the past of a path."""
+
+    reply: Reply  # of the route for the versions of one path
+    timeline: "Timeline | None" = None
+    is_deleted: bool = False  # whether it is a deleted directory that no snapshot has
+    no_timeline: str = ""  # why a directory has no timeline
+
+
+async def _read(
+    client: "AsyncClient", where: ServerPath, limit: int | None, before_ms: int | None
+) -> _Found:
+    """Return the versions of a path and, if it is or was a directory, its timeline."""
+    try:
+        reply = await _pages(client, where, limit or _VERSIONS)
+    except NotFoundError as unknown:
+        # The root, a deleted directory, or one that exists only through its contents.
+        try:
+            timeline = await client.timeline(where.path, limit or _ENTRIES, before=before_ms)
+        except (NotFoundError, BadRequestError):
+            raise unknown from None
+        reply = {
+            "path": where.path[1:],
+            "history": [],
+            "unavailable": [],
+            "kept": [],
+            "next": None,
+        }
+        return _Found(reply, timeline, not await is_folder(client, where.path))
+    if [row["entry_type"] for row in reply["history"][:1]] != [Kind.DIRECTORY]:
+        return _Found(reply)
+    try:
+        return _Found(
+            reply, await client.timeline(where.path, limit or _ENTRIES, before=before_ms)
+        )
+    except (NotFoundError, BadRequestError) as error:
+        return _Found(reply, no_timeline=error.message)
+
+
+def _show_timeline(
+    where: ServerPath, found: _Found, timeline: "Timeline", *, all_commands: bool, as_json: bool
+) -> None:
+    from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
+
+    if as_json:
+        if not found.is_deleted:
+            say_json({**found.reply, "timeline": to_json(timeline)})
+        return
+    say(*timeline_lines(where, timeline, all_commands=all_commands))
+    for move in found.reply.get("earlier_paths", ())[:1]:
+        earlier = replace(where, path=move["path"], local=None)
+        text = f"It was moved here {name_moment(move['moved_at'])}. For the time before:"
+        say(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
 async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
@@ -90,7 +191,8 @@ def _hint(where: ServerPath, text: str) -> str | None:
     """Return what was probably meant by a path that has no history; None if nobody knows."""
     if on_paths([where], lambda client: is_folder(client, where.path)):
         command = shlex.join(["aeorsync", "restore", where.path, "--at", "yesterday", "--dry-run"])
-        return f"{where.path} is a folder. To see what was different in it: {command}"
+        reason = "the server is too old to show its timeline"
+        return f"{where.path} is a folder, and {reason}. To see what has changed: {command}"
     if gone := on_paths([where], lambda client: client.trash(where.path, 1)):
         if gone[0].path == where.path and gone[0].moved_to:
             return f"{where.path} was moved to {gone[0].moved_to}"

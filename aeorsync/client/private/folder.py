@@ -7,6 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
+from aeorsync.client.calls.moments import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
 from aeorsync.client.private.past import FORGED, PrivatePast
 from aeorsync.client.private.pieces import forged
@@ -18,6 +19,7 @@ from aeorsync.core.copy_names import copy_name, numbered
 from aeorsync.core.private.seals import bare
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitDelete
+from aeorsync.wire.timeline import Timeline
 
 
 class AsyncPrivateFolder(PrivatePast):
@@ -42,6 +44,26 @@ class AsyncPrivateFolder(PrivatePast):
             f"{self.root} is private: a settled conflict cannot be brought back, but each of its"
             " versions can, by restore. Nothing was changed"
         )
+
+    async def timeline(
+        self,
+        path: str = "/",
+        limit: int = 20,
+        *,
+        before: Moment | None = None,
+        consistency: Consistency | None = None,
+    ) -> Timeline:
+        """Return the changes in a directory, which the node derives from the encrypted files."""
+        own, server = self._inside(path), self._server
+        with server.plainly():
+            page = await self._node.timeline(
+                server.hide(own), limit, before=before, consistency=consistency
+            )
+        entries = [
+            replace(entry, examples=[*filter(None, map(server.show, entry.examples))])
+            for entry in page.entries
+        ]
+        return replace(page, path=own, entries=entries)
 
     async def conflicts(self, *, consistency: Consistency | None = None) -> list[Conflict]:
         """Return the conflicts in this folder, in tree order."""

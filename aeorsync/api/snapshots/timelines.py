@@ -1,0 +1,86 @@
+"""`/versions/timeline/{path}`: lists when, by whom and how the files of a directory changed."""
+
+from collections import Counter
+from itertools import islice
+from typing import Final
+
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, answer
+from aeorsync.core.paths import from_key
+from aeorsync.core.timeline.changes import Action
+from aeorsync.core.timeline.grouping import Group
+from aeorsync.errors import NotFoundError
+from aeorsync.storage.snapshots.directory_timeline import timeline_page
+from aeorsync.wire.timeline import Timeline, TimelineEntry
+
+_DEFAULT_LIMIT, _MAX_LIMIT = 20, 1000
+_EXAMPLES: Final = 3
+_MAX_AUTHORS: Final = 10
+
+routes = Routes()
+
+
+@routes.add(
+    "GET",
+    "/versions/timeline/{path:path}",
+    access=Access.USER,
+    parameters=(
+        Parameter(
+            "before",
+            {"type": "integer", "minimum": 0},
+            "Only changes before this time, in milliseconds since the Unix epoch.",
+        ),
+        Parameter(
+            "limit",
+            {"type": "integer", "minimum": 1, "maximum": _MAX_LIMIT},
+            f"Maximum number of entries; {_DEFAULT_LIMIT} when absent.",
+        ),
+    ),
+    sees=Revisions.PRESENT,
+)
+async def show_timeline(call: Call) -> Json[Timeline]:
+    """List the changes in a directory, newest first, and mark bursts of damage."""
+    query = Query.of(call)
+    before = query.whole("before", 0)
+    limit = min(query.whole("limit", 1) or _DEFAULT_LIMIT, _MAX_LIMIT)
+    return answer(await call.in_turn(lambda: _timeline(call, limit, before)))
+
+
+def _timeline(call: Call, limit: int, before: int | None) -> Timeline:
+    path, access = call.path, call.caller.access
+    with call.node.repository.view() as view:
+        page = timeline_page(view, path, access, limit, before)
+    if page is None:
+        raise NotFoundError(f"no directory is known at {path}")
+    oldest = None if page.has_more or not page.groups else page.groups[-1]
+    entries = [_entry(call, group, is_oldest=group is oldest) for group in page.groups]
+    following = entries[-1].began_at if page.has_more else None
+    return Timeline(path=path, entries=entries, next=following)
+
+
+def _entry(call: Call, group: Group, *, is_oldest: bool) -> TimelineEntry:
+    changes = group.changes
+    actions = {one.action for one in changes}
+
+    def count(action: Action) -> int:
+        return (
+            len({one.key for one in changes if one.action == action}) if action in actions else 0
+        )
+
+    marks = Counter([one.author for one in changes]).most_common(_MAX_AUTHORS)
+    authors = (call.node.files.authors.of_mark(mark) for mark, _ in marks)
+    harmed = (one for one in changes if one.harm) if group.damage else iter(changes)
+    keys = dict.fromkeys(one.key for one in islice(harmed, _EXAMPLES * _EXAMPLES))
+    return TimelineEntry(
+        began_at=group.began,
+        ended_at=changes[-1].when,
+        restore_at=None if is_oldest and actions == {"added"} else group.began - 1,
+        authors=[author for author in authors if author is not None],
+        added=count("added"),
+        changed=count("changed"),
+        renamed=count("renamed"),
+        deleted=count("deleted"),
+        restored=count("restored"),
+        damage=group.damage,
+        examples=[from_key(key) for key in islice(keys, _EXAMPLES)],
+    )

@@ -1,0 +1,53 @@
+"""Requests the timeline of a directory."""
+
+from typing import Final
+
+from aeorsync.client.call import LONG_S, Call, Consistency, place
+from aeorsync.client.calls.moments import Moment, in_ms
+from aeorsync.client.calls.reading import ReadCalls
+from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.wire.timeline import Timeline
+
+_NO_ROUTE: Final = "no such endpoint"
+
+
+class TimelineCalls(ReadCalls):
+    """Lists what happened in a directory."""
+
+    async def timeline(
+        self,
+        path: str = "/",
+        limit: int = 20,
+        *,
+        before: Moment | None = None,
+        consistency: Consistency | None = None,
+    ) -> Timeline:
+        """Return one page of the changes in a directory and below it, newest first.
+
+        Args:
+            path: The directory; it may have been deleted.
+            limit: Maximum number of entries. A page of a large directory may have fewer.
+            before: Only changes before this time; pass ``next`` to get the following page.
+            consistency: For this call only; see `Consistency`.
+
+        Raises:
+            NotFoundError: No directory is known at the path.
+            BadRequestError: The server is too old to have timelines.
+
+        Example:
+            >>> for entry in client.timeline("/docs").entries:
+            ...     print(entry.began_at, entry.changed, entry.damage, entry.restore_at)
+        """
+        call = Call(
+            method="GET",
+            path=place("/versions/timeline", path) + "/" * (not path.strip("/")),
+            query={"limit": limit, "before": None if before is None else in_ms(before)},
+            deadline_s=LONG_S,
+        )
+        try:
+            return await self._ask(call, Timeline, consistency)
+        except NotFoundError as error:
+            if error.told != _NO_ROUTE:
+                raise
+            text = f"{self.address} is too old to show the timeline of a directory; upgrade it"
+            raise BadRequestError(text) from error

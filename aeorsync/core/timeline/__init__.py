@@ -1,0 +1,1 @@
+"""Turns the changes of single files into the timeline of a directory."""

@@ -1,0 +1,129 @@
+"""Defines one change of one file, and recognizes renames among such changes.
+
+The tree stores a rename as a deletion and a new path. The two are paired if they are at most
+`PAUSE_MS` apart and have one of these in common, tried in this order:
+
+    in common                         the file was
+    ---------                         ------------
+    the content                       renamed
+    the name, plus an extension       renamed and changed
+    the identity (`Version.created`)  renamed and changed
+    the name, up to its extension     renamed and changed
+"""
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from operator import attrgetter
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+
+PAUSE_MS: Final = 120_000
+"""Changes that are further apart than this do not belong together."""
+
+Action: TypeAlias = Literal["added", "changed", "renamed", "deleted", "restored"]
+Harm: TypeAlias = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
+"""How a change would be damage if it happened to many files; see `wire.timeline`."""
+
+time_of: Final = attrgetter("when")
+
+
+class FileChange(msgspec.Struct, frozen=True, gc=False):
+    """One change of a file or symlink. Times are milliseconds since the Unix epoch."""
+
+    when: int
+    key: bytes  # tree key of the path; for a rename, of the old path
+    action: Action
+    author: int  # see `core.dots`
+    harm: Harm | None = None
+    # These describe the version that arrived or was deleted, and only serve to pair renames.
+    content: bytes = b""
+    created: int = 0
+    mtime: int = 0
+    since: int = 0  # when a deleted version had arrived
+
+
+def pair_renames(changes: list[FileChange]) -> list[FileChange]:
+    """Return the changes, with one rename in place of each pair of a deletion and a new path."""
+    deletions = [one for one in changes if one.action == "deleted"]
+    if not deletions:
+        return changes
+    arrivals = [one for one in changes if one.action in {"added", "restored"}]
+    result = [one for one in changes if one.action in {"changed", "renamed"}]
+    for of_deletion, of_arrival in _CRITERIA:
+        if deletions and arrivals:
+            pairs, deletions, arrivals = _match(deletions, arrivals, of_deletion, of_arrival)
+            result += _renames(pairs)
+        # A restore deletes damaged files and brings back good ones: that is no rename.
+        result += [one for one in arrivals if one.action == "restored"]
+        arrivals = [one for one in arrivals if one.action == "added"]
+    return result + deletions + arrivals
+
+
+def without_extension(key: bytes) -> bytes:
+    """Return a tree key without the last extension of its name."""
+    dot = key.rfind(b".")
+    return key[:dot] if dot > key.rfind(b"\0") + 1 else key
+
+
+def _stem(change: FileChange) -> bytes:
+    return without_extension(change.key)
+
+
+_Criterion: TypeAlias = Callable[[FileChange], Hashable]
+_Pair: TypeAlias = tuple[FileChange, FileChange]
+_CRITERIA: Final[tuple[tuple[_Criterion, _Criterion], ...]] = (
+    (attrgetter("content"), attrgetter("content")),
+    (attrgetter("key"), _stem),  # a.txt became a.txt.locked
+    (attrgetter("created"), attrgetter("created")),
+    (_stem, _stem),  # a.txt became a.locked
+)
+
+
+def _match(
+    deletions: list[FileChange],
+    arrivals: list[FileChange],
+    of_deletion: _Criterion,
+    of_arrival: _Criterion,
+) -> tuple[list[_Pair], list[FileChange], list[FileChange]]:
+    """Return the pairs that agree in a criterion, and the remaining deletions and arrivals."""
+    candidates: defaultdict[Hashable, list[FileChange]] = defaultdict(list)
+    for arrival in sorted(arrivals, key=time_of):
+        candidates[of_arrival(arrival)].append(arrival)
+    pairs, unpaired = [], []
+    # The latest first: a file may be deleted, restored, and only then renamed.
+    for deletion in sorted(deletions, key=time_of, reverse=True):
+        alike = candidates.get(of_deletion(deletion))
+        if alike and (found := _take_nearest(alike, deletion)):
+            pairs.append((deletion, found))
+        else:
+            unpaired.append(deletion)
+    return pairs, unpaired, [one for alike in candidates.values() for one in alike]
+
+
+def _take_nearest(alike: list[FileChange], deletion: FileChange) -> FileChange | None:
+    """Remove and return the arrival next in time to a deletion that can be its other half."""
+    after = bisect_left(alike, deletion.when + 1, key=time_of)
+    for at in (after - 1, after):
+        if 0 <= at < len(alike) and _can_follow(deletion, alike[at]):
+            return alike.pop(at)
+    return None
+
+
+def _can_follow(deletion: FileChange, arrival: FileChange) -> bool:
+    distance, age = abs(deletion.when - arrival.when), arrival.when - deletion.since
+    if distance > PAUSE_MS or age <= 0 or arrival.key == deletion.key:
+        return False
+    # Equal files that were uploaded one after the other are not renames of each other.
+    is_duplicate = arrival.content == deletion.content and arrival.mtime != deletion.mtime
+    return not is_duplicate or distance < age
+
+
+def _renames(pairs: Iterable[_Pair]) -> Iterator[FileChange]:
+    for deletion, arrival in pairs:
+        when, key, author = min(deletion.when, arrival.when), deletion.key, deletion.author
+        if deletion.content != arrival.content:
+            yield FileChange(when, key, "changed", author, "renamed")
+        is_suffixed = without_extension(arrival.key) == key
+        yield FileChange(when, key, "renamed", author, "renamed" if is_suffixed else None)

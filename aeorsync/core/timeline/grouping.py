@@ -1,0 +1,244 @@
+"""Groups changes into the entries of a timeline, and finds bursts of damage.
+
+A *step* holds the changes of one commit. An entry is a run of steps, so entries never overlap, and
+the millisecond before an entry is a point to restore to.
+
+A *burst* is a run of harmful changes by one author, without a pause of `PAUSE_MS`, that affects
+enough files (`_is_damage`). It becomes one entry, with all else that happened meanwhile. Its start
+matters most, so good work just before it is separated in two cases:
+
+- Most files on one side of a point are overwritten or deleted on the other side, too. Then the
+  earlier side wrote what the later one destroyed (`_best_cut`).
+- The burst only deletes, and a few edits precede it.
+
+The remaining steps form entries by author, of at most `LONGEST_MS`.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import Final, NamedTuple
+
+from aeorsync.core.dots import NOBODY
+from aeorsync.core.timeline.changes import PAUSE_MS, FileChange, Harm, time_of
+
+LONGEST_MS: Final = 15 * 60_000
+"""Maximum duration of an entry that is not damage."""
+_MIN_FILES: Final = 3
+_MANY_LOST: Final = 5
+_MANY_OVERWRITTEN: Final = 10
+_ALWAYS_DAMAGE: Final = 100
+_LARGE_STEP: Final = 10_000
+"""Changes in one millisecond beyond which the stamps of a commit may run into the next one."""
+_MAX_CUT_WORK: Final = 1_000_000
+"""Changes that the search for cuts in one run may visit."""
+_GIT: Final = b"\0.git\0"
+"""Git rewrites and deletes many files in this directory as a matter of course."""
+
+
+class Step(NamedTuple):
+    """Changes that were made together."""
+
+    when: int
+    changes: list[FileChange]
+    is_restore: bool = False
+
+
+@dataclass(slots=True)
+class Group:
+    """The steps of one entry, oldest first."""
+
+    steps: Sequence[Step]
+    damage: Harm | None = None
+    has_known_start: bool = False  # whether earlier changes cannot belong to it, however near
+
+    @property
+    def began(self) -> int:
+        """The time of its first change."""
+        return self.steps[0].when
+
+    @property
+    def changes(self) -> list[FileChange]:
+        """All of its changes, oldest first."""
+        return [one for step in self.steps for one in step.changes]
+
+
+@dataclass(slots=True)
+class _Burst:
+    began: int
+    ended: int
+    has_known_start: bool
+    harms: Counter[Harm] = field(default_factory=Counter)
+
+
+def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Group]:
+    """Yield the entries for the changes in a directory of ``file_count`` files, newest first."""
+    steps = _steps(changes)
+    stop = len(steps)
+    for burst in reversed(_merged(_bursts(steps, file_count))):
+        first = bisect_left(steps, burst.began, key=time_of)
+        after = bisect_right(steps, burst.ended, key=time_of)
+        yield from _ordinary(steps[after:stop])
+        # Renamed files count twice if they were also overwritten: that is the stronger sign.
+        harm = max(burst.harms, key=lambda one: burst.harms[one] * (1 + (one == "renamed")))
+        yield Group(steps[first:after], harm, burst.has_known_start)
+        stop = first
+    yield from _ordinary(steps[:stop])
+
+
+def _steps(changes: Iterable[FileChange]) -> list[Step]:
+    commits: list[list[FileChange]] = []
+    for when, same_time in groupby(sorted(changes, key=time_of), time_of):
+        if commits and len(commits[-1]) > _LARGE_STEP and when - commits[-1][-1].when == 1:
+            commits[-1] += same_time
+        else:
+            commits.append(list(same_time))
+    return [
+        Step(commit[0].when, commit, "restored" in {one.action for one in commit})
+        for commit in commits
+    ]
+
+
+# Bursts
+
+
+def _bursts(steps: Sequence[Step], file_count: int) -> Iterator[_Burst]:
+    for run in _harmful_runs(steps):
+        for part, is_cut in _split(run, file_count):
+            burst = _without_leading_edits(part, steps, file_count)
+            harms = Counter(one.harm for step in burst for one in step.changes if one.harm)
+            yield _Burst(burst[0].when, burst[-1].when, is_cut, harms)
+
+
+def _harmful_runs(steps: Sequence[Step]) -> Iterator[list[Step]]:
+    """Yield runs of harmful changes by one author; a pause or a restore ends a run."""
+    runs: dict[int, list[Step]] = {}
+    for step in steps:
+        if step.is_restore:
+            yield from runs.values()
+            runs = {}
+            continue
+        by_author: defaultdict[int, list[FileChange]] = defaultdict(list)
+        for one in step.changes:
+            if one.harm and _GIT not in one.key:
+                by_author[one.author].append(one)
+        for author, changes in by_author.items():
+            if author in runs and step.when - runs[author][-1].when > PAUSE_MS:
+                yield runs.pop(author)
+            runs.setdefault(author, []).append(Step(step.when, changes))
+    yield from runs.values()
+
+
+def _is_damage(run: Sequence[Step], file_count: int) -> bool:
+    """Whether harmful changes affect enough files. Plain edits are common, so they take more."""
+    affected: set[bytes] = set()
+    for step in run:
+        affected.update([one.key for one in step.changes])
+        if len(affected) >= _ALWAYS_DAMAGE:
+            return True
+    lost = {one.key for step in run for one in step.changes if one.harm != "overwritten"}
+    return (
+        len(lost) >= _MANY_LOST
+        or len(affected) >= max(_MIN_FILES, file_count / 2)
+        or len(affected) >= max(_MANY_OVERWRITTEN, file_count / 10)
+    )
+
+
+def _split(run: list[Step], file_count: int) -> Iterator[tuple[list[Step], bool]]:
+    """Yield the parts of a run that are damage, each with whether a cut precedes it."""
+    waiting, work = [(run, False)], 0
+    while waiting:
+        part, is_cut = waiting.pop()
+        if not _is_damage(part, file_count):
+            continue
+        cut = _best_cut(part) if work < _MAX_CUT_WORK else None
+        if cut is None:
+            yield part, is_cut
+        else:
+            work += sum(len(step.changes) for step in part)
+            waiting += [(part[:cut], is_cut), (part[cut:], True)]
+
+
+def _best_cut(run: Sequence[Step]) -> int | None:
+    """Return the index before which most files get the versions that the rest destroys.
+
+    Of equally good ones it is the last. None if at most half of the files on the smaller side
+    are also on the other one.
+    """
+    destroyed = [
+        {one.key for one in step.changes if one.action in {"changed", "deleted"}} for step in run
+    ]
+    if sum(map(len, destroyed)) == len(set[bytes]().union(*destroyed)):
+        return None
+    last_step = {key: at for at, keys in enumerate(destroyed) for key in keys}
+    earlier: set[bytes] = set()
+    finished, best, cut = 0, 0, None
+    for at, keys in enumerate(destroyed[:-1]):
+        earlier |= keys
+        finished += sum(last_step[key] == at for key in keys)
+        shared, later = len(earlier) - finished, len(last_step) - finished
+        if shared >= best and 2 * shared > min(len(earlier), later):
+            best, cut = shared, at + 1
+    return cut
+
+
+def _without_leading_edits(run: list[Step], steps: Sequence[Step], file_count: int) -> list[Step]:
+    """Return a burst without its first edits, if they are few and the rest only deletes."""
+    is_edit = (all(one.harm == "overwritten" for one in step.changes) for step in run)
+    first = next((at for at, edit in enumerate(is_edit) if not edit), 0)
+    if not first or _is_damage(run[:first], file_count) or not _is_damage(run[first:], file_count):
+        return run
+    start = bisect_left(steps, run[first].when, key=time_of)
+    meanwhile = steps[start : bisect_right(steps, run[-1].when, key=time_of)]
+    only_deletes = all(one.action == "deleted" for step in meanwhile for one in step.changes)
+    return run[first:] if only_deletes else run
+
+
+def _merged(bursts: Iterable[_Burst]) -> list[_Burst]:
+    """Return bursts in order of time; those that overlap become one."""
+    merged: list[_Burst] = []
+    for burst in sorted(bursts, key=lambda one: one.began):
+        if merged and burst.began <= merged[-1].ended:
+            merged[-1].ended = max(merged[-1].ended, burst.ended)
+            merged[-1].harms += burst.harms
+        else:
+            merged.append(burst)
+    return merged
+
+
+# Other entries
+
+
+def _ordinary(steps: Sequence[Step]) -> Iterator[Group]:
+    """Yield the entries for steps outside of bursts, newest first."""
+    run: list[Step] = []
+    authors: set[int] = set()
+    for step in reversed(steps):
+        own = {one.author for one in step.changes} - {NOBODY}
+        if run and (
+            run[-1].when - step.when > PAUSE_MS
+            or run[0].when - step.when > LONGEST_MS
+            or step.is_restore != run[-1].is_restore
+            or (own and authors and own.isdisjoint(authors))
+        ):
+            yield from _cut_after_arrivals(run[::-1])
+            run, authors = [], set()
+        run.append(step)
+        authors |= own
+    if run:
+        yield from _cut_after_arrivals(run[::-1])
+
+
+def _cut_after_arrivals(run: Sequence[Step]) -> list[Group]:
+    """Return the entries of a run, newest first: one ends before its own new files are changed."""
+    starts: list[int] = [0]
+    arrived: set[bytes] = set()
+    for at, step in enumerate(run):
+        if arrived and not arrived.isdisjoint([one.key for one in step.changes]):
+            starts.append(at)
+            arrived = set()
+        arrived.update([one.key for one in step.changes if one.action in {"added", "restored"}])
+    stops = [*starts[1:], len(run)]
+    return [Group(run[start:stop]) for start, stop in zip(starts, stops, strict=True)][::-1]

@@ -1,0 +1,231 @@
+"""Reads the changes in a directory from the newest back, without reading all of its past.
+
+No index orders versions by time. But the entry of a path gives its last change, and bounds the
+time of the one before:
+
+- A tombstone says when the version that it deleted had arrived.
+- The vector of a live version holds the dot of its predecessor. The dots of one incarnation grow
+  with time, so once the time of one is known, no lower one is later.
+
+So the reader scans all entries once, and then reads the past versions of one path after another,
+those with the latest bound first. All changes after the `horizon` are known by then.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import chain
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import TreePath, from_key
+from aeorsync.core.private.layout import IGNORE_FILE, RECORDS, SEALED_TYPE, SUFFIX
+from aeorsync.core.restored import RESTORED
+from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
+from aeorsync.core.versions import Kind, Version, decode_entry
+from aeorsync.storage.commit.arrivals import Arrivals, default_arrival
+from aeorsync.storage.snapshots.path_changes import change_of, deletion_of, read_past
+from aeorsync.storage.tree.private_folders import private_root
+from aeorsync.storage.tree.views import View
+
+_MAX_SAMPLES: Final = 1000
+_MAX_CHANGES: Final = 200_000
+"""Past changes that are held in memory, beside three for each path; older ones are dropped."""
+_MAX_OVERHEAD: Final = 4096
+"""Bytes that encryption is expected to add to a file, beside a half of its size."""
+_STORE: Final = SUFFIX.encode() + b"\0"
+_STORE_RECORDS: Final = _STORE + RECORDS.encode()
+_STORE_IGNORE_FILE: Final = _STORE + IGNORE_FILE.encode()
+
+
+@dataclass(slots=True)
+class _Queue:
+    """Paths whose predecessors one incarnation wrote, by their dots; the highest is last."""
+
+    paths: list[tuple[int, bytes]] = field(default_factory=list)
+    bound_ms: int = 0  # none of these predecessors was written later
+
+
+class ChangeReader:
+    """Reads the changes before a time, of the paths that a key may read. Blocking.
+
+    Attributes:
+        path_count: Entries in the directory, live or deleted.
+        file_count: Live files and symlinks among them.
+        version_count: Versions that `read_more` has read.
+    """
+
+    def __init__(self, view: View, directory: TreePath, access: Access, before_ms: int) -> None:
+        """Scan the entries of the directory."""
+        self.path_count = self.file_count = self.version_count = 0
+        self._view, self._before_ms = view, before_ms
+        self._arrivals = Arrivals(view)
+        self._entries: dict[bytes, bytes] = {}
+        self._last: dict[bytes, FileChange] = {}  # of the paths whose past was not read
+        self._past: list[FileChange] = []  # of the others
+        self._previous_ms: dict[bytes, int] = {}  # see `PathPast`
+        self._dropped_ms = 0  # changes up to this time were dropped from memory
+        self._by_time: list[tuple[int, bytes]] = []
+        self._by_dot: defaultdict[int, _Queue] = defaultdict(_Queue)
+        self._samples: dict[int, FileChange | None] = {}
+        self._scan(directory, access)
+
+    @property
+    def horizon(self) -> int:
+        """The time after which all changes are known; 0 if all are."""
+        return max(self._dropped_ms, self._next()[0])
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether `read_more` cannot move the horizon any further."""
+        return self._next()[0] <= self._dropped_ms
+
+    def changes(self, since_ms: int) -> list[FileChange]:
+        """Return the changes from a time on that are known so far, in no particular order."""
+        known, before_ms = chain(self._last.values(), self._past), self._before_ms
+        return [
+            self._marked_if_copy(one) if one.action == "added" else one
+            for one in known
+            if since_ms <= one.when < before_ms
+        ]
+
+    def read_more(self, versions: int) -> None:
+        """Read about so many more past versions."""
+        goal = self.version_count + versions
+        while self.version_count < goal:
+            bound_ms, queue = self._next()
+            if bound_ms <= self._dropped_ms:
+                break
+            if queue is None:
+                self._read_path(self._by_time.pop()[1])
+            else:
+                queue.bound_ms = min(queue.bound_ms, self._read_path(queue.paths.pop()[1]))
+            if len(self._past) > 2 * (most := _MAX_CHANGES + 3 * self.path_count):
+                self._past.sort(key=time_of)
+                self._dropped_ms = self._past[-most].when
+                del self._past[:-most]
+
+    def _next(self) -> tuple[int, _Queue | None]:
+        """Return the latest bound, and the queue that has it; None for `_by_time`."""
+        bound_ms, best = self._by_time[-1][0] if self._by_time else 0, None
+        for queue in self._by_dot.values():
+            if queue.paths and queue.bound_ms > bound_ms:
+                bound_ms, best = queue.bound_ms, queue
+        return bound_ms, best
+
+    def _read_path(self, key: bytes) -> int:
+        """Read the past of a path, unless that was done; return `PathPast.previous_ms`."""
+        if key not in self._previous_ms:
+            past = read_past(self._view, self._arrivals, key, decode_entry(self._entries[key]))
+            self._last.pop(key, None)
+            self._past += [one for one in past.changes if one.when < self._before_ms]
+            self._previous_ms[key] = past.previous_ms
+            self.version_count += past.versions
+        return self._previous_ms[key]
+
+    def _scan(self, directory: TreePath, access: Access) -> None:
+        is_private = private_root(self._view, directory) is not None
+        for key, data in self._readable(directory, access):
+            versions = decode_entry(data).versions
+            version = versions[0]
+            if _STORE in key and _is_left_out(key, version, is_private=is_private):
+                continue
+            if version.deleted and all(one.is_purge for one in versions):
+                continue
+            self.path_count += 1
+            self._entries[key] = data
+            if len(versions) > 1:
+                self.file_count += not visible_versions(decode_entry(data)).winner.deleted
+                self._by_time.append((max(one.updated for one in versions), key))
+            elif version.kind == Kind.DIRECTORY:
+                if version.vector and not version.deleted:  # it may have been a file before
+                    self._by_time.append((version.updated, key))
+            elif version.deleted:
+                self._add_tombstone(key, version)
+            else:
+                self._add_file(key, version)
+        self._by_time.sort()
+        for queue in self._by_dot.values():
+            queue.paths.sort()
+
+    def _readable(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
+        rows = chain(self._view.walk(directory), self._view.tombstones(directory))
+        if access.is_everything:
+            return rows
+        return (row for row in rows if access.may(from_key(row[0]), Op.READ))
+
+    def _add_tombstone(self, key: bytes, version: Version) -> None:
+        arrival = self._arrivals.find(key, version.dot)
+        since = arrival.when_ms if arrival else default_arrival(version, is_deletion=True)
+        if deletion := deletion_of(key, version, since):
+            self._last[key] = deletion
+        self._by_time.append((max(1, since), key))
+
+    def _add_file(self, key: bytes, version: Version) -> None:
+        self.file_count += 1
+        when, base = version.updated, version.base
+        if not version.vector:
+            self._last[key] = change_of(key, version, when, "added")
+            return
+        if base == version.content.hash:  # only its date or mode was changed
+            self._by_time.append((when, key))
+            return
+        for incarnation, n in version.vector:
+            queue = self._by_dot[incarnation]
+            queue.paths.append((n, key))
+            queue.bound_ms = max(queue.bound_ms, when)
+        if base == RESTORED:
+            self._last[key] = change_of(key, version, when, "restored")
+        elif base:
+            self._last[key] = FileChange(when, key, "changed", version.author, "overwritten")
+        else:
+            self._add_without_base(key, version)
+
+    def _add_without_base(self, key: bytes, version: Version) -> None:
+        """Add a version that is new, restored or moved here: only the path's past says which.
+
+        One path of each commit is read, and stands for the others until they are read, too.
+        """
+        when = version.updated
+        if when not in self._samples and len(self._samples) < _MAX_SAMPLES:
+            known = len(self._past)
+            self._read_path(key)
+            own = (one for one in self._past[known:] if one.when == when)
+            self._samples[when] = next(own, None)
+        elif sample := self._samples.get(when):
+            self._last[key] = change_of(key, version, when, sample.action, sample.harm)
+        else:
+            self._by_time.append((when, key))
+
+    def _marked_if_copy(self, added: FileChange) -> FileChange:
+        """Mark a new file that may be an encrypted copy: ``a.txt.locked`` beside ``a.txt``.
+
+        Ransomware leaves these, and the deletions of the originals may be held back.
+        """
+        stem = without_extension(added.key)
+        if stem == added.key or stem not in self._entries:
+            return added
+        original, copy = (
+            decode_entry(self._entries[key]).versions[0] for key in (stem, added.key)
+        )
+        size = original.content.size
+        is_copy = (
+            original.kind == Kind.FILE
+            and original.created < copy.created
+            and original.content.hash != copy.content.hash
+            and size <= copy.content.size <= size * 3 // 2 + _MAX_OVERHEAD
+        )
+        return replace(added, harm="duplicated") if is_copy else added
+
+
+def _is_left_out(key: bytes, version: Version, *, is_private: bool) -> bool:
+    """Whether a path is a record of a private folder, or in one below the directory.
+
+    A restore of the directory would not touch these.
+    """
+    if _STORE_RECORDS in key or key.endswith(_STORE_IGNORE_FILE):
+        return True
+    return not is_private and version.content_type == SEALED_TYPE

@@ -1,0 +1,189 @@
+"""Derives the changes of one path from its entry and its past versions."""
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from aeorsync.core import dots, scratch_names
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import from_key
+from aeorsync.core.private.layout import SEALED_TYPE
+from aeorsync.core.restored import RESTORED
+from aeorsync.core.timeline.changes import Action, FileChange, Harm
+from aeorsync.core.tree import merkle
+from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
+from aeorsync.storage.changes.identity import SAVING_MS
+from aeorsync.storage.commit.arrivals import Arrivals
+from aeorsync.storage.commit.given_up import PastVersion, sides_inside
+from aeorsync.storage.commit.past import parse
+from aeorsync.storage.tree.snapshot_records import REPLACED
+from aeorsync.storage.tree.views import View
+
+_SAME_COMMIT_MS: Final = 1000
+"""Maximum time between the stamps of one commit."""
+_OLDER_NS: Final = 60 * 1_000_000_000
+"""How much earlier a file's date must become for it to count as backdated."""
+_COARSE_SIZE_BITS: Final = 16
+
+
+class PathPast(NamedTuple):
+    """The changes of a path, and what reading them has shown."""
+
+    changes: list[FileChange]
+    versions: int  # how many were read
+    # No version that the entry replaced was written later than this.
+    previous_ms: int
+
+
+def read_past(view: View, arrivals: Arrivals, key: bytes, entry: Entry) -> PathPast:
+    """Return the changes of the path with this key and entry. Blocking."""
+    replaced = list(_replaced(view, arrivals, key))
+    sight = visible_versions(entry)
+    versions = [*replaced, *_present(arrivals, key, entry, replaced)]
+    if sight.winner.kind != Kind.DIRECTORY:
+        sides = sides_inside(view, from_key(key), arrivals)
+        versions += [side for side_key, side in sides if side_key == key]
+    files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
+    files.sort(key=lambda one: one.written)
+    previous_ms = _previous_ms(sight.winner, replaced)
+    return PathPast(list(_changes(key, files)), len(versions), previous_ms)
+
+
+def _previous_ms(present: Version, replaced: list[PastVersion]) -> int:
+    """Return the stamp of the version that the present one replaced; its own if that is gone."""
+    last = replaced[-1] if replaced else None
+    if last is None or last.version.dot not in present.vector:
+        return present.updated
+    is_adjacent = last.end == "deleted" or last.until > present.updated - _SAME_COMMIT_MS
+    return last.version.updated if is_adjacent else present.updated
+
+
+def fingerprint(version: Version) -> bytes:
+    """Return what stays equal when a file is renamed or restored."""
+    content = version.content
+    if version.content_type != SEALED_TYPE:
+        return content.hash
+    # The first chunk of an encrypted file names its path. Of a large one, the chunks are not here.
+    return (
+        (content.size >> _COARSE_SIZE_BITS).to_bytes(8)
+        if content.depth
+        else content.refs[REF_SIZE:]
+    )
+
+
+def change_of(
+    key: bytes, version: Version, when: int, action: Action, harm: Harm | None = None
+) -> FileChange:
+    """Return the change by which a version arrived."""
+    # A restored version keeps its author, and so does not say who restored it.
+    author = dots.NOBODY if action == "restored" else version.author
+    return FileChange(
+        when, key, action, author, harm, fingerprint(version), version.created, version.mtime
+    )
+
+
+def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
+    """Return the change that a tombstone stands for; None for the temporary file of a save."""
+    when = version.updated
+    if when - since < SAVING_MS and scratch_names.is_temporary(from_key(key)):
+        return None
+    facts = fingerprint(version), version.created, version.mtime, since
+    return FileChange(when, key, "deleted", version.author, "deleted", *facts)
+
+
+def _replaced(view: View, arrivals: Arrivals, key: bytes) -> Iterator[PastVersion]:
+    prefix, since = REPLACED + key + b"\0", 0
+    # Their names begin with a stamp; see `past.place_of`.
+    for place, data in merkle.scan(
+        view.head.graves, view.cache.read, prefix + b"0", prefix + b"1"
+    ):
+        if b"\0" not in place[len(prefix) :] and (one := parse(place, data, since)):
+            since = max(since, one.until)
+            arrival = arrivals.find(key, one.version.dot)
+            yield one if arrival is None else replace(one, arrival=arrival)
+
+
+def _present(
+    arrivals: Arrivals, key: bytes, entry: Entry, replaced: list[PastVersion]
+) -> Iterator[PastVersion]:
+    """Yield the versions of an entry; a deletion that lost to an edit has deleted nothing."""
+    sight = visible_versions(entry)
+    since = max((one.until for one in replaced), default=0)
+    for version in entry.versions:
+        arrival = arrivals.find(key, version.dot)
+        is_shown = version == sight.winner or version in sight.losers
+        if version.deleted and not (is_shown and sight.is_live):
+            yield PastVersion(version, version.updated, "deleted", since, arrival)
+        elif is_shown and not version.deleted:
+            yield PastVersion(version, version.updated, "replaced", arrival=arrival)
+
+
+def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
+    """Yield the changes that lead through the versions of a path, which are in order."""
+    previous: PastVersion | None = None
+    for one, following in zip(versions, [*versions[1:], None], strict=False):
+        deletion = deletion_of(key, one.version, one.written) if one.end == "deleted" else None
+        if one.end == "deleted" and deletion is None:
+            continue
+        if previous is not None and _is_gap(previous, one):
+            yield FileChange(previous.until, key, "changed", dots.NOBODY, "overwritten")
+        if arrival := _arrival(key, previous, one):
+            is_deleted = one.end == "deleted" and arrival.action != "restored"
+            yield replace(arrival, author=_writer(one, versions)) if is_deleted else arrival
+        if deletion is not None and not (following and _is_save(one, following)):
+            yield deletion
+        previous = one
+
+
+def _is_gap(previous: PastVersion, one: PastVersion) -> bool:
+    """Whether a version between two kept ones was thinned out."""
+    is_current = previous.until == previous.version.updated  # both are sides of a conflict
+    is_replaced = previous.end == "replaced" and not is_current
+    return is_replaced and one.written - previous.until > _SAME_COMMIT_MS
+
+
+def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
+    """Return the change by which a version arrived; None if it has the content from before."""
+    version, when = one.version, one.written
+    if version.base == RESTORED:
+        return change_of(key, version, when, "restored")
+    if previous is None:
+        if _is_first(one):
+            return change_of(key, version, when, "added")
+        return change_of(key, version, when, "changed", "overwritten")
+    old = previous.version
+    is_same = fingerprint(old) == fingerprint(version)
+    if previous.end == "deleted" and previous.until <= when and not _is_save(previous, one):
+        # In a private folder the client restores, and what it writes has a new identity.
+        is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
+        return change_of(key, version, when, "restored" if is_back else "added")
+    if old.content.hash == version.content.hash and not _is_gap(previous, one):
+        return None
+    is_older = version.mtime < old.mtime - _OLDER_NS
+    return change_of(key, version, when, "changed", "backdated" if is_older else "overwritten")
+
+
+def _is_first(one: PastVersion) -> bool:
+    """Whether the oldest kept version of a path was its first."""
+    if one.arrival is not None:
+        return one.arrival.is_first
+    return not one.version.base or one.written - one.version.created < _SAME_COMMIT_MS
+
+
+def _is_save(gone: PastVersion, following: PastVersion) -> bool:
+    """Whether a deletion only made room for the next version of the same file."""
+    old, new = gone.version, following.version
+    return (
+        0 <= following.written - gone.until < SAVING_MS
+        and new.created == old.created
+        and new.base != RESTORED
+        and new.content.hash != old.content.hash
+    )
+
+
+def _writer(deleted: PastVersion, versions: list[PastVersion]) -> int:
+    """Return who wrote a deleted version. Its tombstone names that version among those it saw."""
+    known = {one.version.dot for one in versions}
+    authors = {dots.author(n) for i, n in deleted.version.vector if (i, n) not in known}
+    return authors.pop() if len(authors) == 1 else dots.NOBODY
