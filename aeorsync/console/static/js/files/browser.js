@@ -5,7 +5,7 @@ import { listen } from "../parts/live.js";
 import { doing, problem } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { folderOf, nameOf } from "../parts/words.js";
-import { historyLink, momentLink } from "../history/links.js";
+import { historyLink, timelineLink } from "../history/links.js";
 import { who } from "../session.js";
 import { copyLink, download, may, moveAway, remove, rename, restoreFrom } from "./actions.js";
 import { Chosen } from "./choosing.js";
@@ -256,7 +256,7 @@ function choicesOf(entry, snapshot, open, link) {
     isPlain && {
       label: t`History`,
       icon: "history",
-      go: () => (location.hash = isFolder ? momentLink(entry.path) : historyLink(entry.path)),
+      go: () => (location.hash = isFolder ? timelineLink(entry.path) : historyLink(entry.path)),
     },
     isPlain && { label: t`Share`, icon: "link", go: () => share(entry) },
     !snapshot && { label: t`Copy link`, icon: "copy", go: () => copyLink(entry) },

@@ -7,3 +7,6 @@ export const historyLink = (path, version) =>
 
 /** A folder, or all files, as it was at a moment; yesterday if that is left out. @param {string} path @param {number} [at] */
 export const momentLink = (path, at) => `#/history${path === "/" ? "" : encoded(path)}?at=${at ?? ""}`;
+
+/** What changed in a folder, and when. @param {string} path */
+export const timelineLink = (path) => `#/history${path === "/" ? "" : encoded(path)}?timeline`;

@@ -13,7 +13,7 @@ import { t } from "../parts/texts.js";
 import { offer } from "../parts/undo.js";
 import { count, folderOf, list, nameOf, size, some, spoken } from "../parts/words.js";
 import { who } from "../session.js";
-import { historyLink, momentLink } from "./links.js";
+import { historyLink, momentLink, timelineLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
@@ -45,7 +45,7 @@ export async function showMoment(main, path, given, signal) {
     main,
     heading(
       path === "/" ? t`All files as they were ${spoken(at)}` : t`${name} as it was ${spoken(at)}`,
-      [],
+      [h("a", { class: "button", href: timelineLink(path) }, icon("history"), t`Timeline`)],
       t`Nothing is changed before you have seen what would be.`,
     ),
     h(
@@ -64,13 +64,17 @@ export async function showMoment(main, path, given, signal) {
 /** The time here, as the field for it wants it. @param {number} at */
 const local = (at) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
 
+/** The first few names of many paths. @param {string[]} paths @param {number} total */
+function named(paths, total) {
+  const first = paths.slice(0, 5).map((one) => visible(nameOf(one)));
+  return list(total > first.length ? [...first, t`${count(total - first.length)} more`] : first);
+}
+
 /** @param {string} path @param {number} at @param {Then} then */
 function found(path, at, { changed, changes, unknown, stays, private: left = [] }) {
   const root = left.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
   if (root) return [empty("lock", t`In a private folder`, t`${root} is private: only aeorsync restores what is in it.`)];
-  const stay = unknown.slice(0, 5).map((one) => visible(nameOf(one)));
-  const more = stays > stay.length ? [t`${count(stays - stay.length)} more`] : [];
-  const text = t`Nothing from that time is kept of ${list([...stay, ...more])}. That stays as it is now.`;
+  const text = t`Nothing from that time is kept of ${named(unknown, stays)}. That stays as it is now.`;
   const warning = `${unknown.length ? text : ""}${stayed(left)}`;
   const told = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
   const same = left.length ? "" : t`All that is known of that time is like that now.`;
@@ -106,11 +110,13 @@ const row = ({ path, change, version, size: bytes, was_at: place }) =>
 
 /** @param {string} path @param {number} at */
 async function bringBackAll(path, at) {
-  const { changed, before, private: left } = await restore(path, { at });
-  const text =
+  const { changed, before, stays, unknown, private: left } = await restore(path, { at });
+  const complete =
     path === "/"
       ? t`All files are again what they were ${spoken(at)}: ${some(changed, "change")}.`
       : t`${nameOf(path)} is again what it was ${spoken(at)}: ${some(changed, "change")}.`;
+  const partial = t`Only partly restored: ${some(changed, "change")}. Could not restore ${named(unknown, stays)}.`;
+  const text = stays ? partial : complete;
   if (before && changed) offer(text + stayed(left), import.meta.url, undo, path, before);
   else note(text + stayed(left));
 }

@@ -2,6 +2,7 @@
 import { showFile } from "./file.js";
 import { showMoment } from "./moment.js";
 import { showQuestion } from "./question.js";
+import { showTimeline } from "./timeline.js";
 import { t } from "../parts/texts.js";
 
 export const title = t`History`;
@@ -10,6 +11,7 @@ export const title = t`History`;
 export function show(main, { path, query }, signal) {
   const at = query.get("at");
   if (at !== null) return showMoment(main, path, Number(at), signal);
+  if (query.has("timeline")) return showTimeline(main, path, signal);
   if (path !== "/") return showFile(main, path, query.get("version"), signal);
   return showQuestion(main, query, signal);
 }

@@ -13,7 +13,7 @@ import { t } from "../parts/texts.js";
 import { date, folderOf, nameOf, size, some } from "../parts/words.js";
 import { bringBack, mayReturn } from "./bringing-back.js";
 import { fate } from "./file.js";
-import { historyLink, momentLink } from "./links.js";
+import { historyLink, momentLink, timelineLink } from "./links.js";
 import { pastOf } from "./past.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry @typedef {import("./past.js").Old} Old */
@@ -88,8 +88,8 @@ export async function showQuestion(main, query, signal) {
 
 function chooseFolder() {
   const picker = folderPicker("/");
-  form(t`Which folder?`, [picker.element], t`See what it was`, async () => {
-    location.hash = momentLink(picker.path());
+  form(t`Which folder?`, [picker.element], t`Show its history`, async () => {
+    location.hash = timelineLink(picker.path());
   });
 }
 

@@ -1,0 +1,140 @@
+/** The timeline of a folder: when its files changed, by whom, and what looks like damage. */
+import { personOf } from "../conflicts/names.js";
+import { visible } from "../files/names.js";
+import { Refusal, encoded, get } from "../parts/api.js";
+import { empty, heading, moment } from "../parts/bits.js";
+import { h, refill } from "../parts/dom.js";
+import { icon } from "../parts/icons.js";
+import { gathered, listen } from "../parts/live.js";
+import { doing, problem } from "../parts/notices.js";
+import { t } from "../parts/texts.js";
+import { count, dated, list, nameOf } from "../parts/words.js";
+import { momentLink } from "./links.js";
+
+/**
+ * @typedef {object} Entry
+ * @property {number} began_at
+ * @property {number | null} restore_at
+ * @property {NonNullable<import("../shapes.js").Version["author"]>[]} authors
+ * @property {number} added
+ * @property {number} changed
+ * @property {number} renamed
+ * @property {number} deleted
+ * @property {number} restored
+ * @property {string | null} damage
+ * @property {string[]} examples
+ *
+ * @typedef {{entries: Entry[], next: number | null}} Page
+ */
+
+/** @type {Record<string, string>} */
+const DAMAGE = {
+  overwritten: t`Many files were overwritten.`,
+  backdated: t`Many files were replaced by older ones.`,
+  renamed: t`Many files were rewritten or given another extension.`,
+  deleted: t`Many files were deleted.`,
+  duplicated: t`Many files got an altered copy with another extension.`,
+};
+const REFRESH_MS = 2000;
+
+/** @param {HTMLElement} main @param {string} path @param {AbortSignal} signal */
+export async function showTimeline(main, path, signal) {
+  const place = h("div");
+  refill(
+    main,
+    heading(
+      path === "/" ? t`History of all files` : t`History of ${visible(nameOf(path))}`,
+      [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
+      t`Going back undoes a change and all later ones. You see a preview first.`,
+    ),
+    place,
+  );
+  /** @type {Page} */
+  let shown = { entries: [], next: null };
+  let isPaged = false;
+  const draw = () => refill(place, ...content(path, shown, doing(loadEarlier)));
+  const loadEarlier = async () => {
+    isPaged = true;
+    const { entries, next: before } = shown;
+    const page = await load(path, before, signal);
+    shown = { entries: [...entries, ...page.entries], next: page.next };
+    draw();
+    place.querySelectorAll("li")[entries.length]?.querySelector("a")?.focus();
+  };
+  const refresh = async () => {
+    const page = await load(path, null, signal);
+    // Whoever reads earlier pages keeps their place.
+    if (isPaged) return;
+    shown = page;
+    draw();
+  };
+  const soon = gathered(REFRESH_MS, () => refresh().catch(problem));
+  const isInside = (/** @type {{path: string}} */ one) => path === "/" || `${one.path}/`.startsWith(`${path}/`);
+  listen(signal, ({ type, payload }) => {
+    if (!isPaged && (payload.entries?.some(isInside) || /^(versions_restored|reset)/.test(type))) soon();
+  });
+  await refresh();
+}
+
+/** @param {string} path @param {number | null} before @param {AbortSignal} signal @returns {Promise<Page>} */
+async function load(path, before, signal) {
+  try {
+    return await get(`/versions/timeline${encoded(path)}${before === null ? "" : `?before=${before}`}`, signal);
+  } catch (error) {
+    if (error instanceof Refusal && error.status === 404) return { entries: [], next: null };
+    throw error;
+  }
+}
+
+/** @param {string} path @param {Page} page @param {(event: Event) => unknown} loadEarlier */
+function content(path, { entries, next }, loadEarlier) {
+  if (!entries.length) return [empty("history", t`No changes`, t`No changes to files in this folder are known.`)];
+  const rows = entries.map((entry) => row(path, entry));
+  return [
+    h("section", { class: "card", "aria-label": t`Timeline` }, h("ul", { class: "lines timeline" }, rows)),
+    next !== null && h("button", { onclick: loadEarlier }, t`Show earlier changes`),
+  ];
+}
+
+/** @param {Entry} entry */
+const summary = ({ restored, added, changed, renamed, deleted }) =>
+  [
+    restored && t`${count(restored)} restored`,
+    added && t`${count(added)} added`,
+    changed && t`${count(changed)} changed`,
+    renamed && t`${count(renamed)} renamed`,
+    deleted && t`${count(deleted)} deleted`,
+  ]
+    .filter(Boolean)
+    .join(", ");
+
+/** @param {string} path @param {Entry} entry */
+function row(path, entry) {
+  const { began_at: began, restore_at: at, authors, damage, examples } = entry;
+  const people = new Set(authors.map((author) => personOf({ author }) ?? t`a deleted key`));
+  const isMore = Math.max(entry.restored, entry.added, entry.changed, entry.renamed, entry.deleted) > examples.length;
+  const names = examples.map((one) => visible(nameOf(one))).join(", ") + (isMore ? ", …" : "");
+  return h(
+    "li",
+    null,
+    h(
+      "div",
+      { class: "grow" },
+      h("strong", null, summary(entry), " ", !!damage && h("span", { class: "tag bad" }, t`Possible damage`)),
+      h("small", null, moment(began), people.size > 0 && ` · ${list([...people])}`),
+      h("small", { class: "clip" }, h("bdi", null, names)),
+      !!damage && h("small", null, DAMAGE[damage]),
+    ),
+    at !== null &&
+      h(
+        "a",
+        {
+          class: damage ? "button primary" : "button",
+          href: momentLink(path, at),
+          "aria-label": t`Go back to before this: ${summary(entry)}, ${dated(began)}`,
+        },
+        icon("undo"),
+        t`Go back to before this`,
+      ),
+  );
+}

@@ -1,0 +1,53 @@
+"""The timeline of a folder marks damage, and its button leads to a preview and a restore."""
+
+import httpx
+from playwright.sync_api import Locator, Page, expect
+
+from tests.console.conftest import act, delete, press, put, read, says
+from tests.support.browser import audit, go
+
+
+def entries(page: Page) -> Locator:
+    return page.get_by_role("region", name="Timeline").get_by_role("listitem")
+
+
+def test_damage_is_marked_previewed_and_undone(
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str
+) -> None:
+    paths = [f"{folder}/docs/quarterly report {number}.txt" for number in range(12)]
+    for path in paths:
+        put(client, path, path.encode())
+    for path in paths:
+        put(ada, f"{path}.locked", b"unreadable")
+        delete(ada, path)
+    go(page, f"files{folder}")
+    act(page, "docs", "History")
+    expect(entries(page)).to_have_count(2)
+    burst, upload = entries(page).all()
+    expect(burst).to_contain_text("12 changed, 12 renamed Possible damage")
+    expect(burst).to_contain_text("Ada")
+    expect(upload).to_contain_text("12 added")
+    expect(upload.get_by_role("link")).to_have_count(0)
+    audit(page, "history-timeline")
+    burst.get_by_role("link", name="Go back to before this").click()
+    expect(page.get_by_role("listitem").filter(has_text="comes back")).to_have_count(12)
+    assert read(client, paths[0]) is None
+    press(page, "Make it so again")
+    says(page, "docs is again what it was")
+    assert [read(client, path) for path in paths] == [path.encode() for path in paths]
+    assert read(client, f"{paths[0]}.locked") is None
+    page.get_by_role("link", name="Timeline").click()
+    expect(entries(page).first).to_contain_text("12 restored")
+    expect(entries(page).first).not_to_contain_text("damage")
+
+
+def test_earlier_changes_are_shown_on_request(
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str
+) -> None:
+    for number in range(22):
+        put((client, ada)[number % 2], f"{folder}/{number}.txt", b"new")
+    go(page, f"history{folder}?timeline")
+    expect(entries(page)).to_have_count(20)
+    press(page, "Show earlier changes")
+    expect(entries(page)).to_have_count(22)
+    expect(page.get_by_role("button", name="Show earlier changes")).to_have_count(0)
