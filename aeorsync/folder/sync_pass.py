@@ -50,7 +50,13 @@ from aeorsync.folder.observe.unseen import (
     look_at_hidden,
     withhold_hidden,
 )
-from aeorsync.folder.plan import deleted_directories, ignore_files_first, repositories, withheld
+from aeorsync.folder.plan import (
+    deleted_directories,
+    ignore_files_first,
+    repositories,
+    restoring,
+    withheld,
+)
 from aeorsync.folder.plan.deletion_limit import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
 from aeorsync.folder.plan.plan import UNTOLD, Planner
@@ -202,7 +208,9 @@ class Pass:
         founds, newly = await self._look_at_both()
         if self._pair.private is None:
             await places.require_not_converted(self._work)
-        if await bridge.run(self._takes_other_part, founds):
+        if await bridge.run(self._takes_other_part, founds) or await bridge.run(
+            restoring.forget_missing, self._ledger, self._options.restore, founds.values()
+        ):
             self._work.rest.is_all = True
             return
         founds, waiting, answer = await self._ask_about(founds, newly)
@@ -574,11 +582,14 @@ class Pass:
 
     def _finish(self, planner: Planner) -> Plan:
         plan = planner.finish()
+        if self._options.restore is not None:
+            restoring.restrict(self._work, self._options.restore, plan)
         if not self._options.dry_run and ignore_files_first.put_first(plan, self._ledger):
             self._ledger.journal.cursor = None
             self._work.rest.is_all = True
         if plan.give:
             withhold_hidden(self._work, plan)
+        if plan.give or plan.problems:
             places.withhold_at_signs(self._work, plan)
         return plan
 

@@ -41,10 +41,10 @@ from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.recent import Deletion
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Noted, Side, Why
-from aeorsync.folder.model.options import FEW, DeleteLimit, Options
+from aeorsync.folder.model.options import FEW, DeleteLimit, Options, RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import SeenAnswer
-from aeorsync.folder.plan import git_checkouts, holds, routine_deletions
+from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
 from aeorsync.runtime import bridge
 from aeorsync.wire.sync import Held
 
@@ -173,6 +173,9 @@ class DeletionGuard:
             MassDeletionError: A single run is over the limit or has lost its path on the server,
                 or the server may be another one.
         """
+        if self._options.restore is not None:
+            await bridge.run(self._make_way_for, self._options.restore)
+            return True
         by_git = await self._removed_by_git()
         decisions = await bridge.run(self._decide_both, by_git)
         if decisions is None:
@@ -214,6 +217,12 @@ class DeletionGuard:
                     return
 
     # Deciding
+
+    def _make_way_for(self, restore: RestorePass) -> None:
+        """End the holds on what is being restored; the user has asked for these changes."""
+        restoring.keep_unseen(self._work, self._plan, self._answer.unseen)
+        if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
+            holds.forget_held(self._ledger, restore.path)
 
     def _decide_both(self, by_git: set[str]) -> list[_Decision] | None:
         """Return the decision for each side; None if the pass has to stop. Blocking."""
