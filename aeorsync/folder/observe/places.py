@@ -66,6 +66,11 @@ _AWAY: Final = (
     " deleted for that"
 )
 _SIGN: Final = content_hash(SIGN)
+_NOW_PRIVATE: Final = (
+    "the server has a private folder of this name, so nothing in this directory is uploaded. Move"
+    " it out of the synced folder, then copy its files into the private folder. Do not just rename"
+    " it: it would be uploaded unencrypted"
+)
 
 
 def look(
@@ -257,16 +262,17 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
     """
     ledger = work.ledger
     signs = {path for path, _ in ledger.by_content(_SIGN)}
+    clashes = {problem.path for problem in plan.problems if problem.why is Why.CLASH}
     if ledger.has_pending():
-        for folder in local.folders_above(give.path for give in plan.give):
+        for folder in clashes | local.folders_above(give.path for give in plan.give):
             state = remote.decode(ledger.change_of(folder) or b"")
             if state is not None and state.content == _SIGN:
                 signs.add(folder)
     if not signs:
         return
     met = signs.intersection(way for give in plan.give for way in local.ways(give.path))
+    met |= signs & clashes
     plan.give = [give for give in plan.give if met.isdisjoint(local.ways(give.path))]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]
     for path in sorted(met):
-        text = "the server has a private folder of this name, so this is not sent. Rename it"
-        work.trouble(path, Why.CLASH, text)
+        work.trouble(path, Why.CLASH, _NOW_PRIVATE)
