@@ -51,3 +51,29 @@ def test_earlier_changes_are_shown_on_request(
     press(page, "Show earlier changes")
     expect(entries(page)).to_have_count(22)
     expect(page.get_by_role("button", name="Show earlier changes")).to_have_count(0)
+
+
+def test_a_time_before_the_first_upload_offers_no_restore(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/plan.txt", b"first")
+    go(page, f"history{folder}?timeline")
+    page.get_by_role("link", name="Choose a time").click()
+    expect(page.get_by_role("heading", name="No files yet")).to_be_visible()
+    expect(page.get_by_role("button", name="Make it so again")).to_have_count(0)
+    page.get_by_role("link", name="Show the earliest state").click()
+    expect(page.get_by_role("heading", name="Nothing would change")).to_be_visible()
+
+
+def test_a_restore_that_leaves_a_file_out_says_so(
+    page: Page, client: httpx.Client, ada: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/plan.txt", b"good")
+    put(ada, f"{folder}/plan.txt", b"bad")
+    go(page, f"history{folder}?timeline")
+    entries(page).first.get_by_role("link").click()
+    expect(page.get_by_role("heading", name="What would change")).to_be_visible()
+    result = {"changed": 1, "unknown": [f"{folder}/lost.txt"], "stays": 1, "before": None}
+    page.route("**/versions/restore/**", lambda route: route.fulfill(json=result), times=1)
+    press(page, "Make it so again")
+    says(page, "Only partly restored: 1 change. Could not restore lost.txt.")

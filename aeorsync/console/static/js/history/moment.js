@@ -17,13 +17,13 @@ import { historyLink, momentLink, timelineLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
- * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[]}} Then
+ * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[], earliest?: number}} Then
  */
 
 const DAY = 86_400_000;
 const WORDS = { back: t`comes back`, older: t`an older version`, gone: t`goes away` };
 
-/** @param {string} path @param {{at: number, dry_run?: boolean}} json @returns {Promise<Then>} */
+/** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<Then>} */
 const restore = (path, json) =>
   call("POST", `/versions/restore${encoded(path)}`, { json }).catch((error) =>
     Promise.reject(who().is_root || json.dry_run ? error : forbidden(error)),
@@ -40,7 +40,8 @@ export async function showMoment(main, path, given, signal) {
     // What nobody changed stays exact.
     location.hash = momentLink(path, when.value === local(at) ? at : new Date(when.value).getTime());
   };
-  const draw = async () => refill(place, ...found(path, at, await restore(path, { at, dry_run: true })));
+  const preview = () => restore(path, { at, dry_run: true, check_content: true });
+  const draw = async () => refill(place, ...found(path, at, await preview()));
   refill(
     main,
     heading(
@@ -71,9 +72,13 @@ function named(paths, total) {
 }
 
 /** @param {string} path @param {number} at @param {Then} then */
-function found(path, at, { changed, changes, unknown, stays, private: left = [] }) {
+function found(path, at, { changed, changes, unknown, stays, earliest, private: left = [] }) {
   const root = left.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
   if (root) return [empty("lock", t`In a private folder`, t`${root} is private: only aeorsync restores what is in it.`)];
+  if (earliest) {
+    const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);
+    return [empty("history", t`No files yet`, t`The first files arrived ${spoken(earliest)}.`, later)];
+  }
   const text = t`Nothing from that time is kept of ${named(unknown, stays)}. That stays as it is now.`;
   const warning = `${unknown.length ? text : ""}${stayed(left)}`;
   const told = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
