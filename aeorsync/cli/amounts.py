@@ -26,7 +26,8 @@ _SPANS: Final = {
     "month": timedelta(days=30),
     **dict.fromkeys(("y", "year"), timedelta(days=365)),
 }
-_CLOCK: Final = re.compile(r"([0-9]{1,2}):([0-9]{2})(?::([0-9]{2}))?")
+_CLOCK: Final = re.compile(r"([0-9]{1,2})(?=[:ap])(?::([0-9]{2})(?::([0-9]{2}))?)?(am|pm)?")
+_NOON: Final = 12
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _DAYS: Final = ("today", "yesterday")
 _WEEK: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
@@ -62,8 +63,8 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
         begin, end = _span(text, now)
     except (ValueError, OverflowError) as error:
         raise CommandError(
-            f"{flag}: {text!r} is no time, like 2h, 3d, yesterday, 15:00, 2026-12-01 or"
-            " 2026-12-01 14:30",
+            f"{flag}: {text!r} is no time, like 2h, 3d, 15:00, 'yesterday 9am', 'last friday' or"
+            " '2026-12-01 14:30'",
             Exit.USAGE,
         ) from error
     if is_last and begin > now:
@@ -87,7 +88,10 @@ def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
         OverflowError: It is too long ago.
     """
     word = " ".join(text.lower().replace(" at ", " ").split())
-    ago = _AGO.fullmatch(word)
+    word = re.sub(r"(?<=[0-9]) ?([ap])\.?m\.?$", r"\1m", re.sub(r"\bnoon$", "12:00", word))
+    if word == "now":
+        return now, now
+    ago = _AGO.fullmatch(re.sub(r"^an? ", "1 ", word))
     if ago is not None and ago[2] in _SPANS:
         moment = now - int(ago[1]) * _SPANS[ago[2]]
         return moment, moment
@@ -99,20 +103,29 @@ def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
         return moment, moment
     begin, length = datetime.combine(day, time()), timedelta(days=1)
     if clock is not None:
-        hour, minute, second = (int(part or 0) for part in clock.groups())
-        begin = datetime.combine(day, time(hour, minute, second))
+        begin = datetime.combine(day, _time_of_day(clock))
         length = timedelta(minutes=1) if clock[3] is None else timedelta(seconds=1)
         if not rest and begin.astimezone() > now:
             begin -= timedelta(days=1)
     return begin.astimezone(), (begin + length).astimezone() - timedelta(milliseconds=1)
 
 
+def _time_of_day(clock: re.Match[str]) -> time:
+    """Return the time in a match of `_CLOCK`; raises `ValueError` if no clock shows it."""
+    hour, minute, second = (int(part or 0) for part in clock.groups()[:3])
+    if clock[4] is not None:
+        if not 1 <= hour <= _NOON:
+            raise ValueError(clock[0])
+        hour = hour % _NOON + (_NOON if clock[4] == "pm" else 0)
+    return time(hour, minute, second)
+
+
 def _day(word: str, today: date) -> date | None:
     """Return the day that a word names; None if it names none."""
     if word in _DAYS:
         return today - timedelta(days=_DAYS.index(word))
-    if word in _WEEK:  # the last one before today
-        return today - timedelta(days=(today.weekday() - _WEEK.index(word) - 1) % 7 + 1)
+    if (weekday := word.removeprefix("last ")) in _WEEK:  # the last one before today
+        return today - timedelta(days=(today.weekday() - _WEEK.index(weekday) - 1) % 7 + 1)
     return date.fromisoformat(word) if _DATE.fullmatch(word) else None
 
 

@@ -2,6 +2,7 @@
 
     /a/b, a/b                     a path on the server of the options or the login
     http://host:6830/a/b          a path on the server in the URL
+    ., ./b, ~/a/b                 a path in a synced folder of this machine (`cli.local_paths`)
 
 Errors become a sentence and an exit code; Ctrl-C exits with 130. If the work hangs in a read that
 cannot be cancelled (standard input, a dead disk), the process exits after a moment all the same.
@@ -24,6 +25,7 @@ from aeorsync.cli.private.local import require_no_private_names
 from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Target
+from aeorsync.config.xdg import home
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError, StartupError
 
@@ -72,7 +74,7 @@ class ServerPath:
     Attributes:
         is_folder: Whether it was written with a slash at its end.
         local: The file of this machine that the user named instead of a path on the server
-            (`cli.conflicts.local_paths`), if any.
+            (`cli.local_paths`), if any.
         is_copy: Whether that file is a conflict copy.
     """
 
@@ -105,8 +107,61 @@ def _top_names(server: Server) -> set[str]:
     return on(server.node, names)
 
 
+def starts_with_dot(text: str) -> bool:
+    """Whether an argument begins with ``.`` or ``..``, which no path on a server does."""
+    return text.partition("/")[0] in {".", ".."}
+
+
 def place(text: str, server: Server) -> ServerPath:
-    """Return the server and path that an argument means.
+    """Return the server and path that an argument means, also for a path in a synced folder.
+
+    Raises as `parse_server_path` does.
+    """
+    if text.strip("/") and not text.startswith(("http://", "https://")) and _has_synced_folders():
+        from aeorsync.cli.local_paths import resolve_local  # noqa: PLC0415  # loads the registry
+
+        if text.isprintable() and (found := resolve_local(text, server)) is not None:
+            return found
+    if starts_with_dot(text):
+        named = "" if server.url is None and server.profile is None else " with that server"
+        raise CommandError(
+            f"{text} is not in a folder that this machine syncs{named}. Give a path on the server,"
+            " like /docs/plan.txt. To list the synced folders: aeorsync sync status",
+            Exit.USAGE,
+        )
+    return parse_server_path(text, server)
+
+
+def _has_synced_folders() -> bool:
+    try:
+        return os.path.isdir(home("XDG_STATE_HOME") / "folders")  # noqa: PTH112  # does not raise
+    except StartupError:  # a service has no home directory
+        return False
+
+
+def say_pending(changed: Sequence[ServerPath]) -> None:
+    """After a change on the server, say what has to happen before the local paths show it."""
+    if local := [one.local for one in changed if one.local is not None]:
+        from aeorsync.cli.local_paths import say_unless_syncing  # noqa: PLC0415  # loaded by now
+
+        say_unless_syncing(local[0])
+
+
+@contextmanager
+def explaining_unsynced(where: ServerPath) -> Iterator[None]:
+    """Add to a "not found" error that the local path exists, if only the server lacks it."""
+    try:
+        yield
+    except CommandError as error:
+        is_here = where.local is not None and os.path.lexists(where.local)
+        if error.exit_code != Exit.NOT_FOUND or not is_here:
+            raise
+        text = f"If {where.local} is new, it has to be synced first; see aeorsync sync status"
+        raise CommandError(f"{error.message.rstrip('.')}. {text}", Exit.NOT_FOUND) from error
+
+
+def parse_server_path(text: str, server: Server) -> ServerPath:
+    """Return the server and path of an argument that is a path on a server, or a URL.
 
     Raises:
         CommandError: The path cannot be one.

@@ -1,7 +1,7 @@
 """Finds the server that a command talks to, and the key to call it with."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -62,6 +62,22 @@ def target(
         secret = Given(stored.key or "", f"profile {stored.name}")
     ca = authorities_given(environment) or (None if stored is None else stored.cluster_ca)
     return Target(address, None if secret is None else _checked_key(secret), ca)
+
+
+def folder_target(
+    urls: Sequence[str],
+    key: str | None,
+    profile: str | None,
+    environment: Mapping[str, str] = os.environ,
+) -> Target:
+    """Return the node of a synced folder; ``urls`` are its addresses, the latest first.
+
+    If the environment names another server, its key is not sent to this one.
+    """
+    named = _asked(None, "--url", URL_VARIABLE, environment)
+    if named is not None and values.parse_url(named) not in urls:
+        environment = {name: text for name, text in environment.items() if name != KEY_VARIABLE}
+    return target(urls[0], key, environment, profile=profile)
 
 
 def authorities_given(environment: Mapping[str, str] = os.environ) -> Path | None:

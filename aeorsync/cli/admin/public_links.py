@@ -19,7 +19,7 @@ from rich.text import Text
 from aeorsync.cli.admin.api_keys import known
 from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import place
+from aeorsync.cli.file_client import explaining_unsynced, place
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask
 from aeorsync.cli.output.text import count, listed, say
@@ -99,7 +99,9 @@ def share(
     path: Annotated[
         str | None,
         typer.Argument(
-            metavar="PATH", help="A file or folder on the server.", autocompletion=complete_path
+            metavar="PATH",
+            help="A file or folder on the server, or in a synced folder.",
+            autocompletion=complete_path,
         ),
     ] = None,
     *,
@@ -116,7 +118,8 @@ def share(
         return
     what = place(path, caller)
     require_plain(what, "nodes cannot show it to anybody; see aeorsync private invite")
-    made = ask(what.node, "POST", "/auth/keys", wish.request(what.path))
+    with explaining_unsynced(what):
+        made = ask(what.node, "POST", "/auth/keys", wish.request(what.path))
     caller.show({name: made[name] for name in _MADE}, _draw_made)
     for text in made.get("warnings", ()):
         say(Text(printable(text), "yellow"), err=True)

@@ -1,4 +1,4 @@
-"""Translates paths in synced folders of this machine to paths on their server.
+"""Finds the server path and the version that a file in a synced folder shows.
 
     ~/docs/a.txt                                  /team/docs/a.txt on https://files.example:6830
     ~/docs/a (conflict 3f2a 2026-...).txt         the same path, and one version of it
@@ -15,15 +15,11 @@ from aeorsync.cli import file_client
 from aeorsync.cli.commands import Server
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.hashes import hash_of
-from aeorsync.cli.private.local import enclosing_private_folder
+from aeorsync.cli.local_paths import find_synced, node_of
 from aeorsync.client.model import ConflictVersion
-from aeorsync.config import settings
-from aeorsync.config.folders import parse_local
-from aeorsync.config.values import Given
-from aeorsync.config.xdg import home
 from aeorsync.core.copy_names import looks_like_copy, may_show
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import FolderRegistry, Note
+from aeorsync.folder.ledger.registry import Note
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +39,8 @@ class LocalPath:
 def place(text: str, server: Server) -> ServerPath:
     """Return the server path that an argument means, also for a file in a synced folder.
 
-    With ``--url`` it is always a path on that server.
+    A conflict copy means the file that it belongs to. Unlike with other commands, the local
+    meaning of an argument always comes first, unless ``--url`` is given.
 
     Raises:
         CommandError: It cannot be a path.
@@ -53,7 +50,7 @@ def place(text: str, server: Server) -> ServerPath:
     found = None if is_url or server.url is not None or not text.isprintable() else spot(text)
     if found is None:
         return file_client.place(text, server)
-    node = settings.target(found.note.url, server.key, profile=found.note.profile)
+    node = node_of(found.note, server)
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 
 
@@ -73,18 +70,13 @@ def spot(text: str) -> LocalPath | None:
     Raises:
         StartupError: It cannot be a path.
     """
-    local = parse_local(Given(text, "PATH"))
-    is_private = enclosing_private_folder(local) is not None
-    for _, note in FolderRegistry(home("XDG_STATE_HOME")).around(local):
-        if is_private and not note.is_private:
-            continue  # that sync skips the path, and its node must not receive the names
-        inside = local.relative_to(note.local).as_posix()
-        original = _original(inside, note) if looks_like_copy(local.name) else None
-        path = "/".join(
-            part for part in (note.path.rstrip("/"), original or inside) if part != "."
-        )
-        return LocalPath(local, note, path or "/", is_copy=original is not None)
-    return None
+    found = find_synced(text)
+    if not found:
+        return None
+    local, note = found[0].local, found[0].note
+    original = _original(found[0].inside.as_posix(), note) if looks_like_copy(local.name) else None
+    path = found[0].path if original is None else f"{note.path.rstrip('/')}/{original}"
+    return LocalPath(local, note, path, is_copy=original is not None)
 
 
 def _original(inside: str, note: Note) -> str | None:

@@ -15,7 +15,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.conflicts.local_paths import spot
 from aeorsync.cli.devices.accept import NoServiceOption
-from aeorsync.cli.file_client import ServerPath, is_folder, on, place
+from aeorsync.cli.file_client import ServerPath, is_folder, on, parse_server_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import say, say_json
@@ -92,7 +92,9 @@ def invite(
     # Nobody wants a node for a folder that is not there.
     may_start = node or parse_local(Given(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
-    first = place(path, caller).node if path and path.startswith(_URLS) else caller.node
+    first = (
+        parse_server_path(path, caller).node if path and path.startswith(_URLS) else caller.node
+    )
     with running(first, may_start=may_start, is_named=is_named, has_service=not no_service):
         caller = Caller(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
@@ -133,7 +135,7 @@ def _folder(
     local = None if is_url else parse_local(Given(text, "PATH"))
     is_here = local is not None and local.is_dir()
     found = spot(text) if is_here else None
-    there = None if text.startswith(_LOCAL) else place(text, caller)
+    there = None if text.startswith(_LOCAL) else parse_server_path(text, caller)
     if found is not None and there is not None and there.path == found.path:
         there = None
     if there is not None:

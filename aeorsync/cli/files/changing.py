@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, place, places
+from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, place, places, say_pending
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.files.listing import PathArgument
+from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
@@ -64,9 +64,7 @@ ReplaceOption = Annotated[
 ]
 PathsArgument = Annotated[
     list[str],
-    typer.Argument(
-        metavar="PATH...", help="/a/b, or http://host:6830/a/b.", autocompletion=complete_path
-    ),
+    typer.Argument(metavar="PATH...", help=PATH_HELP, autocompletion=complete_path),
 ]
 
 commands = Commands()
@@ -83,6 +81,7 @@ def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
     made = on_paths([dataclasses.replace(one, is_folder=False) for one in wanted], make, Look.KEYS)
     if caller.as_json:
         say_json({"items": made})
+    say_pending(wanted)
 
 
 @commands.command("mv", epilog=MV_EPILOG)
@@ -122,6 +121,7 @@ def mv(
         return moved
 
     moved = on_paths(sources, move, Look.ABOVE, goal=to)
+    say_pending([to, *sources])
     if caller.as_json:
         say_json({"items": moved})
         return
@@ -183,6 +183,8 @@ def cp(
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
     done = on_paths(sources, copy, Look.ABOVE, goal=to)
+    if done.copied:
+        say_pending([to])
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
@@ -210,6 +212,7 @@ def ln(
     made = on_paths([where], lambda client: client.link(where.path, target), Look.KEYS)
     if caller.as_json:
         say_json({"path": made.path, "target": target, "etag": made.etag})
+    say_pending([where])
 
 
 @commands.command("rm", epilog=RM_EPILOG)
@@ -241,6 +244,7 @@ def rm(
     )
     if caller.as_json:
         say_json({"deleted": gone, "errors": failed})
+    say_pending([one for one in wanted if fork is None and one.path in gone])
     if failed:
         text = f"{count(len(failed), 'path')} not deleted: {joined(failed)}"
         raise CommandError(text, is_told=True)

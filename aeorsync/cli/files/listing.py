@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
+from operator import attrgetter
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -11,21 +12,24 @@ from rich.tree import Tree
 
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import (
+    AtOption,
     ForkOption,
     ServerPath,
     SnapshotOption,
     VersionOption,
+    moment_of,
     place,
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, listed, name, say, say_json, size, when
+from aeorsync.cli.output.text import count, joined, listed, name, say, say_json, size, when
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
+    from aeorsync.cli.files.past_listing import PastListing
     from aeorsync.client import AsyncClient
     from aeorsync.client.model import Entry
 
@@ -43,6 +47,8 @@ aeorsync ls /photos --limit 1000 --after img-0999.jpg
 aeorsync ls https://files.example:6830/photos --snapshot monday
 
 aeorsync ls --deleted /photos
+
+aeorsync ls -l . --at 'yesterday 9am'
 """
 TREE_EPILOG: Final = """\
 Examples:
@@ -57,18 +63,15 @@ aeorsync stat /photos/cat.jpg
 aeorsync stat /photos/cat.jpg --json
 """
 
+PATH_HELP: Final = "/a/b, http://host:6830/a/b, or a path in a synced folder."
 PathArgument = Annotated[
-    str,
-    typer.Argument(
-        metavar="PATH", help="/a/b, or http://host:6830/a/b.", autocompletion=complete_path
-    ),
+    str, typer.Argument(metavar="PATH", help=PATH_HELP, autocompletion=complete_path)
 ]
 FolderArgument = Annotated[
-    str,
-    typer.Argument(
-        metavar="[PATH]", help="/a/b, or http://host:6830/a/b.", autocompletion=complete_path
-    ),
+    str, typer.Argument(metavar="[PATH]", help=PATH_HELP, autocompletion=complete_path)
 ]
+
+_NAMED: Final = 10
 
 commands = Commands()
 
@@ -102,6 +105,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     deleted: Annotated[
         bool, typer.Option("--deleted", help="What was deleted here and may be restored.")
     ] = False,
+    at: AtOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
     caller: Caller,
@@ -110,9 +114,25 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     where = place(path, caller)
     if deleted:
         others = {"--glob": glob, "--reverse": reverse, "--after": after, "--limit": limit}
-        others |= {"--sort": sort != "name", "--snapshot": snapshot, "--fork": fork}
+        others |= {"--sort": sort != "name", "--snapshot": snapshot, "--fork": fork, "--at": at}
         refuse_with_others("aeorsync ls --deleted", others)
         _list_deleted(where, as_json=caller.as_json)
+        return
+    moment = moment_of(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)
+    if moment is not None:
+        field = sort_word(sort)
+        past = _list_past(where, moment)
+        if recursive:
+            shown = [one for one in past.entries if not one.is_folder]
+        else:
+            shown = [one for one in past.entries if _depth(where, one.path) <= 1]
+        shown = _in_order(shown, field, descending=reverse)
+        if caller.as_json:
+            say_entries_json(where, shown, is_more=False)
+        else:
+            say_entries(shown, whole=recursive, long=long)
+        require_genuine(shown)
+        _require_known([path for path in past.unknown if recursive or _depth(where, path) <= 1])
         return
     if limit is not None and after is None and sort == "name" and not reverse:
         after = ""  # so that --after goes on where this ends
@@ -139,6 +159,34 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     else:
         say_entries(entries, whole=recursive, long=long)
     require_genuine(entries)
+
+
+def _list_past(where: ServerPath, moment: int) -> "PastListing":
+    from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
+
+    return on_paths([where], lambda client: list_at(client, where.path, moment))
+
+
+def _in_order(entries: "list[Entry]", field: str, *, descending: bool) -> "list[Entry]":
+    """Sort entries as a node does: folders come first, and the name breaks a tie."""
+    entries = sorted(entries, key=lambda one: one.name.casefold())
+    if field == "mtime":
+        entries = sorted(entries, key=lambda one: one.mtime or one.updated_at)
+    elif field != "name":
+        entries = sorted(entries, key=attrgetter(field))
+    return sorted(reversed(entries) if descending else entries, key=lambda one: not one.is_folder)
+
+
+def _depth(where: ServerPath, path: str) -> int:
+    """Return how many levels a path is below the listed one."""
+    return path.count("/") - where.path.rstrip("/").count("/")
+
+
+def _require_known(unknown: Sequence[str]) -> None:
+    if unknown:
+        more = f" and {len(unknown) - _NAMED:,} more" if len(unknown) > _NAMED else ""
+        text = f"not listed, because no version of that time is kept: {joined(unknown[:_NAMED])}"
+        raise CommandError(text + more, Exit.PROBLEMS, is_told=True)
 
 
 def require_genuine(entries: "Sequence[Entry]") -> None:

@@ -18,6 +18,7 @@ from aeorsync.cli.file_client import (
     moment_of,
     place,
     places,
+    say_pending,
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
@@ -174,11 +175,14 @@ def put(
     if not all(sources):  # as from an unset variable of a script
         raise CommandError("a name is empty; say . for the whole working folder", Exit.USAGE)
     wish = put.WriteOptions(content_type=content_type, fork=fork, base="" if keep else None)
+    target = place(to, caller)
     put.put(
         [Path(source) for source in sources],
-        place(to, caller),
+        target,
         wish,
         consistency=consistency,
         is_quiet=quiet or caller.as_json,
         as_json=caller.as_json,
     )
+    if fork is None:
+        say_pending([target])

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import place
+from aeorsync.cli.file_client import parse_server_path, place
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import JsonOption
@@ -150,7 +150,7 @@ def convert(
     """
     from aeorsync.cli.private.convert import convert_folder  # noqa: PLC0415
 
-    convert_folder(_local(folder), place(root, caller), caller, is_agreed=yes)
+    convert_folder(_local(folder), parse_server_path(root, caller), caller, is_agreed=yes)
 
 
 @private.command("unmark")

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
 from typing import TYPE_CHECKING, TypeVar, cast
 
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath, explaining_unsynced, on
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.passphrases import ask_passphrase
 
@@ -61,12 +61,13 @@ def on_paths(
 
         return await work(await route(client, wanted, look, goal))
 
-    try:
+    with explaining_unsynced(first):
+        try:
+            return on(first.node, routed, consistency)
+        except LockedOutError as locked:
+            root = locked.root
+        first.secrets.passphrase = ask_passphrase(root)
         return on(first.node, routed, consistency)
-    except LockedOutError as locked:
-        root = locked.root
-    first.secrets.passphrase = ask_passphrase(root)
-    return on(first.node, routed, consistency)
 
 
 def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str) -> T:

@@ -8,7 +8,6 @@ import pytest
 from aeorsync.cli.commands import Server
 from aeorsync.cli.conflicts.local_paths import place, spot, version_shown
 from aeorsync.client.model import ConflictVersion
-from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, Note
 from aeorsync.folder.model.events import Conflicted
 
@@ -88,10 +87,3 @@ def test_a_path_is_one_of_a_kept_folder_or_else_of_the_server(docs: Path) -> Non
     assert (there.path, there.local) == ("/team/sub/a.txt", None)
     asked = place(str(docs / "sub/a.txt"), Server("http://other:2"))
     assert (asked.node.url, asked.local) == ("http://other:2", None)
-
-
-@pytest.mark.usefixtures("docs")
-def test_who_asks_for_the_history_of_a_file_here_is_told_its_path_there(aeorsync) -> None:
-    said = aeorsync("history", "./docs/sub/a.txt", code=Exit.USAGE).err
-    assert said.endswith(": aeorsync history http://h:1/team/sub/a.txt\n")
-    assert "history" not in aeorsync("history", "./elsewhere", code=Exit.USAGE).err

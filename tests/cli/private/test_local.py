@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+from unittest.mock import ANY
 
 import pytest
 
@@ -167,11 +168,37 @@ def test_put_sends_a_private_folder_only_encrypted(run, here, local, plain, root
 def test_a_local_path_in_a_private_folder_is_not_sent_as_a_server_path(
     run, local, wire, root, command, monkeypatch
 ):
-    refused = run(command, str(local / PAGE), code=Exit.USAGE)
+    refused = run(command, str(local / PAGE), "--url", wire.url, code=Exit.USAGE)
     assert f"On the node it is: {wire.url}{root}/{PAGE}" in output(refused)
     monkeypatch.chdir(local)
-    run(command, "SECRET deleted", code=Exit.USAGE)
+    run(command, "SECRET deleted", "--url", wire.url, code=Exit.USAGE)
     assert run("cat", f"{root}/{PAGE}").stdout == b"SECRET text"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "cat",
+        "ls",
+        "tree",
+        "stat",
+        "du",
+        "find",
+        "history",
+        "restore",
+        "rm",
+        "share",
+        "mkdir",
+        "purge",
+        "diff",
+        "get",
+    ],
+)
+def test_a_local_path_in_a_private_folder_is_sent_only_encrypted(run, local, command, monkeypatch):
+    monkeypatch.chdir(local)
+    assert run("cat", PAGE).stdout == b"SECRET text"
+    for path in (str(local / PAGE), "SECRET deleted", "./SECRET dir"):
+        assert b"Traceback" not in run(command, path, code=ANY).stderr
 
 
 def test_a_local_path_in_a_private_folder_is_not_sent_as_a_rule_or_policy(run, local):
@@ -192,7 +219,7 @@ def test_a_relative_server_path_that_is_no_private_name_works(run, local, root, 
     assert run("cat", f"{root[1:]}/copy").stdout == b"SECRET text"
     run("keys", "create", "guest", "--read", top)
     (local / top).mkdir()
-    run("cat", f"{top}/SECRET", code=Exit.USAGE)
+    run("cat", f"{top}/SECRET", code=Exit.NOT_FOUND)
 
 
 def test_conflicts_does_not_map_a_private_path_through_an_outer_sync(run, local, plain):

@@ -1,0 +1,191 @@
+"""Translates a path in a synced folder of this machine to its path on the server.
+
+With ``~/docs`` synced to ``/team/docs``, and ``~/docs`` as the working directory:
+
+    argument                    meaning
+    --------                    -------
+    . or ./a.txt                /team/docs or /team/docs/a.txt, always
+    a.txt                       /team/docs/a.txt, unless only the server's root has this name
+    /home/ada/docs/a.txt        /team/docs/a.txt, unless the server has /home/ada/docs
+
+The exceptions keep scripts working that mean a path on the server. For the same reason, only the
+first form is local if ``--url`` is given, and in ``aeorsync shell``.
+"""
+
+import os
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rich.text import Text
+
+from aeorsync.cli.commands import Server, usual
+from aeorsync.cli.file_client import ServerPath, on, starts_with_dot
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import say
+from aeorsync.cli.private.local import enclosing_private_folder
+from aeorsync.config import target
+from aeorsync.config.settings import Exit, Target
+from aeorsync.config.values import Given, parse_path
+from aeorsync.config.xdg import home
+from aeorsync.core import paths
+from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.runtime.redact import printable
+
+if TYPE_CHECKING:
+    from aeorsync.client import AsyncClient
+
+
+@dataclass(frozen=True, slots=True)
+class SyncedPath:
+    """A path of this machine in a synced folder. It does not have to exist."""
+
+    record: FolderRecord
+    note: Note
+    inside: Path  # relative to the folder
+
+    @property
+    def local(self) -> Path:
+        """The path on this machine, spelled as the folder's record spells it."""
+        return Path(self.note.local, self.inside)
+
+    @property
+    def path(self) -> str:
+        """The path on the server."""
+        return "/".join((self.note.path.rstrip("/"), *self.inside.parts)) or "/"
+
+
+def find_synced(text: str) -> list[SyncedPath]:
+    """Return a local path in each folder that syncs it: innermost first, then by the last pass.
+
+    Raises:
+        StartupError: The text cannot be a path.
+    """
+    try:
+        local = Path(os.path.normpath(parse_path(Given(text, "PATH")).absolute()))
+    except FileNotFoundError:  # the working directory was deleted
+        return []
+    # A sync that is not private skips a private folder, and its node must not receive the names.
+    is_private = enclosing_private_folder(local) is not None
+    found = [
+        SyncedPath(record, note, inside)
+        for record, note in FolderRegistry(home("XDG_STATE_HOME")).all()
+        if note.is_private or not is_private
+        if (inside := _relative(local, Path(note.local))) is not None
+    ]
+    return sorted(found, key=lambda one: (len(one.inside.parts), -one.note.last_pass))
+
+
+def _relative(local: Path, folder: Path) -> Path | None:
+    """Return a path relative to a folder, also if symlinks lead to them; None if it is outside."""
+    if local.is_relative_to(folder):
+        return local.relative_to(folder)
+    real_folder = Path(os.path.realpath(folder))
+    if Path(os.path.realpath(local)) == real_folder:
+        return Path()
+    real = Path(os.path.realpath(local.parent), local.name)
+    return real.relative_to(real_folder) if real.is_relative_to(real_folder) else None
+
+
+def resolve_local(text: str, server: Server) -> ServerPath | None:
+    """Return the server path of a local argument; None if the argument is not a local path.
+
+    Raises:
+        CommandError: No server accepts such a name, or a server that was asked did not respond.
+        StartupError: The URL, the key or the login cannot be used.
+    """
+    is_explicit = starts_with_dot(text)
+    if not is_explicit and (server.url is not None or usual.get(None) is not None):
+        return None
+    found = find_synced(text)
+    if server.url is not None or server.profile is not None:
+        found = [one for one in found if one.note.is_at(server.node.url)]
+    if not found:
+        return None
+    synced = found[0]
+    try:
+        path = paths.parse(synced.path)
+    except (BadRequestError, NotFoundError) as error:
+        raise CommandError(f"{text!r}: {error.message}", Exit.USAGE) from error
+    node = node_of(synced.note, server)
+    if not is_explicit:
+        advice = f"For the local path, write {_with_dot(synced.local)}"
+        try:
+            is_on_server = _means_server_path(text, synced, server, node)
+        except CommandError as error:
+            if server.node == node:
+                raise
+            raise CommandError(f"{error.message}\n{advice}", error.exit_code) from error
+        if is_on_server:
+            say(Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True)
+            return None
+    return ServerPath(node, path, text.endswith("/"), synced.local)
+
+
+def _with_dot(local: Path) -> str:
+    relative = os.path.relpath(local)
+    return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
+
+
+def node_of(note: Note, server: Server) -> Target:
+    """Return the server of a synced folder, with the key that the options or a login have."""
+    if (server.url is not None or server.profile is not None) and note.is_at(server.node.url):
+        return server.node
+    return target.folder_target((note.url, *note.addresses), server.key, note.profile)
+
+
+def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Target) -> bool:
+    """Whether an argument that lies in a synced folder names something else on the server."""
+    names = Path(text).parts[text.startswith("/") :]
+    is_same_path = "/" + "/".join(names) == synced.path
+    if text.startswith("~") or target.names_no_node() or (is_same_path and server.node == node):
+        return False
+    is_private = synced.note.is_private
+    if (above := len(names) - len(synced.inside.parts)) > 0:  # it names the folder itself
+        return _has_path(server.node, names[:above], is_secret=False)
+    if os.path.lexists(names[0]) or not _has_path(server.node, names[:1], is_secret=is_private):
+        return False
+    if is_private:  # its node must not receive the name
+        return True
+    first = synced.path.rsplit("/", len(names) - 1)[0]
+    return not on(node, lambda client: _is_known(client, first))
+
+
+def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
+    """Whether a server has a path. A secret path is one name, and is looked up in a listing."""
+
+    async def has(client: "AsyncClient") -> bool:
+        try:
+            if is_secret:
+                return names[0] in {one.name async for one in client.list("/")}
+            # Name by name, so that another server does not learn the names of this machine.
+            for count in range(len(names)):
+                await client.stat("/" + "/".join(names[: count + 1]))
+        except (NotFoundError, DeniedError, BadRequestError):
+            return False
+        return True
+
+    return on(node, has)
+
+
+async def _is_known(client: "AsyncClient", path: str) -> bool:
+    """Whether something is at a path, or was deleted there."""
+    try:
+        return await client.exists(path) or bool(await client.trash(path, 1))
+    except NotFoundError:
+        return False
+
+
+def say_unless_syncing(local: Path) -> None:
+    """Say that a change on the server has not reached a local path, unless a client brings it."""
+    for synced in find_synced(str(local))[:1]:
+        folder = printable(synced.note.local)
+        if synced.note.direction == "push":
+            pending = f"{folder} only uploads, so this disk stays as it is."
+        elif not synced.record.is_running:
+            pending = f"No client is syncing {folder} now. Its next sync changes this disk."
+        else:
+            return
+        say(Text(f"The server was changed. {pending}"), err=True)
