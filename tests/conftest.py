@@ -13,7 +13,7 @@ import structlog
 from hypothesis import settings
 
 from aeorsync.runtime import log, resources
-from tests.support import loops, processes
+from tests.support import loops, processes, quick
 
 # How long one example takes says more about what else the machine does than about the code.
 # Examples are the same in each run; only a longer one draws others.
@@ -36,6 +36,18 @@ _LONGEST: Final = ("test_ring.py", "test_folders.py", "test_kill.py", "test_watc
 
 _LONG: Final = ("promises", "nodes", "folder", "client")
 """Folders whose tests start processes or go through many cases, in the order they begin in."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option of ``./scripts/test --quick``."""
+    parser.addoption("--quick", action="store_true", help="run only the fast in-process tests")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Keep a quick run from importing the modules that it does not run."""
+    if config.getoption("quick") and not quick.is_collected(collection_path):
+        return True
+    return None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -86,9 +98,10 @@ def _ctrl_c_is_heard() -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _our_processes_start_at_once(
-    _no_logins_of_whoever_runs_this: None, _ctrl_c_is_heard: None
+    _no_logins_of_whoever_runs_this: None, _ctrl_c_is_heard: None, pytestconfig: pytest.Config
 ) -> Iterator[None]:
-    with processes.hastened():
+    """In a quick run no process starts at all."""
+    with quick.skipping_processes() if pytestconfig.getoption("quick") else processes.hastened():
         yield
 
 

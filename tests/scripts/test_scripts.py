@@ -127,4 +127,4 @@ def test_check_installs_the_extras_for_the_type_checker_and_nothing_of_the_tests
     wanted = {re.split(r"[\[>]", line)[0] for line in (*extras["search"], *extras["shared"])}
     assert set(re.findall(r'^optional="(.*)"', script, re.MULTILINE)[0].split()) == wanted
     groups = re.findall(r"--check\) groups\+=\((.*)\)", script)[0].split()
-    assert not {"test", "generators", "programs"} & set(groups)
+    assert not {"test", "browser", "generators", "proxies"} & set(groups)
