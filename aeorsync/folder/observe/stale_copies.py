@@ -117,7 +117,8 @@ class StaleCopies:
             return False, {}, []
         earlier = journal.stale.all() if self._deletes else {}
         since_ms = journal.fresh_start
-        if since_ms is None:
+        # A restore uploads what is here first, and then decides about it.
+        if since_ms is None or self._options.restore is not None:
             return False, earlier, []
         was_ignored = withheld.protection(self._work.ledger)
         has_tombstones = bool(journal.tombstones)
