@@ -20,7 +20,14 @@ from aeorsync.storage.identities import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.benchmarks.history import Past, path_of
-from tests.benchmarks.measuring import Figures, NodeProcess, WrongError, cpu_seconds, scaled
+from tests.benchmarks.measuring import (
+    Figures,
+    NodeProcess,
+    WrongError,
+    cpu_seconds,
+    peak_mib,
+    scaled,
+)
 from tests.benchmarks.our_tools import Line
 
 FILES, VERSIONS = 100_000, 10
@@ -53,29 +60,32 @@ def seed(data: Path, files: int) -> None:
     repository.close()
 
 
-def _measure(data: Path, figures: Figures, name: str, request: str, *, is_first: bool) -> Any:
-    with NodeProcess(data, "--gc-interval", "0") as node:
-        line = Line(node)
-        began, used = time.perf_counter(), cpu_seconds(node)
-        status, body = line.ask("GET", f"/versions/timeline{request}")
-        took, used = time.perf_counter() - began, cpu_seconds(node) - used
+def _request(node: NodeProcess, figures: Figures, name: str, url: str, *, is_first: bool) -> Any:
+    node.restart()
+    began, used = time.perf_counter(), cpu_seconds(node)
+    status, body = Line(node).ask("GET", f"/versions/timeline{url}")
+    took, used = time.perf_counter() - began, cpu_seconds(node) - used
     if status != 200:
         raise WrongError(f"the timeline was answered {status}: {body[:200]!r}")
     figures.add(name, took, "s", "< 1" if is_first else "", met=took < 1 or not is_first)
     figures.add(f"{name}, processor of the node", used, "s", "", met=True)
-    return json.loads(body)
+    return json.loads(body)["entries"]
 
 
 def measure(data: Path, figures: Figures, files: int) -> None:
-    """Request the pages of a data folder that `seed` has made."""
-    first = _measure(data, figures, f"{files:,} files: first page", "/x", is_first=True)
-    if (first["entries"][0]["changed"], first["entries"][0]["damage"]) != (files, "overwritten"):
-        raise WrongError(f"the newest entry is wrong: {first['entries'][0]}")
-    _measure(data, figures, "a quiet directory beside them", "/quiet", is_first=True)
-    before = first["entries"][0]["began_at"] - 17 * DAY_MS // 2
-    old = _measure(data, figures, "a page nine days back", f"/x?before={before}", is_first=False)
-    if [entry["added"] for entry in old["entries"]] != [files]:
-        raise WrongError(f"the oldest entry is wrong: {old['entries']}")
+    """Request pages from a data folder that `seed` has made."""
+    # A node that has received these files one by one is not busy indexing all of them.
+    with NodeProcess(data, "--gc-interval", "0", "--search", "off") as node:
+        request = partial(_request, node, figures)
+        newest = request(f"{files:,} files: first page", "/x", is_first=True)[0]
+        if (newest["changed"], newest["damage"]) != (files, "overwritten"):
+            raise WrongError(f"the newest entry is wrong: {newest}")
+        request("a quiet directory beside them", "/quiet", is_first=True)
+        before = newest["began_at"] - 17 * DAY_MS // 2
+        oldest = request("a page nine days back", f"/x?before={before}", is_first=False)
+        if [entry["added"] for entry in oldest] != [files]:
+            raise WrongError(f"the oldest entry is wrong: {oldest}")
+        figures.add("peak memory of the node for that", peak_mib(node), "MiB", "", met=True)
 
 
 def bench_timeline(folder: Path, figures: Figures) -> None:

@@ -19,6 +19,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from aeorsync.core.dots import NOBODY
@@ -108,7 +109,7 @@ def _bursts(steps: Sequence[Step], file_count: int) -> Iterator[_Burst]:
     for run in _harmful_runs(steps):
         for part, is_cut in _split(run, file_count):
             burst = _without_leading_edits(part, steps, file_count)
-            harms = Counter(one.harm for step in burst for one in step.changes if one.harm)
+            harms = Counter([one.harm for step in burst for one in step.changes if one.harm])
             yield _Burst(burst[0].when, burst[-1].when, is_cut, harms)
 
 
@@ -121,13 +122,13 @@ def _harmful_runs(steps: Sequence[Step]) -> Iterator[list[Step]]:
             runs = {}
             continue
         by_author: defaultdict[int, list[FileChange]] = defaultdict(list)
-        for one in step.changes:
-            if one.harm and _GIT not in one.key:
-                by_author[one.author].append(one)
-        for author, changes in by_author.items():
+        harmful = [one for one in step.changes if one.harm and one.key.find(_GIT) < 0]
+        for author, changes in groupby(harmful, attrgetter("author")):
+            by_author[author] += changes
+        for author, own in by_author.items():
             if author in runs and step.when - runs[author][-1].when > PAUSE_MS:
                 yield runs.pop(author)
-            runs.setdefault(author, []).append(Step(step.when, changes))
+            runs.setdefault(author, []).append(Step(step.when, own))
     yield from runs.values()
 
 

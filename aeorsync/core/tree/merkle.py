@@ -20,6 +20,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import chain
 
 import msgspec
 from blake3 import blake3
@@ -441,19 +442,24 @@ def scan(
     root: bytes, read: Reader, start: bytes = b"", stop: bytes | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
     """Items with start <= key < stop (None: to the end), ascending."""
+    return chain.from_iterable(_scan_leaves(root, read, start, stop))
+
+
+def _scan_leaves(
+    root: bytes, read: Reader, start: bytes, stop: bytes | None
+) -> Iterator[Iterable[tuple[bytes, bytes]]]:
+    """Yield the items of `scan` leaf by leaf, so that no item passes through each level."""
     node = read(root)
     at = bisect_left(node.keys, start)
     if node.level:
         for ref in node.values[at:]:
-            yield from scan(child_id(ref), read, start, stop)
+            yield from _scan_leaves(child_id(ref), read, start, stop)
             if stop is not None and node.keys[at] >= stop:
                 return
             at += 1
         return
-    for key, value in zip(node.keys[at:], node.values[at:], strict=True):
-        if stop is not None and key >= stop:
-            return
-        yield key, value
+    end = len(node.keys) if stop is None else bisect_left(node.keys, stop)
+    yield zip(node.keys[at:end], node.values[at:end], strict=True)
 
 
 def cover(

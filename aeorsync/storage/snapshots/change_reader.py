@@ -13,19 +13,23 @@ those with the latest bound first. All changes after the `horizon` are known by 
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from heapq import heappop, heappush
 from itertools import chain
+from operator import attrgetter
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core import dots
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.merge import visible_versions
+from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, RECORDS, SEALED_TYPE, SUFFIX
 from aeorsync.core.restored import RESTORED
 from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
-from aeorsync.core.versions import Kind, Version, decode_entry
+from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import Arrivals, default_arrival
 from aeorsync.storage.snapshots.path_changes import change_of, deletion_of, read_past
 from aeorsync.storage.tree.private_folders import private_root
@@ -36,17 +40,18 @@ _MAX_CHANGES: Final = 200_000
 """Past changes that are held in memory, beside three for each path; older ones are dropped."""
 _MAX_OVERHEAD: Final = 4096
 """Bytes that encryption is expected to add to a file, beside a half of its size."""
+_MIN_AGE_MS: Final = 1000
+"""Files that arrive closer together than this are not an original and its copy."""
 _STORE: Final = SUFFIX.encode() + b"\0"
 _STORE_RECORDS: Final = _STORE + RECORDS.encode()
 _STORE_IGNORE_FILE: Final = _STORE + IGNORE_FILE.encode()
 
 
-@dataclass(slots=True)
-class _Queue:
-    """Paths whose predecessors one incarnation wrote, by their dots; the highest is last."""
+class _Predecessor(msgspec.Struct, frozen=True, gc=False):
+    """The version that the entry of a path replaced."""
 
-    paths: list[tuple[int, bytes]] = field(default_factory=list)
-    bound_ms: int = 0  # none of these predecessors was written later
+    n: int  # the second half of its dot
+    key: bytes
 
 
 class ChangeReader:
@@ -63,25 +68,30 @@ class ChangeReader:
         self.path_count = self.file_count = self.version_count = 0
         self._view, self._before_ms = view, before_ms
         self._arrivals = Arrivals(view)
-        self._entries: dict[bytes, bytes] = {}
+        self._live = Finder(view.head.root, view.cache.read)
+        self._tombstones = Finder(view.head.graves, view.cache.read)
+        self._keys: set[bytes] = set()  # of all paths that count
         self._last: dict[bytes, FileChange] = {}  # of the paths whose past was not read
         self._past: list[FileChange] = []  # of the others
         self._previous_ms: dict[bytes, int] = {}  # see `PathPast`
         self._dropped_ms = 0  # changes up to this time were dropped from memory
+        # Unread paths, sorted by their bound, or for each incarnation by their predecessor's dot.
         self._by_time: list[tuple[int, bytes]] = []
-        self._by_dot: defaultdict[int, _Queue] = defaultdict(_Queue)
+        self._by_dot: defaultdict[int, list[_Predecessor]] = defaultdict(list)
+        # A heap of the incarnations in `_by_dot`, each with its negated bound.
+        self._incarnations: list[tuple[int, int]] = []
         self._samples: dict[int, FileChange | None] = {}
         self._scan(directory, access)
 
     @property
     def horizon(self) -> int:
         """The time after which all changes are known; 0 if all are."""
-        return max(self._dropped_ms, self._next()[0])
+        return max(self._dropped_ms, *self._bounds())
 
     @property
     def is_finished(self) -> bool:
         """Whether `read_more` cannot move the horizon any further."""
-        return self._next()[0] <= self._dropped_ms
+        return max(self._bounds()) <= self._dropped_ms
 
     def changes(self, since_ms: int) -> list[FileChange]:
         """Return the changes from a time on that are known so far, in no particular order."""
@@ -95,31 +105,36 @@ class ChangeReader:
     def read_more(self, versions: int) -> None:
         """Read about so many more past versions."""
         goal = self.version_count + versions
-        while self.version_count < goal:
-            bound_ms, queue = self._next()
-            if bound_ms <= self._dropped_ms:
-                break
-            if queue is None:
-                self._read_path(self._by_time.pop()[1])
-            else:
-                queue.bound_ms = min(queue.bound_ms, self._read_path(queue.paths.pop()[1]))
+        while self.version_count < goal and not self.is_finished:
+            self._read_next()
             if len(self._past) > 2 * (most := _MAX_CHANGES + 3 * self.path_count):
                 self._past.sort(key=time_of)
                 self._dropped_ms = self._past[-most].when
                 del self._past[:-most]
 
-    def _next(self) -> tuple[int, _Queue | None]:
-        """Return the latest bound, and the queue that has it; None for `_by_time`."""
-        bound_ms, best = self._by_time[-1][0] if self._by_time else 0, None
-        for queue in self._by_dot.values():
-            if queue.paths and queue.bound_ms > bound_ms:
-                bound_ms, best = queue.bound_ms, queue
-        return bound_ms, best
+    def _bounds(self) -> tuple[int, int]:
+        """Return the latest bound of the paths in `_by_time`, and of those in `_by_dot`."""
+        return (
+            self._by_time[-1][0] if self._by_time else 0,
+            -self._incarnations[0][0] if self._incarnations else 0,
+        )
+
+    def _read_next(self) -> None:
+        """Read the path with the latest bound."""
+        by_time, by_dot = self._bounds()
+        if by_time >= by_dot:
+            self._read_path(self._by_time.pop()[1])
+            return
+        _, incarnation = heappop(self._incarnations)
+        paths = self._by_dot[incarnation]
+        bound_ms = min(by_dot, self._read_path(paths.pop().key))
+        if paths:
+            heappush(self._incarnations, (-bound_ms, incarnation))
 
     def _read_path(self, key: bytes) -> int:
         """Read the past of a path, unless that was done; return `PathPast.previous_ms`."""
         if key not in self._previous_ms:
-            past = read_past(self._view, self._arrivals, key, decode_entry(self._entries[key]))
+            past = read_past(self._view, self._arrivals, key, self._entry(key))
             self._last.pop(key, None)
             self._past += [one for one in past.changes if one.when < self._before_ms]
             self._previous_ms[key] = past.previous_ms
@@ -128,34 +143,56 @@ class ChangeReader:
 
     def _scan(self, directory: TreePath, access: Access) -> None:
         is_private = private_root(self._view, directory) is not None
+        keys, last, by_dot, edited = self._keys, self._last, self._by_dot, 0
         for key, data in self._readable(directory, access):
             versions = decode_entry(data).versions
             version = versions[0]
-            if _STORE in key and _is_left_out(key, version, is_private=is_private):
+            if key.find(_STORE) >= 0 and _is_left_out(key, version, is_private=is_private):
                 continue
-            if version.deleted and all(one.is_purge for one in versions):
+            base = version.base
+            is_edit = base and base != version.content.hash and base != RESTORED  # noqa: PLR1714  # hot loop
+            if is_edit and version.vector and len(versions) == 1 and not version.deleted:
+                # The most common case is handled here, without further calls.
+                when, author = version.stamp >> TICK_BITS, dots.author(version.n)
+                last[key] = FileChange(when, key, "changed", author, "overwritten")
+                for incarnation, n in version.vector:
+                    by_dot[incarnation].append(_Predecessor(n, key))
+                edited += 1
+            elif version.deleted and all(one.is_purge for one in versions):
                 continue
-            self.path_count += 1
-            self._entries[key] = data
-            if len(versions) > 1:
-                self.file_count += not visible_versions(decode_entry(data)).winner.deleted
-                self._by_time.append((max(one.updated for one in versions), key))
-            elif version.kind == Kind.DIRECTORY:
-                if version.vector and not version.deleted:  # it may have been a file before
-                    self._by_time.append((version.updated, key))
-            elif version.deleted:
-                self._add_tombstone(key, version)
             else:
-                self._add_file(key, version)
+                self._add_entry(key, versions)
+            keys.add(key)
+        self.path_count = len(keys)
+        self.file_count += edited
         self._by_time.sort()
-        for queue in self._by_dot.values():
-            queue.paths.sort()
+        for incarnation, paths in self._by_dot.items():
+            paths.sort(key=attrgetter("n"))
+            [successor] = self._entry(paths[-1].key).versions
+            heappush(self._incarnations, (-successor.updated, incarnation))
 
     def _readable(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
         rows = chain(self._view.walk(directory), self._view.tombstones(directory))
         if access.is_everything:
             return rows
         return (row for row in rows if access.may(from_key(row[0]), Op.READ))
+
+    def _add_entry(self, key: bytes, versions: tuple[Version, ...]) -> None:
+        version = versions[0]
+        if len(versions) > 1:
+            self.file_count += not all(one.deleted for one in versions)
+            self._by_time.append((max(one.updated for one in versions), key))
+        elif version.kind == Kind.DIRECTORY:
+            if version.vector and not version.deleted:  # it may have been a file before
+                self._by_time.append((version.updated, key))
+        elif version.deleted:
+            self._add_tombstone(key, version)
+        else:
+            self._add_file(key, version)
+
+    def _entry(self, key: bytes) -> Entry:
+        """Return the entry of one of the scanned paths."""
+        return decode_entry(self._live.get(key) or self._tombstones.get(key) or b"")
 
     def _add_tombstone(self, key: bytes, version: Version) -> None:
         arrival = self._arrivals.find(key, version.dot)
@@ -165,6 +202,7 @@ class ChangeReader:
         self._by_time.append((max(1, since), key))
 
     def _add_file(self, key: bytes, version: Version) -> None:
+        """Add a live file whose last change was not a plain edit."""
         self.file_count += 1
         when, base = version.updated, version.base
         if not version.vector:
@@ -174,13 +212,9 @@ class ChangeReader:
             self._by_time.append((when, key))
             return
         for incarnation, n in version.vector:
-            queue = self._by_dot[incarnation]
-            queue.paths.append((n, key))
-            queue.bound_ms = max(queue.bound_ms, when)
+            self._by_dot[incarnation].append(_Predecessor(n, key))
         if base == RESTORED:
             self._last[key] = change_of(key, version, when, "restored")
-        elif base:
-            self._last[key] = FileChange(when, key, "changed", version.author, "overwritten")
         else:
             self._add_without_base(key, version)
 
@@ -206,15 +240,13 @@ class ChangeReader:
         Ransomware leaves these, and the deletions of the originals may be held back.
         """
         stem = without_extension(added.key)
-        if stem == added.key or stem not in self._entries:
+        if stem == added.key or stem not in self._keys:
             return added
-        original, copy = (
-            decode_entry(self._entries[key]).versions[0] for key in (stem, added.key)
-        )
+        original, copy = (self._entry(key).versions[0] for key in (stem, added.key))
         size = original.content.size
         is_copy = (
             original.kind == Kind.FILE
-            and original.created < copy.created
+            and added.when - original.created >= _MIN_AGE_MS
             and original.content.hash != copy.content.hash
             and size <= copy.content.size <= size * 3 // 2 + _MAX_OVERHEAD
         )
