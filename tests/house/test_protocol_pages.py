@@ -24,7 +24,7 @@ ERRORS = {
     if isinstance(kind, type) and issubclass(kind, AeorError)
 }
 ROUTER = Router(ENDPOINTS)
-LINKING = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
+LINKING = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 LINKING += sorted((ROOT / "tests").rglob("*.md"))
 
 

@@ -37,7 +37,14 @@ ROOT = Path(__file__).resolve().parents[2]
 TABLES = ROOT / "tests" / "mutants"
 PAGE = TABLES / "README.md"
 COPIED = ("aeorsync", "tests", "scripts", "docs", "systemd", "monitoring")
-COPIED_FILES = ("pyproject.toml", "requirements.lock", "README.md", "CHANGELOG.md", "LICENSE")
+COPIED_FILES = (
+    "pyproject.toml",
+    "requirements.lock",
+    "README.md",
+    "CONTRIBUTING.md",
+    "CHANGELOG.md",
+    "LICENSE",
+)
 _FAILED = re.compile(r"^(?:FAILED|ERROR) (tests/.+?)(?: - .*)?$", re.MULTILINE)
 _PASSED, _FAILING = 0, 1
 _RUNNING: set[int] = set()
