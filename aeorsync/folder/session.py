@@ -8,13 +8,14 @@ A single run makes passes (`sync_pass`) until nothing is left to be done. While 
 `watch.reasons` says when a pass starts, and what it looks at.
 
 After a pass that changed much, new local edits are uploaded before the client reads the server's
-report of that pass. When the server cannot be reached, the client tries again, at growing
-intervals; the paths that changed meanwhile are kept.
+report of that pass. When the server cannot be reached, the client tries again (`watch.retry`); the
+paths that changed meanwhile are kept.
 """
 
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
@@ -23,25 +24,24 @@ from msgspec.structs import replace
 
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import AeorError, OtherFolderError, StartupError, UntrustedError
+from aeorsync.errors import AeorError, OtherFolderError, StartupError
 from aeorsync.folder.context import MAX_TRIES, PassStats, Rest, Urgency
 from aeorsync.folder.disk import identity, names
-from aeorsync.folder.disk.root import DiskClock, RootGoneError, SafeRoot
-from aeorsync.folder.ledger.database import RecordsError
+from aeorsync.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_of
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     Conflicted,
+    Downloaded,
     Event,
     Mended,
-    Offline,
-    Online,
     Outcome,
     PassEnded,
     PassStarted,
     Problem,
     Report,
+    Uploaded,
     Why,
     silent,
 )
@@ -50,21 +50,19 @@ from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.observe import renewal
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import generation_key
-from aeorsync.folder.plan.deletion_limit import MassDeletionError, RecentDeletions
+from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.sync_pass import LookScope, Pair, Pass
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.folder.watch.reasons import Reasons, hear_folder, hear_server, watch_over
-from aeorsync.runtime import bridge, randomness
+from aeorsync.folder.watch.retry import Retry, keeps_folder_open
+from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.concurrency.task_group import task_group
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
-BASE_S: Final = 0.5
-CAP_S: Final = 60.0
 RELEASE_S: Final = 1.0
 MANY: Final = 500
 """When a pass changed so many paths, reading the server's report of them takes a while."""
@@ -159,11 +157,14 @@ class FolderSync:
         async with ProgressMeter(self._opened.traffic, report).running() as metered:
             return await self._run(LookScope(), metered)
 
-    async def watch(self, report: Report = silent) -> None:
+    async def watch(self, report: Report = silent, retry: Retry | None = None) -> None:
         """Keep both sides equal until cancelled; while the server cannot be reached, try again.
 
         Deletions beyond `Options.max_delete` wait until the user releases them
         (`plan.deletion_limit`).
+
+        It raises only what needs a new client, or the folder to be opened again. A caller that
+        does so passes its ``retry``, and waits with that too.
 
         Raises:
             RootGoneError: The folder is gone, or another folder is in its place.
@@ -171,7 +172,7 @@ class FolderSync:
             AeorError: The server does not accept the key (any more), or refuses for good.
         """
         pair = self._opened
-        pair.lately = RecentDeletions(self._clock)
+        pair.is_watching = True
         reasons = Reasons(pair.traffic.rung)
         # A pass before the folder is watched could miss what changes behind it.
         async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
@@ -180,7 +181,7 @@ class FolderSync:
                 hear_folder(watch, pair.root, pair.ledger, reasons),
                 hear_server(self.client, pair.scope, reasons),
                 self._hear_release(reasons),
-                self._keep_equal(reasons, meter),
+                self._keep_equal(reasons, meter, retry or Retry(report)),
             )
 
     def status(self) -> Status:
@@ -241,10 +242,16 @@ class FolderSync:
 
     # While watching
 
-    async def _keep_equal(self, reasons: Reasons, meter: ProgressMeter) -> None:
-        async with meter.running() as report:
-            look, failures = LookScope(), 0
-            ended: Event = Online()
+    async def _keep_equal(self, reasons: Reasons, meter: ProgressMeter, retry: Retry) -> None:
+        async with meter.running() as metered:
+
+            def report(event: Event) -> None:
+                metered(event)
+                # A long pass ends a failure with its first file, not only when it is complete.
+                if isinstance(event, PassEnded | Uploaded | Downloaded):
+                    retry.succeeded()
+
+            look = LookScope()
             while True:
                 try:
                     await self._pass_for(reasons, look, report)
@@ -255,23 +262,11 @@ class FolderSync:
                     look = LookScope()
                     continue
                 except AeorError as error:
-                    if not error.retry or isinstance(error, RootGoneError | UntrustedError):
+                    if not keeps_folder_open(error):
                         raise
-                    failures += 1
-                    pause = backoff(failures, BASE_S, CAP_S, randomness.fraction())
-                    ended = Online()
-                    if isinstance(error, RecordsError):
-                        ended = Mended("")
-                        problem = Problem("", Why.DISK, error.message)
-                        report(PassEnded(Outcome(problems=(problem,))))
-                    else:
-                        report(Offline(error.message, pause))
+                    seconds = retry.failed(error, is_listening=True)
                     reasons.failed(look)
-                    await _pause(reasons, pause)
-                else:
-                    if failures:
-                        report(ended)
-                    failures = 0
+                    await retry.wait(seconds, partial(_until_news, reasons))
                 look = await self._next(reasons)
 
     async def _pass_for(self, reasons: Reasons, look: LookScope, report: Report) -> None:
@@ -306,6 +301,8 @@ class FolderSync:
         ledger = self._opened.ledger
 
         def is_released() -> bool:
+            # The kernel reports neither a lazy unmount nor that a parent directory was renamed.
+            self._opened.root.check()
             ledger.require_file()
             ledger.hear_others()
             rescan, ledger.journal.rescan = ledger.journal.rescan, None
@@ -470,13 +467,11 @@ class _Run(msgspec.Struct):
         return mended
 
 
-async def _pause(reasons: Reasons, seconds: float) -> None:
-    """Wait before the server is tried again, at most until it reports something."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            while not (reasons.has_news and reasons.urgency.is_set):
-                reasons.rung.clear()
-                await reasons.rung.wait()
+async def _until_news(reasons: Reasons) -> None:
+    """Wait until the server reports something."""
+    while not (reasons.has_news and reasons.urgency.is_set):
+        reasons.rung.clear()
+        await reasons.rung.wait()
 
 
 def _now() -> float:

@@ -40,16 +40,19 @@ def test_a_watching_sync_skips_a_new_private_folder_until_it_is_unmarked(node, t
             wait_until(lambda name=name: has_event(outer, f"diary/sub/{name}"))
 
 
-def test_a_watching_sync_stops_when_its_folder_becomes_private(node, tmp_path):
+def test_a_watching_sync_waits_when_its_folder_becomes_private(node, tmp_path):
     one = home(node, tmp_path, "one")
     with one:
         one.start()
         one.await_state("in-sync")
         private_marker.mark(one.root)
         (one.root / f"{NAME}-stopped").write_text(TEXT)
-        wait_until(lambda: not one.is_running)
-    assert one.note()["exit_code"] == Exit.FOLDER_GONE
-    assert not is_on_the_node(node, f"{NAME}-stopped")
+        wait_until(lambda: one.note()["cause"] == "private")
+        assert one.aeorsync("sync", "status").returncode == Exit.FOLDER_GONE
+        assert not is_on_the_node(node, f"{NAME}-stopped")
+        (one.root / f"{NAME}-stopped").unlink()
+        assert one.aeorsync("private", "unmark", str(one.root), "-y").returncode == 0
+        one.await_state("in-sync")
 
 
 def test_a_latin_1_passphrase_is_explained(node, tmp_path):

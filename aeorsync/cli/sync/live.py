@@ -168,6 +168,8 @@ class Row:
                 self._progress, self._current = None, ""
             case events.Offline():
                 self._what, self._progress, self._current = "offline", None, ""
+            case events.Blocked():
+                self._what, self._progress, self._current = "waiting", None, ""
             case _:
                 pass
 

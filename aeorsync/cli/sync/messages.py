@@ -47,6 +47,8 @@ def line(event: Event) -> Words | None:  # noqa: PLR0911  # one case an event
             return [("note", "dim"), (f"{about} {redact(message)}", "")]
         case events.Online():
             return [("the server answers again", "green")]
+        case events.Resumed():
+            return [("syncing has resumed", "green")]
         case _:
             return worth_a_person(event)
 
@@ -62,9 +64,9 @@ def worth_a_person(event: Event) -> Words | None:
             word = "left alone" if why in events.AS_WANTED else "problem"
             is_sentence = why in events.AS_WANTED and message.startswith(f"{path} ")
             return [(word, style), (f"{':' * is_sentence} {about(path, message)}", "")]
-        case events.Offline(reason, retry_in_s):
-            again = f"; trying again in {retry_in_s:.0f} s"
-            return [("offline", "yellow"), (f" {redact(reason)}{again}", "")]
+        case events.Offline(reason) | events.Blocked(reason):
+            word = "offline" if isinstance(event, events.Offline) else "waiting"
+            return [(word, "yellow"), (f", will keep trying: {redact(reason)}", "")]
         case _:
             return None
 

@@ -14,6 +14,7 @@ import msgspec
 
 from aeorsync.cli.output.streams import write_nowhere
 from aeorsync.cli.sync import messages
+from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.messages import Words
 from aeorsync.config.settings import colours
 from aeorsync.folder.model import events
@@ -189,8 +190,9 @@ class LineScreen(Screen):
         """Tell why a folder is not kept any more."""
         if reason:
             style = "red" if exit_code else "dim"
-            line = [(f"{state}:", style), (f" {redact(reason)}", "")]
-            self._print(folder, line, is_prose=True)
+            text = with_command_lines(redact(reason))
+            line = [(f"{state}:", style), (f" {text}", "")]
+            self._print(folder, line, is_prose="\n" not in text)
 
     def _is_news(self, folder: str, event: Event) -> bool:
         if isinstance(event, events.Settled | events.Mended):

@@ -1,6 +1,7 @@
-"""``aeorsync sync status``: shows the status of synced folders, from their status notes alone."""
+"""``aeorsync sync status``: shows the status of synced folders (`folder_status`)."""
 
 import json
+import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final
@@ -11,6 +12,8 @@ from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.output.tables import ago
+from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
+from aeorsync.cli.sync.held import held_facts, with_command_lines
 from aeorsync.cli.sync.messages import about
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
@@ -18,18 +21,25 @@ from aeorsync.config.values import Given
 from aeorsync.config.xdg import home
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.folder.ledger.private_key import read_key, state_code
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Late, Note, State
+from aeorsync.folder.ledger.registry import (
+    MAX_LISTED,
+    FolderRecord,
+    FolderRegistry,
+    Late,
+    Note,
+    State,
+)
 from aeorsync.runtime.redact import redact
 
 _MAX_SHOWN: Final = 20
-_EXITS: Final = {
-    State.NEW: Exit.OK,
-    State.SYNCED: Exit.OK,
-    State.WAITING: Exit.PROBLEMS,
-    State.CONFLICTS: Exit.CONFLICTS,
-    State.PROBLEMS: Exit.PROBLEMS,
-    State.OFFLINE: Exit.NODE_UNREACHABLE,
-    State.STOPPED: Exit.FAILED,
+_CLIENTS: Final = {
+    Client.NONE: "no client is running",
+    Client.RUNNING: "a client is running",
+    Client.STARTING: "the client is starting",
+    Client.WATCHING: "watching",
+    Client.WAITING: "the client keeps trying",
+    Client.PAUSED: "paused by another command",
+    Client.NOT_RESPONDING: "the client does not respond",
 }
 _STYLES: Final = {
     State.NEW: "dim",
@@ -61,27 +71,24 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         if not found:
             text = f"{path} is in no folder that was synced; aeorsync sync status lists them"
             raise StartupError(text, Exit.USAGE)
-    shown = [(note, place.is_running, _state_code(place)) for place, note in found]
+    shown = [(status, place) for place, _ in found if (status := read_status(place))]
     if as_json:
-        objects = [_facts(note, code, is_running=is_running) for note, is_running, code in shown]
+        objects = [_facts(status, place) for status, place in shown]
         print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
     else:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
-        for note, is_running, code in shown:
-            title, standing, *rest = _lines(note, code, is_running=is_running)
-            console.print(title)
-            # This sentence may break between words; other lines have names that must not break.
-            console.print(standing, soft_wrap=not console.is_terminal)
-            for line in rest:
-                console.print(line)
+        for status, place in shown:
+            for line in _lines(status, _state_code(place)):
+                # Only prose may break between words: names and commands have to be copied.
+                console.print(line, soft_wrap=line.no_wrap is not False or not console.is_terminal)
         if not shown:
             console.print("No folder yet. Begin: aeorsync sync LOCAL REMOTE_URL", style="dim")
-    worst = min((note for note, _, _ in shown), key=_badness, default=None)
-    return Exit.OK if worst is None else worst.exit_code or _EXITS[worst.state]
+    worst = min((status for status, _ in shown), key=_badness, default=None)
+    return Exit.OK if worst is None else worst.exit_code
 
 
-def _badness(note: Note) -> int:
-    return _WORST_FIRST.index(note.state)
+def _badness(status: FolderStatus) -> int:
+    return _WORST_FIRST.index(status.note.state)
 
 
 def _state_code(place: FolderRecord) -> str:
@@ -92,21 +99,29 @@ def _state_code(place: FolderRecord) -> str:
     return ""
 
 
-def _facts(note: Note, code: str, *, is_running: bool) -> dict[str, Any]:
-    facts = {**msgspec.to_builtins(note), "is_running": is_running}
-    return {**facts, "state_code": code} if code else facts
+def _facts(status: FolderStatus, place: FolderRecord) -> dict[str, Any]:
+    facts = {
+        **msgspec.to_builtins(status.note),
+        "is_running": place.is_running or status.client is not Client.NONE,
+        "client": status.client.value,
+        "advice": status.advice,
+        "held": held_facts(place, status.note),
+    }
+    return {**facts, "state_code": code} if (code := _state_code(place)) else facts
 
 
-def _lines(note: Note, code: str, *, is_running: bool) -> Iterator[Text]:
+def _lines(status: FolderStatus, code: str) -> Iterator[Text]:
+    note = status.note
     arrow = {"pull": "<-", "push": "->"}.get(note.direction, "<->")
     remote = redact(f"{note.url}{note.path}")
     yield Text.assemble((redact(note.local), "bold"), f" {arrow} {remote}")
-    watched = "being kept" if is_running else "not being kept just now"
     yield Text.assemble(
         "  ",
-        (_state(note), _STYLES[note.state]),
-        f"; {watched}; last pass {ago(note.last_pass)}",
+        (_state(note, status.client), _STYLES[note.state]),
+        f"; {_CLIENTS[status.client]}; last pass {ago(note.last_pass)}",
     )
+    yield from _prose(note.reason)
+    yield from _prose(status.advice)
     if code:
         yield Text(f"  private; state {code}, as on every home that is in step")
     if note.waiting and note.state is not State.WAITING:
@@ -114,39 +129,52 @@ def _lines(note: Note, code: str, *, is_running: bool) -> Iterator[Text]:
     for late in note.late[:_MAX_SHOWN]:
         yield Text.assemble("  ", (late.why, "yellow"), f" {redact(late.path)}{_share(late)}")
     for copies in note.conflicts[:_MAX_SHOWN]:
-        beside = ", ".join(map(redact, copies.copies)) or "the other side deleted it"
+        beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _rest(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
     for trouble in note.problems[:_MAX_SHOWN]:
-        text = about(trouble.path, trouble.message)
+        text = with_command_lines(about(trouble.path, trouble.message))
         yield Text.assemble("  ", (trouble.why, "red"), f" {text}")
     count = max(note.problem_count, len(note.problems))
     yield from _rest(count, len(note.problems[:_MAX_SHOWN]))
     if note.conflict_count:
-        yield Text("  settle them: aeorsync conflicts list", "dim")
+        command = shlex.join(["aeorsync", "conflicts", "list", note.local])
+        yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
 
 
-def _state(note: Note) -> str:
+def _prose(message: str) -> Iterator[Text]:
+    """Yield the lines of a message; those without a command may be wrapped."""
+    for line in f"  {with_command_lines(redact(message))}".splitlines() if message else ():
+        yield Text(line, no_wrap="aeorsync " in line)
+
+
+def _state(note: Note, client: Client) -> str:
     text = ""
+    # Without a client, nothing is known about the time since the last pass.
+    is_current = client is not Client.NONE
     match note.state:
         case State.SYNCED:
-            text = "in sync"
+            text = "in sync" if is_current else "nothing was left to sync"
         case State.WAITING:
             count = max(note.waiting, note.problem_count)
             left = f", {decimal(note.bytes_left)} to go" if note.bytes_left else ""
-            text = f"not in sync yet: {count} path{'s' * (count != 1)}{left}"
+            text = "not in sync yet" + f": {count} path{'s' * (count != 1)}{left}" * bool(count)
         case State.CONFLICTS:
-            text = f"in sync, {note.conflict_count} in conflict"
+            text = "in sync, " * is_current + f"{note.conflict_count} in conflict"
         case State.PROBLEMS:
             text = f"{note.problem_count} not in sync"
         case State.OFFLINE:
-            since = ago(note.offline_since).removesuffix(" ago")
-            text = f"offline for {since}: {redact(note.reason)}"
+            since = ago(note.offline_since)
+            text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"
         case State.STOPPED:
-            text = f"stopped: {redact(note.reason)}"
+            text = f"waiting for {_duration(ago(note.since))}" if note.cause else "stopped"
         case State.NEW:
             text = "never synced to its end"
     return text
+
+
+def _duration(since: str) -> str:
+    return since.removesuffix(" ago")
 
 
 def _share(late: Late) -> str:
@@ -156,4 +184,5 @@ def _share(late: Late) -> str:
 
 def _rest(count: int, shown: int) -> Iterator[Text]:
     if count > shown:
-        yield Text(f"  ... and {count - shown} more; --json lists them", "dim")
+        listed = "them" if count <= MAX_LISTED else f"the first {MAX_LISTED}"
+        yield Text(f"  ... and {count - shown} more; --json lists {listed}", "dim")

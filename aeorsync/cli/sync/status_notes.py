@@ -8,7 +8,7 @@ If the disk refuses a note, the sync goes on: the note is only a report.
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Any, Final
 
 import msgspec
@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note, State, Trouble
 from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Event, Outcome, Problem
+from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
 from aeorsync.folder.session import Status
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
@@ -31,26 +31,69 @@ class StatusWriter:
         self, place: FolderRecord, folder: SyncFolder, cluster: str = "", *, is_real: bool
     ) -> None:
         """Read the last note; with ``is_real`` false, as for a dry run, none is ever written."""
-        self._place = place
+        self._folder = folder
         self._is_real = is_real
         self._clock = SystemClock()
         self._status: Callable[[], Status] | None = None
         self._news = asyncio.Event()
         self._turn = threading.Lock()
+        self.use(place, cluster)
+
+    def use(self, record: FolderRecord, cluster: str = "") -> None:
+        """Continue with the last note of a record; call it only while the folder is closed."""
+        folder = self._folder
+        stored = record.read()
+        last = stored or Note(
+            local=str(folder.local), url=folder.remote.url, path=folder.remote.path
+        )
+        with self._turn:
+            self.record = record
+            self.note = msgspec.structs.replace(
+                last.by(folder.remote.url, cluster),
+                local=str(folder.local),
+                profile=folder.profile,
+                direction=folder.direction.value,
+            )
+            self._stored, self._is_unsaved = stored, False
         self._is_full = True
         self._conflicts: dict[str, tuple[str, ...]] = {}
         self._problems: dict[str, Problem] = {}
         self._remarks: dict[str, Trouble] = {}
         self._waiting = self._pending = 0
-        last = place.read() or Note(
-            local=str(folder.local), url=folder.remote.url, path=folder.remote.path
+
+    def start(
+        self, failure: Failure | None = None, started_at: int = 0, pid: int = 0, command: str = ""
+    ) -> None:
+        """Write that a client has yet to complete a pass. Blocking.
+
+        The arguments are those of a watching client; see `Note`.
+        """
+        if failure is not None:
+            self._take_failure(failure)
+        else:
+            self.note = self.note.without_failure()
+            self._update(state=State.WAITING if self.note.last_pass else State.NEW)
+        self._update(is_starting=True, started_at=started_at, pid=pid, command=command)
+        self._write()
+
+    def stop(self, reason: str, exit_code: int, *, is_offline: bool) -> None:
+        """Note that an error has ended the sync."""
+        offline_since = self.note.offline_since or self._clock.now_ms()
+        self.note = self.note.without_failure()
+        self.set(
+            state=State.OFFLINE if is_offline else State.STOPPED,
+            reason=reason,
+            exit_code=exit_code,
+            offline_since=offline_since if is_offline else 0,
+            started_at=0,
+            pid=0,
         )
-        self.note = msgspec.structs.replace(
-            last.by(folder.remote.url, cluster),
-            local=str(folder.local),
-            profile=folder.profile,
-            direction=folder.direction.value,
-        )
+
+    def is_saved(self) -> bool:
+        """Whether the last write of the note worked; if not, it is tried again. Blocking."""
+        if self._is_unsaved:
+            self._write()
+        return not self._is_unsaved
 
     @asynccontextmanager
     async def writing(self, status: Callable[[], Status]) -> AsyncIterator[None]:
@@ -77,8 +120,6 @@ class StatusWriter:
                 self._conflicts.pop(path, None)
             case events.Mended(path):
                 self._problems.pop(path, None)
-                if not path:  # the records can be written again; that is told after the pass
-                    self._change(**self._trouble())
             case events.Waiting():
                 self._take_waiting(event)
             case events.Problem("", events.Why.DISK, message):
@@ -86,11 +127,26 @@ class StatusWriter:
                 self._remarks[message] = Trouble("", events.Why.DISK.value, message)
             case events.PassEnded(outcome):
                 self._take_outcome(outcome)
-            case events.Offline(reason):
-                since = self.note.offline_since or self._clock.now_ms()
-                self.set(state=State.OFFLINE, reason=reason, offline_since=since)
+            case events.Offline() | events.Blocked():
+                self._take_failure(event)
+                self._news.set()
+            case events.Online() | events.Resumed() if self.note.cause:
+                self.note = self.note.without_failure()
+                self._change(is_starting=True)
             case _:
                 pass
+
+    def _take_failure(self, failure: Failure) -> None:
+        note, now = self.note, self._clock.now_ms()
+        is_offline = isinstance(failure, events.Offline)
+        self._update(
+            state=State.OFFLINE if is_offline else State.STOPPED,
+            reason=failure.reason,
+            exit_code=0,
+            cause=failure.cause.value,
+            since=note.since if note.cause == failure.cause.value else now,
+            offline_since=(note.offline_since or now) if is_offline else 0,
+        )
 
     def _take_waiting(self, event: events.Waiting) -> None:
         self._waiting = event.paths
@@ -102,19 +158,28 @@ class StatusWriter:
 
     def set(self, **facts: Any) -> None:  # noqa: ANN401  # fields of `Note`
         """Change fields of the note."""
-        self.note = msgspec.structs.replace(self.note, **facts)
+        self._update(**facts)
         self._news.set()
+
+    def _update(self, **facts: Any) -> None:  # noqa: ANN401  # fields of `Note`
+        self.note = msgspec.structs.replace(self.note, **facts)
 
     async def write(self) -> None:
         """Write the note now."""
-        if not self._is_real:
-            return
         await bridge.run(self._write)
 
     def _write(self) -> None:
         # Under a lock, so that an older note never replaces a newer one.
-        with self._turn, suppress(OSError):
-            self._place.write(self.note)
+        with self._turn:
+            note = self.note
+            if not self._is_real or (note == self._stored and not self._is_unsaved):
+                return
+            try:
+                self.record.write(note)
+            except OSError:
+                self._is_unsaved = True
+            else:
+                self._stored, self._is_unsaved = note, False
 
     def _take_outcome(self, outcome: Outcome) -> None:
         if self._is_full:
@@ -124,10 +189,9 @@ class StatusWriter:
             self._take_status()
         self._problems.update((problem.path, problem) for problem in outcome.problems)
         listed = sorted(self._conflicts.items())[:MAX_LISTED]
+        self.note = self.note.without_failure()
         self._change(
-            reason="",
-            exit_code=0,
-            offline_since=0,
+            is_starting=False,
             last_pass=self._clock.now_ms(),
             conflict_count=len(self._conflicts),
             conflicts=[events.Conflicted(path, copies) for path, copies in listed],
@@ -149,17 +213,17 @@ class StatusWriter:
         """Change fields of the note and derive the state; a new state is written at once."""
         was = self.note.state
         self.set(**facts)
-        if self.note.offline_since:
+        if self.note.offline_since or self.note.cause:
             return
         failures = [one for one in self._problems.values() if one.why not in events.AS_WANTED]
         if any(problem.why is not events.Why.CHANGING for problem in failures):
             state = State.PROBLEMS
-        elif failures or self._waiting:
+        elif failures or self._waiting or self.note.is_starting:
             state = State.WAITING
         else:
             state = State.CONFLICTS if self._conflicts else State.SYNCED
         self.set(state=state)
-        if self._is_real and state is not was:
+        if state is not was:
             self._write()
 
     def _take_status(self) -> None:

@@ -14,8 +14,10 @@ from aeorsync.client.model import Event
 from aeorsync.errors import (
     UNREADABLE,
     BadRequestError,
+    FailedError,
     RateLimitedError,
     UnavailableError,
+    UntrustedError,
 )
 from aeorsync.remote.messages import STRANGER, Request
 from aeorsync.remote.sse import LISTENS, EventDecoder
@@ -95,7 +97,9 @@ class EventCalls(Caller):
                         if told := [event for event in events if _is_wanted(event.kind, words)]:
                             yield told
             except (UnavailableError, RateLimitedError) as error:
-                is_hopeless = not (error.is_passing and self._was_there)
+                # The login page of a network may answer in the server's place for a while.
+                may_pass = error.is_passing or isinstance(error, FailedError | UntrustedError)
+                is_hopeless = not (may_pass and self._was_there)
                 if is_hopeless or not reconnect:
                     raise
                 if DISCONNECTED in words:

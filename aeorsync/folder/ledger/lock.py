@@ -52,7 +52,7 @@ class PairLock:
             fcntl.flock(self._handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
             os.close(self._handle)
-            text = "another aeorsync process keeps this folder already; it goes on, this one ends"
+            text = "another aeorsync process is syncing this folder"
             if not isinstance(error, BlockingIOError):
                 text = (
                     f"{path} cannot be locked ({error.strerror}), so nobody would keep two"
@@ -88,7 +88,7 @@ class KeeperLock:
                 self.release()
                 raise BusyError(
                     f"{_name(keeper)} this folder equal to the same place on the server already,"
-                    " maybe under another name of the folder; that goes on, this one ends"
+                    " maybe under another name of the folder"
                 )
 
     def release(self) -> None:

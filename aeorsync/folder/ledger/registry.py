@@ -5,6 +5,7 @@
             ledger.sqlite3                what both sides last agreed on (`folder.ledger`)
             note.json                     its last state, for ``aeorsync sync status``
             running                       locked as long as a process syncs the folder
+            heartbeat                     locked by a watching client (`heartbeat`)
             pause                         locked while a command needs the folder (`pause`)
 
 The process that syncs a folder holds its ledger, and writes the note. So ``sync status`` needs
@@ -40,6 +41,7 @@ _NOTE: Final = "note.json"
 _MODE: Final = 0o700
 _MAX_ADDRESSES: Final = 20
 _FULL: Final = {errno.ENOSPC, errno.EDQUOT}
+_NO_DESCRIPTORS: Final = {errno.EMFILE, errno.ENFILE}
 _BLOCK: Final = 512
 """Bytes that `stat` counts as one block."""
 
@@ -98,6 +100,14 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
             to 0.1.1907 made it; such a client does not pause for a restore either.
         reason: Why it is ``offline`` or ``stopped``, for the user.
         exit_code: Exit code of the process that stopped; 0 while it runs, or if it ended well.
+        cause: The `events.Cause` that a watching client waits for; empty for none. The state is
+            ``offline`` or ``stopped`` then, because older versions can read no others.
+        since: When that cause began.
+        started_at: When the watching client started, or resumed from a pause; 0 if the last run
+            was a single one, or ended with an error.
+        pid: The process of the watching client.
+        command: The command that syncs the watched folder once.
+        is_starting: Whether the client has yet to complete a pass since it opened the folder.
         last_pass: When a pass ended that reached the server.
         offline_since: Since when the server cannot be reached; 0 while it can.
         waiting: Paths that are not equal on both sides yet, as far as known.
@@ -119,6 +129,12 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     state: State = State.NEW
     reason: str = ""
     exit_code: int = 0
+    cause: str = ""
+    since: int = 0
+    started_at: int = 0
+    pid: int = 0
+    command: str = ""
+    is_starting: bool = False
     last_pass: int = 0
     offline_since: int = 0
     waiting: int = 0
@@ -132,6 +148,12 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     def is_at(self, url: str) -> bool:
         """Whether the server was reached by this address."""
         return url == self.url or url in self.addresses
+
+    def without_failure(self) -> "Note":
+        """Return the note without its reason for being offline or stopped."""
+        return msgspec.structs.replace(
+            self, reason="", exit_code=0, offline_since=0, cause="", since=0
+        )
 
     def by(self, url: str, cluster: str) -> "Note":
         """Return the note with the address by which the server is reached now."""
@@ -161,7 +183,11 @@ class FolderRecord:
         """Return the note; None when there is none that can be read."""
         try:
             return msgspec.json.decode((self.folder / _NOTE).read_bytes(), type=Note)
-        except (OSError, msgspec.DecodeError):
+        except msgspec.DecodeError:
+            return None
+        except OSError as error:
+            if error.errno in _NO_DESCRIPTORS:  # the record must not pass for a missing one
+                raise
             return None
 
     def write(self, note: Note) -> None:
@@ -279,7 +305,9 @@ class FolderRegistry:
         """Return every record that has a note, ordered by folder."""
         try:
             places = [FolderRecord(folder) for folder in self._home.iterdir()]
-        except OSError:
+        except OSError as error:
+            if error.errno in _NO_DESCRIPTORS:
+                raise
             return []
         noted = [(place, note) for place in places if (note := place.read()) is not None]
         return sorted(noted, key=lambda pair: (pair[1].local, pair[1].url, pair[1].path))

@@ -7,7 +7,8 @@ travelled, unless said otherwise.
 
     PassStarted  Progress*  Uploaded* Downloaded* Deleted* Moved* ...  PassEnded
     Waiting*                    at any time, whenever more or less is left
-    Offline ... Online          between and instead of passes, while watching
+    Offline ... Online          between and instead of passes, while watching; once for each cause
+    Blocked ... Resumed         the same for causes other than the server
 """
 
 from collections.abc import Callable
@@ -251,17 +252,46 @@ class Waiting(msgspec.Struct, frozen=True):
     late: tuple[Late, ...] = ()
 
 
+class Cause(Enum):
+    """Why a watched folder is not being synced; the value is its word for programs."""
+
+    SERVER = "server"
+    UNTRUSTED = "untrusted"
+    REFUSED = "refused"
+    OTHER_CLUSTER = "other-cluster"
+    FOLDER = "folder"
+    PRIVATE = "private"
+    BUSY = "busy"
+    DISK = "disk"
+    DAMAGED = "damaged"
+    ERROR = "error"
+
+
 class Offline(msgspec.Struct, frozen=True):
-    """The server cannot be reached; the client tries again in ``retry_in_s`` seconds."""
+    """The server cannot be used; the client keeps trying, first in ``retry_in_s`` seconds."""
 
     reason: str
     retry_in_s: float
+    cause: Cause = Cause.SERVER
 
 
 class Online(msgspec.Struct, frozen=True):
     """The server answers again."""
 
 
+class Blocked(msgspec.Struct, frozen=True):
+    """Something else prevents syncing; the client keeps trying, first in ``retry_in_s`` s."""
+
+    reason: str
+    retry_in_s: float
+    cause: Cause
+
+
+class Resumed(msgspec.Struct, frozen=True):
+    """Syncing works again after it was `Blocked`."""
+
+
+Failure: TypeAlias = Offline | Blocked
 Event: TypeAlias = (
     PassStarted
     | Progress
@@ -279,6 +309,8 @@ Event: TypeAlias = (
     | Waiting
     | Offline
     | Online
+    | Blocked
+    | Resumed
 )
 Report: TypeAlias = Callable[[Event], None]
 

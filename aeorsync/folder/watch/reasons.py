@@ -100,8 +100,8 @@ class Reasons:
         self._refused_at: float | None = None
 
     def __len__(self) -> int:
-        """Return how many local paths wait to be looked at."""
-        return len(self._paths) + len(self._left) + len(self._later)
+        """Return how many local paths wait to be looked at; the whole folder counts as one."""
+        return len(self._paths) + len(self._left) + len(self._later) + self._is_full
 
     @property
     def has_news(self) -> bool:

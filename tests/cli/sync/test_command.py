@@ -1,8 +1,10 @@
 """`aeorsync sync` around a session that only plays: words, exit codes, notes."""
 
 import asyncio
+import errno
 import json
 import os
+import shlex
 import signal
 import sqlite3
 from collections.abc import Awaitable, Callable
@@ -14,7 +16,9 @@ from typing import Self
 import pytest
 
 from aeorsync.cli.sync import command, keeper
+from aeorsync.cli.sync.failures import sync_command
 from aeorsync.cli.sync.keeper import SyncOptions
+from aeorsync.cli.sync.known_pair import KnownPair
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
@@ -22,6 +26,9 @@ from aeorsync.errors import (
     BusyError,
     CorruptError,
     DeniedError,
+    NotFoundError,
+    OtherFolderError,
+    PassphraseError,
     StartupError,
     UnauthorizedError,
     UnavailableError,
@@ -33,6 +40,7 @@ from aeorsync.folder.model.events import Act, Outcome, Phase, Report, Side, Why
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
+from aeorsync.folder.watch import retry
 from tests.cli.conftest import Call
 
 URL = "http://files.example:6830/docs"
@@ -68,7 +76,7 @@ class Session:
         report(events.PassEnded(outcome))
         return outcome
 
-    async def watch(self, report: Report) -> None:
+    async def watch(self, report: Report, _retry: object) -> None:
         await self.run_once(report)
         await asyncio.Event().wait()
 
@@ -349,12 +357,109 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
     sync("status", home / "b")
 
 
-def test_a_folder_that_a_bug_stops_says_so_itself_since_others_may_go_on(
-    sync: Call, home: Path
-) -> None:
+def test_a_bug_ends_a_single_run_and_is_noted(sync: Call, home: Path) -> None:
     Session.play = fails(ValueError("unforeseen"))
-    assert "stopped: ValueError" in sync("docs", URL, "--watch", code=Exit.FAILED).out
+    assert "stopped: ValueError" in sync("docs", URL, code=Exit.FAILED).out
     assert note_in(home).state is State.STOPPED
+
+
+@pytest.fixture
+def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def respond(*_: object) -> None:
+        pass
+
+    monkeypatch.setattr(retry, "FIRST_PAUSE_S", 0.001)
+    monkeypatch.setattr(KnownPair, "require_cluster", respond)
+
+
+@pytest.mark.usefixtures("quick_retries")
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        (UnavailableError("the name does not resolve"), "server"),
+        (NotFoundError("404, says a web page"), "server"),
+        (UnauthorizedError("the user is disabled"), "refused"),
+        (DeniedError("the key may not do this"), "refused"),
+        (BusyError("another process has the lock"), "busy"),
+        (CorruptError("the ledger is damaged"), "damaged"),
+        (OtherFolderError("the private folder is gone"), "private"),
+        (OSError(errno.EMFILE, "Too many open files"), "disk"),
+        (OSError(errno.EROFS, "Read-only file system", "caf\udce9"), "disk"),
+        (ValueError("unforeseen"), "error"),
+    ],
+)
+def test_a_watching_client_retries_reports_the_cause_once_and_lets_other_folders_sync(
+    sync: Call, home: Path, error: Exception, cause: str
+) -> None:
+    (home / "config/aeorsync").mkdir(parents=True)
+    tables = (f"[[sync]]\nlocal = '{home}/{name}'\nremote = '{URL}/{name}'\n" for name in "ab")
+    (home / "config/aeorsync/aeorsync.toml").write_text("".join(tables))
+    noted: list[str] = []
+    other_has_synced = asyncio.Event()
+
+    async def play(session: Session, _report: Report) -> Outcome:
+        if session.root.name == "b":
+            other_has_synced.set()
+            return Outcome(downloaded=2)
+        noted.append((FolderRecord(session.ledger.parent).read() or pytest.fail("no note")).cause)
+        if len(noted) < 4:
+            raise error
+        await other_has_synced.wait()
+        os.kill(os.getpid(), signal.SIGTERM)
+        return Outcome()
+
+    Session.play = play
+    lines = sync("--all", "--watch").out.splitlines()
+    assert noted == ["", cause, cause, cause]
+    assert sum("will keep trying" in line for line in lines) == 1
+    assert any(line.startswith(f"{home}/b: 2 downloaded") for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [
+        (StartupError("the folders overlap", Exit.CONFIG), Exit.CONFIG),
+        (StartupError("it needs a passphrase", Exit.USAGE), Exit.USAGE),
+        (PassphraseError("the passphrase is wrong"), Exit.LOCKED),
+    ],
+)
+def test_wrong_usage_or_configuration_ends_a_watching_client(
+    sync: Call, error: AeorError, code: Exit
+) -> None:
+    Session.play = fails(error)
+    assert error.message in sync("docs", URL, "--watch", code=code).out
+    assert error.message in sync("status", code=code).out
+
+
+def test_a_file_or_an_unknown_profile_ends_a_watching_client(sync: Call, home: Path) -> None:
+    (home / "file").touch()
+    assert "not a folder" in sync("file", URL, "--watch", code=Exit.DATA_UNUSABLE).out
+    assert "no profile" in sync("docs", URL, "--watch", "--profile", "x", code=Exit.CONFIG).out
+
+
+def test_status_after_a_single_run_does_not_claim_to_know_the_present(sync: Call) -> None:
+    sync("docs", URL)
+    out = sync("status").out
+    assert "nothing was left to sync; no client is running" in out
+
+
+def test_status_says_that_the_state_directory_is_read_only(
+    sync: Call, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sync("docs", URL)
+    monkeypatch.setattr(os, "access", lambda *_: False)  # root may write anywhere
+    assert "is read-only or full" in sync("status", code=Exit.PROBLEMS).out
+
+
+def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) -> None:
+    flags = command.Flags(
+        direction="push", include=["*.txt"], exclude=["-a b"], max_delete="7", delete_local=False
+    )
+    folder = command.named("my docs", f"{URL}/50%25 off", flags)
+    sync(*shlex.split(sync_command(folder))[2:])
+    (made,) = Session.made
+    assert (made.root, made.remote_path) == (folder.local, "/docs/50% off")
+    assert made.options == folder.options(folder.max_delete)
 
 
 @pytest.mark.parametrize(

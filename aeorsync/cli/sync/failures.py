@@ -1,0 +1,143 @@
+"""Turns the errors and outcomes of a synced folder into exit codes and messages."""
+
+import shlex
+from collections.abc import Iterable
+from typing import Final
+from urllib.parse import quote
+
+from aeorsync.cli.output import hints
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Exit, Target
+from aeorsync.config.target import is_stored
+from aeorsync.errors import (
+    AeorError,
+    BusyError,
+    CorruptError,
+    DeniedError,
+    ForgedError,
+    OtherFolderError,
+    PassphraseError,
+    StartupError,
+    UnauthorizedError,
+    UnavailableError,
+    UnconfirmedError,
+    UntrustedError,
+)
+from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.ledger.database import RecordsError
+from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.folder.model.events import Outcome, Why
+from aeorsync.folder.observe.changes import OtherClusterError
+from aeorsync.folder.observe.private_folders import PrivateFolderError
+from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.session import Status
+from aeorsync.folder.watch.retry import describe
+
+# The first match counts, because some of these classes are subclasses of others.
+_CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
+    (MassDeletionError, Exit.MASS_DELETION),
+    (OtherClusterError, Exit.FOLDER_GONE),
+    (RootGoneError, Exit.FOLDER_GONE),
+    (OtherFolderError, Exit.FOLDER_GONE),
+    (PassphraseError, Exit.LOCKED),
+    (ForgedError, Exit.PROBLEMS),
+    (BusyError, Exit.DATA_LOCKED),
+    (CorruptError, Exit.DAMAGED),
+    (RecordsError, Exit.PROBLEMS),
+    (UnavailableError, Exit.NODE_UNREACHABLE),
+    (UnconfirmedError, Exit.NODE_UNREACHABLE),
+    (UnauthorizedError, Exit.NODE_REFUSED),
+    (DeniedError, Exit.NODE_REFUSED),
+)
+_WORST_FIRST: Final = (
+    Exit.FAILED,
+    Exit.CONFIG,
+    Exit.DAMAGED,
+    Exit.DATA_UNUSABLE,
+    Exit.DATA_LOCKED,
+    Exit.FOLDER_GONE,
+    Exit.LOCKED,
+    Exit.MASS_DELETION,
+    Exit.NODE_REFUSED,
+    Exit.NODE_UNREACHABLE,
+    Exit.PROBLEMS,
+    Exit.CONFLICTS,
+    Exit.OK,
+)
+_PERMANENT_CODES: Final = frozenset({Exit.FAILED, Exit.USAGE, Exit.CONFIG, Exit.INTERRUPTED})
+_START_AFRESH: Final = (
+    "If that is as it should be: aeorsync sync forget FOLDER, then sync it again with --private;"
+    " both sides are joined then, and nothing is deleted"
+)
+
+
+class NotAFolderError(StartupError):
+    """The path to be synced for the first time is a file."""
+
+
+def is_permanent(error: Exception, record: FolderRecord) -> bool:
+    """Whether only another command line or configuration helps, so that waiting is pointless."""
+    if isinstance(error, NotAFolderError | PassphraseError) or is_mistyped(error, record):
+        return True
+    return isinstance(error, StartupError) and error.exit_code in _PERMANENT_CODES
+
+
+def is_mistyped(error: Exception, record: FolderRecord) -> bool:
+    """Whether a private folder was to be synced unencrypted with a path that it never had."""
+    return isinstance(error, PrivateFolderError) and not record.ledger.exists()
+
+
+def explain(error: Exception, folder: SyncFolder, node: Target | None) -> str:
+    """Return what went wrong with a folder and what to do; ``node`` is the server it called."""
+    reason = describe(error)
+    if node is not None:
+        if isinstance(error, UnauthorizedError) and is_stored(node):
+            return hints.shut_out(node)
+        if isinstance(error, UnauthorizedError | DeniedError):
+            return hints.refusal(node, error, reason)
+        if isinstance(error, UntrustedError) and error.is_unknown:
+            return hints.unknown_authority(node)
+    if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):
+        reason += f". {_START_AFRESH}"
+    return reason.replace("sync forget FOLDER", f"sync forget {shlex.quote(str(folder.local))}")
+
+
+def sync_command(folder: SyncFolder) -> str:
+    """Return the command that syncs a folder once, with all its options."""
+    words = ["aeorsync", "sync", str(folder.local), folder.remote.url + quote(folder.remote.path)]
+    default = SyncFolder(folder.local, folder.remote)
+    for flag, value, usual in (
+        ("--profile", folder.profile, default.profile),
+        ("--direction", folder.direction.value, default.direction.value),
+        ("--max-delete", folder.max_delete, default.max_delete),
+        ("--consistency", folder.consistency, default.consistency),
+    ):
+        if value != usual:
+            words += [flag, str(value)]
+    words += [f"--include={glob}" for glob in folder.include]
+    words += [f"--exclude={glob}" for glob in folder.exclude]
+    words += ["--no-delete-local"] * (not folder.delete_local)
+    words += ["--no-delete-remote"] * (not folder.delete_remote)
+    words += ["--private"] * folder.private
+    return shlex.join(words)
+
+
+def exit_code(error: Exception) -> int:
+    """Return the exit code for an error of a folder."""
+    if isinstance(error, StartupError):
+        return error.exit_code
+    return next((code for kind, code in _CODES if isinstance(error, kind)), Exit.FAILED)
+
+
+def code_of(outcome: Outcome, status: Status) -> int:
+    """Return the exit code for the result of a pass."""
+    if any(problem.why is Why.HELD for problem in outcome.problems):
+        return Exit.MASS_DELETION
+    if outcome.failures:
+        return Exit.PROBLEMS
+    return Exit.CONFLICTS if status.conflicts or outcome.conflicts else Exit.OK
+
+
+def worst_code(codes: Iterable[int]) -> int:
+    """Return the exit code of a command from those of its folders."""
+    return min(codes, key=lambda code: _WORST_FIRST.index(code) if code in _WORST_FIRST else -1)

@@ -1,0 +1,145 @@
+"""Works out the current status of a synced folder, without asking its disk or its server.
+
+A status note says what a client knew when it wrote it. Whether that still holds depends on the
+client, so the note is corrected by the locks and the heartbeat of the record.
+"""
+
+import os
+import shlex
+from enum import Enum
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from aeorsync.config.settings import Exit
+from aeorsync.folder.ledger import heartbeat, pause
+from aeorsync.folder.ledger.heartbeat import Liveness
+from aeorsync.folder.ledger.registry import FolderRecord, Note, State
+from aeorsync.folder.model.events import Cause
+
+
+class Client(Enum):
+    """What the client of a folder is doing; the value is its word for programs."""
+
+    NONE = "none"
+    RUNNING = "running"  # a single run, or a watching client up to version 0.1.1907
+    STARTING = "starting"
+    WATCHING = "watching"  # it has completed a pass since it opened the folder
+    WAITING = "waiting"
+    PAUSED = "paused"
+    NOT_RESPONDING = "not-responding"
+
+
+_STATE_CODES: Final = {
+    State.NEW: Exit.OK,
+    State.SYNCED: Exit.OK,
+    State.WAITING: Exit.PROBLEMS,
+    State.CONFLICTS: Exit.CONFLICTS,
+    State.PROBLEMS: Exit.PROBLEMS,
+    State.OFFLINE: Exit.NODE_UNREACHABLE,
+    State.STOPPED: Exit.FAILED,
+}
+_CAUSES: Final[dict[str, tuple[Exit, str]]] = {
+    Cause.SERVER.value: (Exit.NODE_UNREACHABLE, "the server responds again"),
+    Cause.UNTRUSTED.value: (
+        Exit.NODE_UNREACHABLE,
+        "the right server responds. If this network has a login page, sign in there",
+    ),
+    Cause.REFUSED.value: (Exit.NODE_REFUSED, "the key works again, or you log in with another"),
+    Cause.OTHER_CLUSTER.value: (Exit.FOLDER_GONE, "the right cluster responds again"),
+    Cause.FOLDER.value: (Exit.FOLDER_GONE, "the folder is back"),
+    Cause.PRIVATE.value: (Exit.FOLDER_GONE, "that is resolved"),
+    Cause.BUSY.value: (Exit.DATA_LOCKED, "the other process has finished"),
+    Cause.DISK.value: (Exit.PROBLEMS, "the disk or the system allows it again"),
+    Cause.DAMAGED.value: (Exit.DAMAGED, "that is resolved"),
+    Cause.ERROR.value: (Exit.FAILED, "a retry succeeds. This is a bug; please report it"),
+}
+"""For each cause, the exit code and when the client resumes."""
+
+
+class FolderStatus(msgspec.Struct, frozen=True):
+    """The current status of a folder.
+
+    Attributes:
+        note: The status note, with the state that applies now.
+        advice: What the user can do or expect; empty if there is nothing to say.
+    """
+
+    note: Note
+    client: Client
+    advice: str = ""
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code of ``sync status`` for this folder."""
+        if self.note.cause in _CAUSES:
+            return _CAUSES[self.note.cause][0]
+        return self.note.exit_code or _STATE_CODES[self.note.state]
+
+
+def read_status(record: FolderRecord) -> FolderStatus | None:
+    """Return the current status of a folder; None if its record has no note."""
+    # The client writes the note before its first heartbeat, so the note is read last.
+    liveness, is_running = heartbeat.read(record.folder), record.is_running
+    note = record.read()
+    if note is None:
+        return None
+    client = _client(note, liveness, is_running=is_running)
+    if client in {Client.NONE, Client.NOT_RESPONDING} and not _is_writable(record):
+        reason = f"{record.folder} is read-only or full, so no client can record its work"
+        stopped = replace(_stopped(note, reason), exit_code=Exit.PROBLEMS)
+        return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
+    if client is not Client.NOT_RESPONDING and pause.is_requested(record.folder):
+        return FolderStatus(_unfinished(note), Client.PAUSED)
+    return _corrected(note, client)
+
+
+def _client(note: Note, liveness: Liveness, *, is_running: bool) -> Client:
+    if liveness is Liveness.HUNG:
+        return Client.NOT_RESPONDING
+    if liveness is Liveness.ALIVE and note.started_at:
+        if note.cause:
+            return Client.WAITING
+        return Client.WATCHING if is_running and not note.is_starting else Client.STARTING
+    if is_running and not (note.started_at and liveness is Liveness.STARTING):
+        return Client.RUNNING
+    return Client.NONE if liveness is Liveness.ABSENT else Client.STARTING
+
+
+def _corrected(note: Note, client: Client) -> FolderStatus:
+    restart = f"restart its service, or run `{note.command} --watch`."
+    if client is Client.WAITING:
+        _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
+        return FolderStatus(note, client, f"Syncing resumes by itself when {when}.")
+    if client is Client.STARTING:
+        return FolderStatus(_unfinished(note), client)
+    if client is Client.NOT_RESPONDING:
+        reason = "the watching client is suspended, or it or the folder's disk hangs"
+        advice = f"If that lasts, end it with kill -9 {note.pid}. Then {restart}"
+        return FolderStatus(_stopped(note, reason), client, advice if note.pid else "")
+    if client is Client.NONE and note.started_at:
+        reason = "the watching client has ended"
+        if note.cause:
+            reason += f". It was waiting: {note.reason}"
+        forget = shlex.join(["aeorsync", "sync", "forget", note.local])
+        advice = f"To continue, {restart} If you no longer sync this folder, run `{forget}`."
+        return FolderStatus(_stopped(note, reason), client, advice)
+    return FolderStatus(note, client)
+
+
+def _stopped(note: Note, reason: str) -> Note:
+    return replace(_unfinished(note), state=State.STOPPED, reason=reason)
+
+
+def _unfinished(note: Note) -> Note:
+    """Return a note that claims neither a completed sync nor an earlier failure."""
+    return replace(note.without_failure(), state=State.WAITING)
+
+
+def _is_writable(record: FolderRecord) -> bool:
+    try:
+        disk = os.statvfs(record.folder)
+    except OSError:
+        return False
+    return os.access(record.folder, os.W_OK) and bool(disk.f_bavail or not disk.f_blocks)

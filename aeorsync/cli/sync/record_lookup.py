@@ -1,0 +1,60 @@
+"""Finds the record of a folder that is about to be synced.
+
+The agreed state of a folder belongs to a cluster (`folder.ledger.registry`). If the address was
+used for the folder before, the recorded cluster is taken: every response about changes names the
+cluster again, and is checked (`folder.observe.changes`). For any other address, the server is
+asked before any record is opened. A folder that was renamed or moved, or has several paths, keeps
+its record (`disk.identity`).
+"""
+
+from pathlib import Path
+
+from aeorsync.client.folder_client import FolderClient
+from aeorsync.config.folders import SyncFolder
+from aeorsync.folder.disk import identity
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.observe.changes import is_known_by
+from aeorsync.runtime import bridge
+
+
+async def look_up_cluster(
+    places: FolderRegistry, folder: SyncFolder, client: FolderClient
+) -> tuple[FolderRecord, str]:
+    """Return the record of a folder and the name of its cluster, which old servers leave empty."""
+    url, path = folder.remote.url, folder.remote.path
+    known = await bridge.run(places.of, folder.local, path)
+    if not any(note.is_at(url) and place.ledger.exists() for place, note in known):
+        known = await bridge.run(_under_other_names, places, folder, known)
+    latest = next((one for one in known if one[1].is_at(url)), None)
+    # A record without a cluster was last written by an older version. It must not be ignored, so
+    # the server is asked whether the record is its own.
+    if latest is not None and latest[1].cluster:
+        return latest[0], latest[1].cluster
+    server = await client.blob_config()
+    names = server.cluster, *server.formerly
+    for place, note in known:
+        if note.cluster and server.cluster:
+            is_it = note.cluster in names
+        else:
+            is_it = note.is_at(url)
+            if server.cluster and place.ledger.exists() and not note.is_private:
+                is_it |= await is_known_by(client, Scope.of(path), place.ledger, server.cluster)
+        if is_it:
+            return place, server.cluster
+    return places.new(folder.local, server.cluster or url, path), server.cluster
+
+
+def _under_other_names(
+    places: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, Note]]
+) -> list[tuple[FolderRecord, Note]]:
+    """Return also the records that this folder has under other paths; these first."""
+    found = [
+        (place, note)
+        for place, note in places.all()
+        if note.path == folder.remote.path
+        and note.local != str(folder.local)
+        and place.ledger.exists()
+        and identity.is_under_another_name(place.ledger, Path(note.local), folder.local)
+    ]
+    return [*found, *known]

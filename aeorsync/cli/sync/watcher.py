@@ -1,0 +1,222 @@
+"""Keeps a folder of ``aeorsync sync --watch`` syncing, whatever goes wrong for a while.
+
+The watcher opens the folder and syncs it until that fails. Only wrong usage or configuration ends
+it (`failures.is_permanent`). After any other error it closes the folder, publishes the cause in
+the status note, waits (`folder.watch.retry`) and opens the folder again.
+
+While the folder is closed the watcher holds no lock and no descriptor in it. So the user can run
+the commands that a message recommends, such as ``sync forget`` or a single ``sync``. A new login,
+such a command, and the end of a pause (`folder.ledger.pause`) all cut the wait short.
+
+Meanwhile a heartbeat tells ``sync status`` that the note is current (`folder.ledger.heartbeat`).
+"""
+
+import asyncio
+import os
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from aeorsync.cli.sync.failures import explain, is_permanent, sync_command
+from aeorsync.cli.sync.known_pair import KnownPair
+from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.client.folder_client import FolderClient
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Target
+from aeorsync.errors import AeorError, BusyError, DeniedError
+from aeorsync.folder.ledger import heartbeat, pause
+from aeorsync.folder.ledger.database import RecordsLostError
+from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.folder.model.events import Noted, Report
+from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
+from aeorsync.runtime import bridge
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.concurrency.task_group import end
+
+_POLL_S: Final = 0.5
+
+
+class Watcher:
+    """Runs the attempts to sync one watched folder. Belongs to one event loop.
+
+    Attributes:
+        retry: Shared with the open folder, which waits for an unreachable server by itself.
+    """
+
+    def __init__(
+        self,
+        folder: SyncFolder,
+        registry: FolderRegistry,
+        status: StatusWriter,
+        find_node: Callable[[], Target],
+        report: Report,
+    ) -> None:
+        """``find_node`` reads the server's address and the key from the current login."""
+        self.retry = Retry(report, self._explain)
+        self._folder = folder
+        self._registry = registry
+        self._status = status
+        self._find_node = find_node
+        self._report = report
+        self._node: Target | None = None
+        self._pair = KnownPair(folder)
+        self._started_at = SystemClock().now_ms()
+        self._was_paused = False
+        self._heartbeat = heartbeat.Heartbeat()
+        self._heartbeat_lock = threading.Lock()
+        self._responsible_for: Path | None = None
+
+    async def run(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+        """Call ``sync`` again whenever it fails, until cancelled; raise only a permanent error."""
+        try:
+            await first_of(self._sync_forever(sync), self._beat_forever())
+        finally:
+            self._heartbeat.close()
+
+    async def check_server(self, client: FolderClient) -> None:
+        """Before the folder is opened again, make sure that its cluster responds."""
+        if self.retry.failure is not None or self._pair.has_lost_ledger:
+            await self._pair.require_cluster(client)
+
+    async def opened(self) -> None:
+        """Take over the status note, now that this process has locked the folder."""
+        await bridge.run(self._take_over_note)
+
+    async def pass_ended(self) -> None:
+        """Remember which folder and cluster were synced."""
+        await bridge.run(self._pair.learn, self._status.record, self._status.note)
+
+    # Attempts
+
+    async def _sync_forever(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+        while True:
+            try:
+                await first_of(self._attempt(sync), self._until_paused())
+            except RecordsLostError as error:
+                self._report(Noted("", error.message))
+                await asyncio.sleep(FIRST_PAUSE_S)
+            except Exception as error:
+                if is_permanent(error, self._status.record):
+                    raise
+                seconds = self.retry.failed(error)
+                with suppress(OSError):  # the missing heartbeat shows that the note is not current
+                    await bridge.run(self._publish)
+                await self.retry.wait(seconds, self._until_user_acts)
+            await self._sit_out_pause()
+
+    async def _attempt(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+        await bridge.run(self._select_record)
+        if not await bridge.run(self._publish):
+            raise BusyError("another aeorsync process is syncing this folder")
+        self._node = await bridge.run(self._current_node)
+        await bridge.run(self._pair.require_folder)
+        await sync(self._node)
+
+    def _select_record(self) -> None:
+        """Read the record again: another command may have changed or deleted it. Blocking."""
+        remote = self._folder.remote
+        self._status.use(self._registry.place(self._folder.local, remote.url, remote.path))
+        self._pair.learn(self._status.record, self._status.note)
+
+    def _current_node(self) -> Target:
+        """Return the server and the key. A login that existed at the start may come back."""
+        try:
+            return self._find_node()
+        except AeorError as error:
+            if self._node is None:
+                raise
+            raise DeniedError(error.message) from error
+
+    def _explain(self, error: Exception) -> str:
+        try:
+            return explain(error, self._folder, self._node)
+        except (AeorError, OSError):  # the advice depends on the logins, which cannot be read
+            return explain(error, self._folder, None)
+
+    # Waiting
+
+    async def _until_user_acts(self) -> None:
+        before = await bridge.run(self._user_state)
+        while not await self._is_paused():
+            await asyncio.sleep(_POLL_S)
+            if await bridge.run(self._user_state) != before:
+                return
+
+    def _user_state(self) -> tuple[Target | None, int | None]:
+        """Return what a login, a single run and ``sync forget`` change. Blocking."""
+        node = note = None
+        with suppress(AeorError, OSError):
+            note = self._status.record.read()
+            node = self._find_node()
+        return node, None if note is None else note.started_at
+
+    async def _is_paused(self) -> bool:
+        is_paused = await bridge.run(pause.is_requested, self._status.record.folder)
+        self._was_paused |= is_paused
+        return is_paused
+
+    async def _until_paused(self) -> None:
+        while not await self._is_paused():  # noqa: ASYNC110 - another process asks for it
+            await asyncio.sleep(_POLL_S)
+
+    async def _sit_out_pause(self) -> None:
+        """Wait for the end of a pause, if there is one; then start as a new process would."""
+        while await self._is_paused():  # noqa: ASYNC110 - another process ends it
+            await asyncio.sleep(_POLL_S)
+        if self._was_paused:
+            self._was_paused, self._started_at = False, SystemClock().now_ms()
+            self.retry = Retry(self._report, self._explain)
+
+    # The status note and the heartbeat
+
+    def _publish(self) -> bool:
+        """Write why the closed folder is not synced; False if another process has it. Blocking."""
+        record = self._status.record
+        with self._heartbeat_lock:
+            self._responsible_for = None
+            if record.is_running:
+                self._heartbeat.stand_by(record.folder)
+                return False
+            if self.retry.failure is not None:
+                with suppress(OSError):
+                    record.make()
+            is_responsible = self._heartbeat.claim(record.folder)
+        if is_responsible:
+            self._take_over_note()
+        return True
+
+    def _take_over_note(self) -> None:
+        self._status.start(
+            self.retry.failure,
+            started_at=self._started_at,
+            pid=os.getpid(),
+            command=sync_command(self._folder),
+        )
+        self._responsible_for = self._status.record.folder
+        self._beat()
+
+    async def _beat_forever(self) -> None:
+        while True:
+            await asyncio.sleep(heartbeat.EVERY_S)
+            # This hangs with the folder's disk, and so stops the heartbeat.
+            await bridge.run(os.access, self._folder.local, os.R_OK)
+            await bridge.run(self._beat)
+
+    def _beat(self) -> None:
+        with self._heartbeat_lock:
+            record = self._responsible_for
+            if record is not None and self._heartbeat.claim(record):
+                self._heartbeat.beat(is_current=self._status.is_saved())
+
+
+async def first_of(*work: Coroutine[Any, Any, None]) -> None:
+    """Run all until one ends, then cancel the others; raise what it has raised."""
+    tasks = [asyncio.create_task(one) for one in work]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()
+    finally:
+        await end(tasks)
