@@ -179,3 +179,20 @@ def test_a_private_folder_has_a_timeline_with_plain_names(
     assert burst.examples
     # A restore of the directory above leaves the private folder alone: only its marker counts.
     assert [one.examples for one in above.entries] == [[diary.root]]
+
+
+def test_history_of_the_current_directory_prints_a_command_for_that_directory(
+    run: Run, monkeypatch: pytest.MonkeyPatch, node: NodeProcess, tmp_path: Path
+) -> None:
+    folder = tmp_path / "my docs"
+    (folder / "sub").mkdir(parents=True)
+    for text in ("good", "damaged"):
+        for name in NAMES:
+            (folder / name).write_text(f"{text} {name}")
+        run("sync", str(folder), f"{node.url}/local", XDG_STATE_HOME=str(tmp_path))
+    monkeypatch.chdir(folder)
+    [command] = commands(run("history", ".", XDG_STATE_HOME=str(tmp_path)))
+    assert command[:2] == ["restore", str(folder)]
+    monkeypatch.chdir(tmp_path)
+    run(*command, XDG_STATE_HOME=str(tmp_path))
+    assert node.read("/local/f00.txt") == b"good f00.txt"

@@ -3,6 +3,7 @@
 import shlex
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 from urllib.parse import quote
@@ -14,6 +15,7 @@ from aeorsync.cli.amounts import name_moment, parse_moment
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import (
     ServerPath,
+    explaining_unsynced,
     is_folder,
     place,
 )
@@ -45,7 +47,7 @@ Examples:
 
 aeorsync history /docs/plan.txt
 
-aeorsync history /docs
+aeorsync history .
 
 aeorsync history /docs --before 9d --commands
 
@@ -55,6 +57,7 @@ _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in c
 _PAGE: Final = 1000
 _VERSIONS: Final = 200
 _ENTRIES: Final = 20
+_NO_VERSIONS: Final[Reply] = {"history": [], "unavailable": [], "kept": [], "next": None}
 
 commands = Commands()
 
@@ -86,17 +89,13 @@ def history(
     A timeline says when files were added, changed, renamed or deleted, and by whom.
     It marks possible damage, and prints the command that returns to just before it.
     """
-    try:
-        where = place(path, caller)
-    except CommandError as error:
-        if hint := _local_hint(path):  # such as ./plan.txt
-            raise CommandError(f"{path} is no path on a server. {hint}", Exit.USAGE) from error
-        raise
+    where = place(path, caller)
     before_ms = None if before is None else parse_moment(before, "--before")
     try:
-        found = on_paths([where], lambda client: _read(client, where, limit, before_ms))
+        with explaining_unsynced(where):
+            found = on_paths([where], lambda client: _read(client, where, limit, before_ms))
     except CommandError as error:
-        if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where, path)):
+        if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where)):
             raise CommandError(hint, Exit.NOT_FOUND) from error
         raise
     if found.timeline is not None:
@@ -104,7 +103,7 @@ def history(
             where, found, found.timeline, all_commands=all_commands, as_json=caller.as_json
         )
         if found.is_deleted:
-            raise CommandError(_hint(where, path) or f"{where.path} was deleted", Exit.NOT_FOUND)
+            raise CommandError(_hint(where) or f"{where.path} was deleted", Exit.NOT_FOUND)
         return
     if before is not None or all_commands:
         reason = found.no_timeline or f"{where.path} is a file"
@@ -127,28 +126,21 @@ async def _read(
     client: "AsyncClient", where: ServerPath, limit: int | None, before_ms: int | None
 ) -> _Found:
     """Return the versions of a path and, if it is or was a directory, its timeline."""
+    read_timeline = partial(client.timeline, where.path, limit or _ENTRIES, before=before_ms)
     try:
         reply = await _pages(client, where, limit or _VERSIONS)
     except NotFoundError as unknown:
         # The root, a deleted directory, or one that exists only through its contents.
         try:
-            timeline = await client.timeline(where.path, limit or _ENTRIES, before=before_ms)
+            timeline = await read_timeline()
         except (NotFoundError, BadRequestError):
             raise unknown from None
-        reply = {
-            "path": where.path[1:],
-            "history": [],
-            "unavailable": [],
-            "kept": [],
-            "next": None,
-        }
+        reply = {"path": where.path[1:], **_NO_VERSIONS}
         return _Found(reply, timeline, not await is_folder(client, where.path))
     if [row["entry_type"] for row in reply["history"][:1]] != [Kind.DIRECTORY]:
         return _Found(reply)
     try:
-        return _Found(
-            reply, await client.timeline(where.path, limit or _ENTRIES, before=before_ms)
-        )
+        return _Found(reply, await read_timeline())
     except (NotFoundError, BadRequestError) as error:
         return _Found(reply, no_timeline=error.message)
 
@@ -187,30 +179,18 @@ async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
     return reply
 
 
-def _hint(where: ServerPath, text: str) -> str | None:
-    """Return what was probably meant by a path that has no history; None if nobody knows."""
+def _hint(where: ServerPath) -> str | None:
+    """Return what happened to a path that has no versions; None if nothing is known."""
     if on_paths([where], lambda client: is_folder(client, where.path)):
-        command = shlex.join(["aeorsync", "restore", where.path, "--at", "yesterday", "--dry-run"])
+        command = path_command("restore", where, "--at", "yesterday", "--dry-run")
         reason = "the server is too old to show its timeline"
         return f"{where.path} is a folder, and {reason}. To see what has changed: {command}"
-    if gone := on_paths([where], lambda client: client.trash(where.path, 1)):
-        if gone[0].path == where.path and gone[0].moved_to:
-            return f"{where.path} was moved to {gone[0].moved_to}"
-        command = shlex.join(["aeorsync", "restore", where.path])
-        return f"{where.path} was deleted. To bring it back: {command}"
-    hint = _local_hint(text)
-    return hint and f"nothing is known of {where.path}. {hint}"
-
-
-def _local_hint(text: str) -> str | None:
-    """Return how to ask about a file in a synced folder of this machine, if the text names one."""
-    from aeorsync.cli.conflicts.local_paths import spot  # noqa: PLC0415  # takes a while
-
-    here = None if "://" in text or not text.isprintable() else spot(text)
-    if here is None:
-        return None
-    command = shlex.join(["aeorsync", "history", f"{here.note.url}{here.path}"])
-    return f"To see the history of {here.local}: {command}"
+    gone = on_paths([where], lambda client: client.trash(where.path, 1))
+    if gone and gone[0].path == where.path and gone[0].moved_to:
+        return f"{where.path} was moved to {gone[0].moved_to}"
+    if gone:
+        return f"{where.path} was deleted. To bring it back: {path_command('restore', where)}"
+    return None
 
 
 def history_lines(reply: Reply, limit: int) -> Iterator[Text]:

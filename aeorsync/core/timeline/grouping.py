@@ -23,7 +23,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from aeorsync.core.dots import NOBODY
-from aeorsync.core.timeline.changes import PAUSE_MS, FileChange, Harm, time_of
+from aeorsync.core.timeline.changes import PAUSE_MS, FileChange, Harm, time_of, without_extension
 
 LONGEST_MS: Final = 15 * 60_000
 """Maximum duration of an entry that is not damage."""
@@ -168,21 +168,32 @@ def _best_cut(run: Sequence[Step]) -> int | None:
     Of equally good ones it is the last. None if at most half of the files on the smaller side
     are also on the other one.
     """
-    destroyed = [
-        {one.key for one in step.changes if one.action in {"changed", "deleted"}} for step in run
-    ]
+    destroyed = [_destroyed(step) for step in run]
     if sum(map(len, destroyed)) == len(set[bytes]().union(*destroyed)):
         return None
     last_step = {key: at for at, keys in enumerate(destroyed) for key in keys}
     earlier: set[bytes] = set()
-    finished, best, cut = 0, 0, None
-    for at, keys in enumerate(destroyed[:-1]):
-        earlier |= keys
-        finished += sum(last_step[key] == at for key in keys)
-        shared, later = len(earlier) - finished, len(last_step) - finished
-        if shared >= best and 2 * shared > min(len(earlier), later):
-            best, cut = shared, at + 1
+    shared: set[bytes] = set()  # those of `earlier` that a later step destroys
+    later, best, cut = len(last_step), 0, None
+    for at, step in enumerate(run[:-1]):
+        written = {one.key for one in step.changes if one.action in {"changed", "deleted"}}
+        finished = {key for key in destroyed[at] if last_step[key] == at}
+        earlier |= written
+        shared |= written
+        shared -= finished
+        later -= len(finished)
+        if len(shared) >= best and 2 * len(shared) > min(len(earlier), later):
+            best, cut = len(shared), at + 1
     return cut
+
+
+def _destroyed(step: Step) -> set[bytes]:
+    """Return the keys of the files whose content a harmful step destroys, or is about to."""
+    return {
+        without_extension(one.key) if one.harm == "duplicated" else one.key
+        for one in step.changes
+        if one.action != "renamed"
+    }
 
 
 def _without_leading_edits(run: list[Step], steps: Sequence[Step], file_count: int) -> list[Step]:

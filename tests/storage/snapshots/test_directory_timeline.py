@@ -153,8 +153,9 @@ def test_a_second_attack_after_a_restore_is_damage_too(node, clock, ada) -> None
 
 
 def test_encrypted_copies_are_damage_while_the_deletions_are_held(node, ada) -> None:
+    ada.write(NAMES[5:6], "fine")
     ada.write([f"{path}.locked" for path in NAMES], "bad")
-    assert summary(node)[0] == ("duplicated", {"added": 12})
+    assert summary(node)[:2] == [("duplicated", {"added": 12}), (None, {"changed": 1})]
 
 
 @PACES
