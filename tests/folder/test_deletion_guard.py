@@ -12,13 +12,13 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.recent import DAY_MS
-from aeorsync.folder.model.events import PassEnded, Side
+from aeorsync.folder.model.events import PassEnded, Problem, Side
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.sync_pass import LookScope
-from tests.folder.stories import ANY, Make, Person, are_equal, interrupt, share, sync, watched
+from tests.folder.stories import ANY, Make, Person, are_equal, has, interrupt, share, sync, watched
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.people import Synced
@@ -387,3 +387,36 @@ def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
     stops(a)
     a.make(*PHOTOS[:25])
     assert stops(a) == {Side.REMOTE: 5}
+
+
+def test_a_few_deletions_do_not_stay_held_once_the_rest_is_confirmed(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    delete_on_server(a, "notes")
+    a.sync()
+    delete_on_server(a, "photos")
+    assert (stops(a), stops(b)) == ({Side.LOCAL: 30}, {Side.LOCAL: 35})
+    release(a, Side.LOCAL)
+    sync(a, b)
+    assert b.names == []
+
+
+def test_a_few_deletions_do_not_stay_held_once_the_rest_turns_out_renamed(a: Person) -> None:
+    a.make(*PHOTOS, *NOTES)
+    a.sync()
+    a.delete("notes")
+    a.move("photos", "../outside")
+    stops(a)
+    a.move("../outside", "pictures")
+    a.sync()
+    assert held(a) == {}
+
+
+async def test_a_watcher_looks_at_everything_before_it_reports_a_hold(a: Person) -> None:
+    a.make(*PHOTOS)
+    async with a.opened() as folder:
+        await folder.run_once()
+        folder._opened.is_watching = True
+        a.move("photos", "pictures")  # the event for the new name comes later
+        await folder._run(LookScope(paths=frozenset({"photos"})), a.events.append)
+    assert not has(a, Problem)
+    assert (held(a), (await a.synced()).changes) == ({}, 0)

@@ -190,9 +190,12 @@ class DeletionGuard:
             question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
             self._stop(f"{message} Then sync again", first.held, question)
             return True
-        if summaries:
-            _keep_files(self._plan, {path for one in decisions for path in one.held})
-            self._work.trouble("", Why.HELD, f"{message} Everything else is still synced")
+        if held := {path for one in decisions for path in one.held}:
+            _keep_files(self._plan, held)
+            if self._scanned is not None and self._stored.keys().isdisjoint(held):
+                self._work.rest.is_all = True  # the other half of a rename may be on its way
+            else:
+                self._work.trouble("", Why.HELD, f"{message} Everything else is still synced")
         for decision in decisions:
             await self._share_confirmation(decision)
         return True
@@ -242,7 +245,10 @@ class DeletionGuard:
             # Whoever released these files did not know that they would be restored.
             self._held[Side.REMOTE] = dict.fromkeys(self._held[Side.REMOTE], False)
             self._summaries[Side.REMOTE] = replace(self._summaries[Side.REMOTE], is_restored=True)
-        self._held[Side.REMOTE].update(dict.fromkeys(by_git, True))
+        held = self._held[Side.REMOTE]
+        if not by_git.isdisjoint(held):  # the other held files are counted again
+            held = {path: True for path, is_released in held.items() if is_released}
+        self._held[Side.REMOTE] = held | dict.fromkeys(by_git, True)
         return [self._decide(side) for side in Side]
 
     def _decide(self, side: Side) -> _Decision:
@@ -274,7 +280,10 @@ class DeletionGuard:
             planned = [Deletion(x, deleted[x], recent.born_ms(x), now, total) for x in some]
             return _Count(earlier, planned)
 
-        self._apply_limit(decision, count(paths))
+        # If held files have turned out not to count, the limit alone decides about the others.
+        is_recounted = not notes.keys().isdisjoint((*moves, *regenerable, *elsewhere))
+        was_held = bool(decision.held) or not (is_recounted or paths.isdisjoint(notes))
+        self._apply_limit(decision, count(paths), was_held=was_held)
         is_reviewed = bool(decision.confirmed) or (
             bool(elsewhere) and count(paths | elsewhere).exceeded_since(limit, 0) is not None
         )
@@ -282,12 +291,11 @@ class DeletionGuard:
             decision.forgotten = earlier
         return decision
 
-    def _apply_limit(self, decision: _Decision, count: _Count) -> None:
+    def _apply_limit(self, decision: _Decision, count: _Count, *, was_held: bool) -> None:
         """Decide about the deletions that nobody has confirmed so far."""
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
         previous = DeleteLimit.parse(self._journal.limit or str(limit))
-        was_held = bool(decision.held) or not paths.isdisjoint(self._held[decision.side])
         since = count.exceeded_since(limit, _BURST_MS if self._is_watching else 0)
         if paths <= self._options.agreed:
             decision.confirmed |= paths

@@ -99,7 +99,7 @@ def restore_command(root: Path, hold: Hold) -> str:
 
 def summary(hold: Hold) -> str:
     """Return one sentence that says what is held on a side."""
-    earlier = f", after {hold.earlier} others within a day" if hold.earlier else ""
+    earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
     return (
         f"{hold.count} of {hold.total} files were deleted {WHERE[_OPPOSITE[hold.side]]}{earlier}."
         f" That is over the limit of {hold.limit}, so they are kept {WHERE[hold.side]}."
