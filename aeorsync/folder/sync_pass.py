@@ -39,7 +39,7 @@ from aeorsync.folder.model.local import Content, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
+from aeorsync.folder.observe import interrupted, places, renewal, stale_copies, stand_ins
 from aeorsync.folder.observe.changes import Observer
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import Age
@@ -237,6 +237,7 @@ class Pass:
         with self._pair.traffic.first():
             await self._carry_out(plan)
         await guard.finish()
+        await bridge.run(stale_copies.report_removed, self._work)
         await bridge.run(self._remove_stale_temps)
         self._rescan_kept_folders(plan)
         if self._look.paths is None:
@@ -278,6 +279,8 @@ class Pass:
         if pair.is_behind or self._options.direction is not Direction.PUSH:
             gone = await renewal.recall(self._work, founds, waiting, is_behind=pair.is_behind)
             waiting = sorted([*waiting, *gone.items()])
+        stale = stale_copies.StaleCopies(self._work, self._options, founds, waiting)
+        waiting = await stale.find(is_full=self._look.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             waiting = await repositories.meet(
@@ -388,6 +391,7 @@ class Pass:
         if journal.rules != salt:
             with self._ledger.transaction():
                 journal.cursor, journal.rules = None, salt
+                renewal.begin_fresh_start(self._ledger)
         self._is_anew = journal.cursor is None
 
     def _renew(self) -> None:
@@ -411,7 +415,7 @@ class Pass:
             ledger.journal.deletions = renewal.deletions(self._options)
         pair.is_behind = age is not Age.SAME
         if pair.is_behind:
-            text = f"{age.value}: both sides are compared anew, and nothing is deleted for it"
+            text = f"{age.value}: both sides are compared anew"
             self._work.report(Noted("", text))
 
     def _takes_other_part(self, founds: dict[str, Found]) -> bool:

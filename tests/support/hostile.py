@@ -16,6 +16,7 @@ from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, Committed
+from aeorsync.wire.deleted import DeletedReply, DeletedRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
@@ -125,6 +126,11 @@ class HostileServer:
         """None of these files was ever here."""
         del contents
         return set()
+
+    async def deleted(self, request: DeletedRequest) -> DeletedReply:
+        """Nothing was ever deleted here."""
+        del request
+        return DeletedReply([])
 
     async def committed(self, op: str) -> CommitReply:
         """Nothing of that name."""

@@ -47,9 +47,10 @@ def forget(text: str | None, *, as_json: bool) -> int:
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
         f"forgot {_pair(note)}\n"
-        "All files stay as they are, here and there. If the two are synced again, they are\n"
-        "compared anew: nothing is deleted, and a file that differs becomes a conflict, unless\n"
-        "the server keeps it as an older version: then the newest one stands."
+        "All files stay as they are, here and there. If the two are synced again, they\n"
+        "are compared anew. A file that differs becomes a conflict, unless the server\n"
+        "keeps it as an older version. An unchanged file that was deleted on the server\n"
+        "is deleted here too, if the server can restore it."
     )
     for problem in note.problems:
         if problem.why == Why.WITHHELD.value:

@@ -35,6 +35,7 @@ from aeorsync.client.calls.chunk_frames import Along
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
+from aeorsync.client.private.deleted import PrivateDeletions
 from aeorsync.client.private.notes import DeletionNotes
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
@@ -66,6 +67,7 @@ from aeorsync.wire.blobs import (
     Committed,
     ConfigReply,
 )
+from aeorsync.wire.deleted import DeletedReply, DeletedRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
@@ -390,6 +392,11 @@ class PrivateServer:
         """Return no path: to ask would tell the node the hashes of plain files."""
         del contents
         return set()
+
+    async def deleted(self, request: DeletedRequest) -> DeletedReply:
+        """Return what is kept at deleted paths, as far as seals and notes vouch for it."""
+        deletions = PrivateDeletions(self._calls, self.root, self.key, self.notes, self.hide)
+        return await deletions.ask(request)
 
     async def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None

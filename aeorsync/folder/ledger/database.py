@@ -127,7 +127,7 @@ class LedgerFile:
 
         Raises:
             CorruptError: It is damaged, not a ledger, or of a later version. The user may move it
-                away: then a new one begins, nothing is deleted, and what is equal is not sent
+                away: then a new one begins, nothing is lost, and what is equal is not sent
                 again.
             UnavailableError: The disk refused.
         """
@@ -147,7 +147,7 @@ class LedgerFile:
             raise UnavailableError(f"{path} cannot be opened: {error}") from error
         except sqlite3.DatabaseError as error:
             raise CorruptError(
-                f"{path} is damaged ({error}); move it away to begin anew: nothing is deleted"
+                f"{path} is damaged ({error}); move it away to begin anew: nothing is lost"
                 " then, and what is equal on both sides is not sent again"
             ) from error
 
@@ -158,7 +158,7 @@ class LedgerFile:
                 return
         raise RecordsLostError(
             f"aeorsync's records, {self.path}, were deleted. Both sides are compared anew by"
-            " content, and nothing is deleted for that"
+            " content, and nothing is lost"
         )
 
     @property

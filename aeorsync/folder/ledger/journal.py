@@ -239,6 +239,15 @@ class Tombstones:
                 self._file.write(text, [(*_ALL_GONE, day - _KEPT_DAYS)])
                 self._texts.write("graves ", {"swept": str(day)})
 
+    def paths(self) -> list[str]:
+        """Return all paths that have one; that of a folder ends with a slash."""
+        rows = self._file.select("SELECT name FROM notes WHERE name >= ? AND name < ?", _ALL_GONE)
+        return [name.removeprefix(_GONE) for (name,) in rows]
+
+    def remove(self, paths: Iterable[str]) -> None:
+        """Delete those of some `paths`."""
+        self._file.write("DELETE FROM notes WHERE name = ?", [(_GONE + path,) for path in paths])
+
     def clear(self) -> None:
         """Delete all of them."""
         self._file.write("DELETE FROM notes WHERE name >= ? AND name < ?", [_ALL_GONE])
@@ -310,6 +319,10 @@ class Journal:
     """Which deletions it carried out (`observe.renewal`)."""
     limit = Value("limit", TEXT)
     """Its `DeleteLimit`; raising that for a single run is a confirmation."""
+    fresh_start = Value("fresh-start", NUMBER)
+    """Set until a full pass has looked for `observe.stale_copies`: the time after which no file
+    is one, in milliseconds since the Unix epoch, or 0.
+    """
     knows_permissions = Value("permissions", FLAG)
     """Whether the listing was begun that tells the permissions an older version did not record."""
     knows_places = Value("places", FLAG)
@@ -364,4 +377,6 @@ class Journal:
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
         self.withheld = Notes(texts, "withheld", NUMBER)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
+        self.stale = Notes(texts, "stale", as_json(tuple[str, str]))
+        """Stale copies that are not deleted yet, with the server's path and version of each."""
         self.tombstones = Tombstones(file, texts)

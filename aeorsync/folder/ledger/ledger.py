@@ -19,7 +19,7 @@ folder was as agreed. As long as the listing has that digest, the scan reads no 
 Whatever changes a row of the folder removes the digest.
 
 The ledger may be lost: where the file is missing, everything is compared by content and nothing is
-deleted. A damaged one has to be moved away. Two processes never work on one pair
+lost. A damaged one has to be moved away. Two processes never work on one pair
 (`lock.PairLock`).
 
 Blocking; safe from any thread.

@@ -14,14 +14,20 @@ Whatever else removes or replaces a file leaves it where it can be had again. A 
 `purge` returns: all versions that were seen there. What is written later, or elsewhere by somebody
 who does not know of the purge yet, is new, and stays. But what such a one only deletes is not new,
 and the deletion holds it (`late_deletions`).
+
+A purge of *old versions* leaves what is live, all directories, and the records of moves and
+arrivals. Besides the vector it names the dots of the versions that stay (`Current`), so that these
+are kept as usual when they are replaced later.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
+from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.knowledge import Knowledge, is_within
 from aeorsync.core.tree import merkle
@@ -37,6 +43,8 @@ from aeorsync.storage.tree.views import View, below
 
 Trace: TypeAlias = tuple[bytes, Entry]
 """A key of a tree, and the entry there."""
+Current: TypeAlias = AbstractSet[Dot] | None
+"""The versions that a purge of old versions leaves; None for a purge of everything."""
 _ID: Final = re.compile(rb"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 
 
@@ -55,6 +63,43 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
         if not key.startswith(OF_PATHS) and not all(one.is_purge for one in entry.versions):
             draft.write(from_key(key), nothing)
     return known
+
+
+def purge_old_versions(
+    draft: Draft, path: TreePath, seen: Knowledge, elsewhere: Mapping[Dot, bytes]
+) -> tuple[dict[int, int], set[Dot]]:
+    """Do what `purge` does, but only to deleted files; also return the versions that stay.
+
+    ``elsewhere`` has content hashes of versions that snapshots hold.
+    """
+    found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
+    contents = live_contents(found)
+    current = {dot for dot, content in elsewhere.items() if content in contents}
+    known = dict(seen)
+    for key, entry in found:
+        see(known, (key, entry))
+        files = [one for one in entry.versions if is_file(key, one)]
+        old = [one for one in files if one.content.hash not in contents]
+        if old and not key.startswith(OF_PATHS) and not visible_versions(entry).is_live:
+            draft.write(from_key(key), _nothing(draft))
+        current.update(dot_of(key, one) for one in files if one not in old)
+    return known, current
+
+
+def live_contents(found: Iterable[Trace]) -> set[bytes]:
+    """Return the content hashes that live paths hold, in any of their versions."""
+    return {
+        one.content.hash
+        for key, entry in found
+        if visible_versions(entry).is_live
+        for one in entry.versions
+        if is_file(key, one)
+    }
+
+
+def is_file(key: bytes, version: Version) -> bool:
+    """Whether a version of a trace is a file or symlink of the user, live or deleted."""
+    return version.kind != Kind.DIRECTORY and not is_bookkeeping(key)
 
 
 def late_deletions(entry: Entry) -> list[Version]:
@@ -135,18 +180,24 @@ def dot_of(key: bytes, version: Version) -> Dot:
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
-def has_any(trace: Trace, seen: Mapping[int, int]) -> bool:
+def has_any(trace: Trace, seen: Mapping[int, int], current: Current = None) -> bool:
     """Whether a trace holds content of a version that a vector covers."""
     key, entry = trace
     # A restore to an earlier time would bring back a replaced directory.
     found = (one for one in entry.versions if is_content(one) or key.startswith(REPLACED))
-    return any(is_seen(key, one, seen) for one in found)
+    return any(is_seen(key, one, seen, current) for one in found)
 
 
-def is_seen(key: bytes, version: Version, seen: Mapping[int, int]) -> bool:
-    """Whether a vector covers the version whose state an entry holds."""
+def is_seen(
+    key: bytes, version: Version, seen: Mapping[int, int], current: Current = None
+) -> bool:
+    """Whether a vector covers the version whose state an entry holds, and it is not current."""
     incarnation, n = dot_of(key, version)
     is_deletion = not key.startswith(OF_PATHS) and _deletes(version, seen)
+    if current is not None:
+        if (incarnation, n) in current or not is_file(key, version):
+            return False
+        is_deletion = is_deletion and current.isdisjoint(version.vector)
     return n <= seen.get(incarnation, 0) or is_deletion
 
 
