@@ -404,6 +404,8 @@ class Client:
     diff = _waits(AsyncClient.diff)
     seen = _waits(AsyncClient.seen)
     older = _waits(AsyncClient.older)
+    deletions = _waits(AsyncClient.deletions)
+    deleted = _waits(AsyncClient.deleted)
     check = _waits(AsyncClient.check)
     send_chunks = _waits(AsyncClient.send_chunks)
     parts = _waits(AsyncClient.parts)

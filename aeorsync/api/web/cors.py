@@ -27,6 +27,7 @@ from aeorsync.wire.headers import (
     ACK_TIMEOUT,
     ACKNOWLEDGED_BY,
     COMING,
+    CONFIRMED,
     CONSISTENCY,
     ID_HEADER,
     PULSE,
@@ -64,6 +65,7 @@ _SENT: Final = (
     "X-AeorSync-Mode",
     "X-AeorSync-Mtime",
     COMING,
+    CONFIRMED,
     PULSE,
     REPEAT_HEADER,
 )

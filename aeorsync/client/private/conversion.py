@@ -25,8 +25,8 @@ from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
+from aeorsync.client.private.rewriting import visible_of, written_again
 from aeorsync.client.private.roots import Roots, roots_in
-from aeorsync.client.private.server import visible_of, written_again
 from aeorsync.client.private.store import each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths

@@ -27,8 +27,8 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
+from aeorsync.client.private.rewriting import visible_of, written_again
 from aeorsync.client.private.roots import Roots, has_rules
-from aeorsync.client.private.server import visible_of, written_again
 from aeorsync.client.private.store import Store, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths

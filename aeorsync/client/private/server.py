@@ -37,6 +37,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
 from aeorsync.client.private.notes import DeletionNotes
+from aeorsync.client.private.rewriting import commit_again, pick_version, visible_of
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
@@ -574,21 +575,21 @@ class PrivateServer:
         entry, versions = await self._versions(path)
         if if_match is not None and bare(if_match) != bare(entry.etag):
             raise PreconditionError(f"{path} has other versions by now; nothing was changed")
-        chosen = _picked(path, versions, pick)
+        chosen = pick_version(path, versions, pick)
         if chosen.deleted:
             await self.commit(CommitRequest(deletes=[CommitDelete(path=path, base=entry.etag)]))
             return
         # Homes that settle equal contents at once write the same seal, which is no new conflict.
         contents = {(one.deleted, one.content_hash, one.target) for one in versions}
-        await self._commit(_again(path, chosen, entry.etag), is_edit=len(contents) > 1)
+        await self._commit(commit_again(path, chosen, entry.etag), is_edit=len(contents) > 1)
 
     async def give_up(self, path: str, version: str) -> None:
         """Give up one version in conflict; first the visible one is sealed as made from it."""
         _, (visible, *losers) = await self._versions(path)
-        loser = _picked(path, losers, version)
+        loser = pick_version(path, losers, version)
         base = Marked.parse(visible.etag)
         history = seals.joined((base.history, Marked.parse(loser.version).history))
-        await self.commit(_again(path, visible, str(base._replace(history=history))))
+        await self.commit(commit_again(path, visible, str(base._replace(history=history))))
         where = place("/sync/conflicts", self.hide(path))
         await self._calls.call("POST", where, {"give_up": bare(version)})
 
@@ -636,42 +637,6 @@ class PrivateServer:
         return {recipe.id for recipe in recipes}
 
 
-def visible_of(entry: FileAdded | LinkAdded) -> Loser:
-    """Return the version that readers see, in the shape of the others."""
-    visible = Loser(
-        version=entry.version or "",
-        etag=entry.base or entry.etag or "",
-        kind="symlink" if isinstance(entry, LinkAdded) else "file",
-        mtime_ns=entry.mtime_ns or 0,
-    )
-    if isinstance(entry, LinkAdded):
-        return replace(visible, target=entry.target)
-    return replace(
-        visible,
-        size=entry.size,
-        content_hash=entry.content_hash,
-        chunk_ids=entry.chunk_ids,
-        executable=entry.executable,
-        mode=entry.mode,
-    )
-
-
-def written_again(version: Loser, path: str, base: str | None) -> CommitFile | CommitLink:
-    """Return the change that writes a file or symlink at a path, from the pieces that it has."""
-    if version.kind == "symlink":
-        return CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
-    return CommitFile(
-        path=path,
-        chunk_ids=version.chunk_ids,
-        content_hash=version.content_hash,
-        size=version.size,
-        base=base,
-        mtime_ns=version.mtime_ns,
-        executable=version.executable,
-        mode=version.mode,
-    )
-
-
 def _glob(hidden: str, tail: str = "") -> str:
     """Return the glob of a path; if that is too long, of all in a folder above it."""
     while len(f"{literal(hidden)}/**".encode()) > MAX_GLOB:
@@ -689,22 +654,3 @@ def _without_chunks(link: LinkAdded) -> FileAdded:
         etag=link.etag,
         version=link.version,
     )
-
-
-def _picked(path: str, versions: Iterable[Loser], version: str) -> Loser:
-    for one in versions:
-        if bare(one.version) == bare(version):
-            return one
-    raise NotFoundError(f"{path} has no such version in conflict")
-
-
-def _again(path: str, version: Loser, base: str | None) -> CommitRequest:
-    """Return the commit that writes a version once more."""
-    if flaw := Marked.parse(version.version).flaw:
-        raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
-    if version.kind == "directory":
-        raise BadRequestError(f"{path}: delete the file, and the folder of that name is back")
-    change = written_again(version, path, base)
-    if isinstance(change, CommitLink):
-        return CommitRequest(links=[change])
-    return CommitRequest(files=[change])

@@ -17,7 +17,8 @@ from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Pieces, Splitter, forged
-from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer, visible_of
+from aeorsync.client.private.rewriting import visible_of
+from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals

@@ -15,7 +15,7 @@ from aeorsync.client.calls.uploading import Cutter, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
-from aeorsync.client.private.server import visible_of, written_again
+from aeorsync.client.private.rewriting import visible_of, written_again
 from aeorsync.client.private.store import genuine
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths

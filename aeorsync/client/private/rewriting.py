@@ -1,0 +1,66 @@
+"""Builds the commits that write an existing version of a private file again."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from aeorsync.core.private.seals import Marked, bare
+from aeorsync.errors import BadRequestError, ForgedError, NotFoundError
+from aeorsync.wire.blobs import CommitFile, CommitLink, CommitRequest
+from aeorsync.wire.sync import FileAdded, LinkAdded, Loser
+
+
+def visible_of(entry: FileAdded | LinkAdded) -> Loser:
+    """Return the version that readers see, in the shape of the others."""
+    visible = Loser(
+        version=entry.version or "",
+        etag=entry.base or entry.etag or "",
+        kind="symlink" if isinstance(entry, LinkAdded) else "file",
+        mtime_ns=entry.mtime_ns or 0,
+    )
+    if isinstance(entry, LinkAdded):
+        return replace(visible, target=entry.target)
+    return replace(
+        visible,
+        size=entry.size,
+        content_hash=entry.content_hash,
+        chunk_ids=entry.chunk_ids,
+        executable=entry.executable,
+        mode=entry.mode,
+    )
+
+
+def written_again(version: Loser, path: str, base: str | None) -> CommitFile | CommitLink:
+    """Return the change that writes a file or symlink at a path, from the pieces that it has."""
+    if version.kind == "symlink":
+        return CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
+    return CommitFile(
+        path=path,
+        chunk_ids=version.chunk_ids,
+        content_hash=version.content_hash,
+        size=version.size,
+        base=base,
+        mtime_ns=version.mtime_ns,
+        executable=version.executable,
+        mode=version.mode,
+    )
+
+
+def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
+    """Return the version with an id, among those of a path in conflict."""
+    for one in versions:
+        if bare(one.version) == bare(version):
+            return one
+    raise NotFoundError(f"{path} has no such version in conflict")
+
+
+def commit_again(path: str, version: Loser, base: str | None) -> CommitRequest:
+    """Return the commit that writes a version once more."""
+    if flaw := Marked.parse(version.version).flaw:
+        raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
+    if version.kind == "directory":
+        raise BadRequestError(f"{path}: delete the file, and the folder of that name is back")
+    change = written_again(version, path, base)
+    if isinstance(change, CommitLink):
+        return CommitRequest(links=[change])
+    return CommitRequest(files=[change])
