@@ -178,7 +178,7 @@ def _best_cut(run: Sequence[Step]) -> int | None:
     for at, step in enumerate(run[:-1]):
         written = {one.key for one in step.changes if one.action in {"changed", "deleted"}}
         finished = {key for key in destroyed[at] if last_step[key] == at}
-        earlier |= written
+        earlier.update([one.key for one in step.changes])
         shared |= written
         shared -= finished
         later -= len(finished)
