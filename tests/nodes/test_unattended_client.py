@@ -293,7 +293,8 @@ def test_another_cluster_gets_nothing_until_the_recommended_commands_are_run(
 def test_a_user_who_is_disabled_at_start_up_resumes_when_enabled(
     node: NodeProcess, laptop: FolderProcess
 ) -> None:
-    user = node.ask("POST", "/system/users", json={"username": "guest"}).json()["user_id"]
+    guest = {"username": "guest", "rules": [{"/**": "crudlify"}]}
+    user = node.told("POST", "/system/users", json=guest)["user_id"]
     made = node.ask("POST", "/auth/keys", json={"user_id": user}).json()
     laptop.environment["AEORSYNC_KEY"] = made["key"]
     node.told("PATCH", f"/system/users/{user}", json={"is_active": False})

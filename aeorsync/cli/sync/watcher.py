@@ -83,6 +83,7 @@ class Watcher:
     async def opened(self) -> None:
         """Take over the status note, now that this process has locked the folder."""
         await bridge.run(self._take_over_note)
+        self.retry.opened()
 
     async def pass_ended(self) -> None:
         """Remember which folder and cluster were synced."""

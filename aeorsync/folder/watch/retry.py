@@ -38,7 +38,9 @@ from aeorsync.runtime.concurrency.backoff import backoff
 FIRST_PAUSE_S: Final = 0.5
 _MAX_PAUSE_S: Final = {Cause.FOLDER: 2.0, Cause.BUSY: 2.0, Cause.DISK: 5.0, Cause.ERROR: 60.0}
 _DEFAULT_MAX_PAUSE_S: Final = 15.0
-_LISTENING_MAX_PAUSE_S: Final = 60.0
+_LONG_PAUSE_S: Final = 60.0
+_PAUSE_PER_SCAN: Final = 10
+"""Passes that fail again and again take at most a tenth of the time, up to `_LONG_PAUSE_S`."""
 _OFFLINE: Final = frozenset({Cause.SERVER, Cause.UNTRUSTED, Cause.REFUSED})
 _STABLE_S: Final = 10.0
 """A failure this soon after a recovery continues the backoff, so that flapping slows down."""
@@ -99,6 +101,11 @@ class Retry:
         self._explain = explain
         self._failures = 0
         self._recovered_at = math.inf
+        self._opened_at: float | None = None
+
+    def opened(self) -> None:
+        """Record that this attempt has opened the folder, and will scan all of it."""
+        self._opened_at = _now()
 
     def failed(self, error: Exception, *, is_listening: bool = False) -> float:
         """Count a failed attempt; return the seconds to wait before the next one.
@@ -111,8 +118,13 @@ class Retry:
         cause = cause_of(error)
         maximum = _MAX_PAUSE_S.get(cause, _DEFAULT_MAX_PAUSE_S)
         if is_listening and cause is Cause.SERVER:
-            maximum = _LISTENING_MAX_PAUSE_S
+            maximum = _LONG_PAUSE_S
         seconds = backoff(self._failures, FIRST_PAUSE_S, maximum, randomness.fraction())
+        if self.failure is not None and self._opened_at is not None:
+            seconds = max(
+                seconds, min(_PAUSE_PER_SCAN * (_now() - self._opened_at), _LONG_PAUSE_S)
+            )
+        self._opened_at = None
         kind = Offline if cause in _OFFLINE else Blocked
         # A file name in it may not be UTF-8, which JSON cannot hold.
         reason = self._explain(error).encode(errors="backslashreplace").decode()

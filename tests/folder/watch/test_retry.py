@@ -1,0 +1,60 @@
+"""The retry policy of a watched folder: backoff, and one event for each cause."""
+
+import pytest
+
+from aeorsync.errors import DeniedError, RateLimitedError, UnavailableError
+from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.model.events import Blocked, Event, Offline, Resumed, silent
+from aeorsync.folder.watch import retry
+from aeorsync.folder.watch.retry import Retry
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    now = [0.0]
+    monkeypatch.setattr(retry, "_now", lambda: now[0])
+    return now
+
+
+def test_each_change_of_cause_is_reported_and_no_repetition() -> None:
+    reported: list[Event] = []
+    policy = Retry(reported.append)
+    for seconds in (30, 29, 7):
+        policy.failed(RateLimitedError(f"try again in {seconds} seconds", seconds))
+    for _ in range(3):
+        policy.failed(RootGoneError("the folder is gone"))
+    policy.succeeded()
+    policy.succeeded()
+    assert [type(event) for event in reported] == [Offline, Blocked, Resumed]
+
+
+@pytest.mark.parametrize(
+    ("error", "maximum"),
+    [(RootGoneError("gone"), 2), (UnavailableError("away"), 15), (ValueError("bug"), 60)],
+)
+def test_the_backoff_grows_to_a_maximum_that_is_short_for_local_causes(
+    error: Exception, maximum: float
+) -> None:
+    policy = Retry(silent)
+    pauses = [policy.failed(error) for _ in range(20)]
+    assert pauses[0] <= 0.5
+    assert maximum / 2 <= pauses[-1] <= maximum
+
+
+def test_the_backoff_starts_again_only_after_a_recovery_that_lasted(clock: list[float]) -> None:
+    policy = Retry(silent)
+    for _ in range(10):
+        policy.failed(ValueError("bug"))
+        policy.succeeded()
+    assert policy.failed(ValueError("bug")) >= 30
+    policy.succeeded()
+    clock[0] += 60
+    assert policy.failed(ValueError("bug")) <= 0.5
+
+
+def test_a_large_folder_whose_passes_fail_is_not_scanned_all_the_time(clock: list[float]) -> None:
+    policy = Retry(silent)
+    policy.failed(DeniedError("no rights"))
+    policy.opened()
+    clock[0] += 4
+    assert policy.failed(DeniedError("no rights")) == 40
