@@ -165,8 +165,9 @@ def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
             ("restore", "/", "--at", moment),
             ("fork", "promote", "trial"),
         ):
-            done = command(*words)
-            assert done.stderr == ""
+            is_restore = "restore" in words
+            done = command(*words, code=int(is_restore))
+            assert ("not restored" in done.stderr) if is_restore else done.stderr == ""
             assert f"/{tmp_path.name} is private, and stays as it is" in " ".join(
                 done.stdout.split()
             )

@@ -1,6 +1,7 @@
 """``aeorsync snapshots``: keeps, shows and restores states of all files."""
 
-from collections.abc import Iterable
+import shlex
+from collections.abc import Iterable, Sequence
 from typing import Annotated, Final
 from urllib.parse import quote
 
@@ -12,7 +13,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import left_private, listed, when
+from aeorsync.cli.output.text import joined, left_private, listed, when
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
@@ -25,6 +26,8 @@ aeorsync snapshots restore before-the-move --path docs/plan.txt
 """
 _LONG_S: Final = 3600.0
 """How long restoring a whole tree may take."""
+PRE_RESTORE: Final = "auto-pre-restore"
+"""How the names of the snapshots begin that are made before restores; a time follows."""
 
 SnapshotArgument = Annotated[str, typer.Argument(metavar="SNAPSHOT", help="Name or id.")]
 PathOption = Annotated[
@@ -78,6 +81,9 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
     if path == "":
         # For example from an unset variable of a script.
         raise CommandError("--path is empty; leave it out to restore everything", Exit.USAGE)
+    if snapshot == PRE_RESTORE:
+        known = caller.ask("GET", "/versions/snapshots")["items"]
+        snapshot = latest_pre_restore([one["name"] for one in known])
     if path is None:
         # In this field the server looks for an id first, and then for a name.
         reply = caller.ask("POST", "/versions/restore", {"name": snapshot}, deadline_s=_LONG_S)
@@ -85,6 +91,22 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
         place = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
         reply = caller.ask("POST", place, {"snapshot": snapshot}, deadline_s=_LONG_S)
     caller.show(reply, _draw_restored)
+    if private := reply.get("private"):
+        text = f"not restored: {joined(private)}. Restore each by aeorsync restore PATH --snapshot"
+        raise CommandError(f"{text} {shlex.quote(snapshot)}", is_told=True)
+
+
+def latest_pre_restore(names: Sequence[str]) -> str:
+    """Return the snapshot that `PRE_RESTORE` means, of some names, oldest first."""
+    if PRE_RESTORE in names:
+        return PRE_RESTORE
+    if made := [name for name in names if name.startswith(f"{PRE_RESTORE} ")]:
+        return made[-1]
+    raise CommandError(
+        f"there is no snapshot {PRE_RESTORE}: only a restore from a snapshot makes one. To undo"
+        " another restore, run the command that it printed, or find the time by aeorsync history",
+        Exit.NOT_FOUND,
+    )
 
 
 def _draw_list(reply: Reply) -> Iterable[RenderableType]:

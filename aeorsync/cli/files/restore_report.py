@@ -1,0 +1,138 @@
+"""What ``aeorsync restore`` prints: the preview, and what could not be restored."""
+
+import os
+import shlex
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rich.text import Text
+
+from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import count, left_private, listed, size
+from aeorsync.runtime.redact import printable
+
+if TYPE_CHECKING:
+    from aeorsync.cli.sync.restoring import LocalFolder
+    from aeorsync.client.model import Restored
+
+_CHANGES: Final = {"older": "older", "back": "back", "gone": "deleted"}
+"""What becomes of a path that a restore changes."""
+_SHOWN: Final = 10
+NOT_KEPT: Final = "no version from then is kept, or no reachable node has its content"
+_ONLY_COPY: Final = (
+    "This disk has other versions of some of them, which the next sync may replace.",
+    "If these are the good ones, copy them to a place outside the folder now.",
+)
+_UPLOAD_ONLY: Final = (
+    "This folder only uploads, so a restore does not change this disk.",
+    "To replace the files here by the restored ones (files that came later stay):",
+)
+_REPLACE: Final = (
+    "To get the server's state of such a path, move it out of the folder or",
+    "delete it, then run this command again.",
+)
+
+
+@dataclass(slots=True)
+class Shortfall:
+    """What a restore has not restored, or will not.
+
+    Attributes:
+        on_server: Reasons, by path on the server.
+        on_disk: Reasons, by path on this disk.
+        private: Private folders that are left as they are.
+        advice: What the user can do about it.
+    """
+
+    on_server: dict[str, str] = field(default_factory=dict)
+    on_disk: dict[str, str] = field(default_factory=dict)
+    private: Sequence[str] = ()
+    advice: list[str] = field(default_factory=list)
+
+    def __bool__(self) -> bool:
+        return bool(self.on_server or self.on_disk or self.private)
+
+    def add_from_disk(self, folder: "LocalFolder", different: Mapping[str, str]) -> None:
+        """Add the paths at which the disk differs from the server."""
+        if any(path in self.on_server and folder.has(path) for path in different):
+            self.advice += _ONLY_COPY
+        own = {path: why for path, why in different.items() if path not in self.on_server}
+        self.on_disk |= {str(folder.on_disk(path)): why for path, why in own.items()}
+        if own:
+            self.advice += _disk_advice(folder)
+
+    def lines(self, verb: str = "not restored") -> Iterator[Text]:
+        """Yield every path, grouped by reason."""
+        for place, reasons in (("", self.on_server), (" on this disk", self.on_disk)):
+            groups: dict[str, list[str]] = {}
+            for path, why in sorted(reasons.items()):
+                groups.setdefault(why, []).append(path)
+            for why, paths in groups.items():
+                heading = f"{count(len(paths), 'path')} {verb}{place}: {printable(why)}"
+                yield Text(heading, "yellow")
+                yield from (Text(f"    {printable(path)}") for path in paths)
+        yield from left_private(self.private)
+        if self.private:
+            yield Text("  Restore each private folder by its own path.")
+        yield from (Text(printable(line)) for line in self.advice)
+
+    def as_json(self) -> dict[str, object]:
+        """Return the fields that ``--json`` prints about it."""
+        rows = [
+            {"path": path, "side": side, "reason": why}
+            for side, reasons in (("remote", self.on_server), ("local", self.on_disk))
+            for path, why in sorted(reasons.items())
+        ]
+        return {"complete": not self, "not_restored": rows}
+
+    def require_none(self, where: ServerPath) -> None:
+        """Raise `CommandError` if anything was not restored; it has been listed."""
+        if self:
+            paths = count(len(self.on_server) + len(self.on_disk) + len(self.private), "path")
+            text = f"the restore of {name_of(where)} is incomplete: {paths} not restored"
+            raise CommandError(text, is_told=True)
+
+
+def name_of(where: ServerPath) -> str:
+    """Return a path as the user has named it: on this disk, or on the server."""
+    return printable(where.path if where.local is None else os.fspath(where.local))
+
+
+def _disk_advice(folder: "LocalFolder") -> list[str]:
+    options = folder.folder
+    if options.direction.value == "push":
+        command = shlex.join(["aeorsync", "get", folder.url, "-o", str(folder.path), "--force"])
+        return [*_UPLOAD_ONLY, f"    {command}"]
+    return [*_REPLACE]
+
+
+def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[Text]:
+    """Yield what a restore to a time would change."""
+    kinds = Counter(_CHANGES.get(one.change, one.change) for one in plan.changes)
+    sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())
+    of = f"of the first {len(plan.changes):,} " if plan.changed > len(plan.changes) else ""
+    paths, at = count(plan.changed, "path"), name_moment(moment)
+    yield Text(f"To make {name_of(where)} what it was {at} changes {paths}: {of}{sums}")
+    rows = [
+        (
+            _CHANGES.get(one.change, one.change),
+            "" if one.version is None else size(one.size),
+            "" if one.written_at is None else name_moment(one.written_at),
+            printable(one.path),
+        )
+        for one in plan.changes[:_SHOWN]
+    ]
+    yield from listed(("WILL BE", "SIZE", "WRITTEN", "PATH"), rows)
+    if plan.changed > _SHOWN:
+        yield Text(f"... and {plan.changed - _SHOWN:,} more; --dry-run --json lists all", "dim")
+    if not plan.content_checked:
+        yield Text("The node is too old to check whether it still has their content.", "yellow")
+
+
+def command_lines(purpose: str, *commands: str) -> list[Text]:
+    """Return the lines that recommend commands."""
+    return [Text(f"  {purpose}:"), *(Text(f"    {command}", "cyan") for command in commands)]

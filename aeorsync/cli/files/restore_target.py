@@ -1,0 +1,110 @@
+"""The path that ``aeorsync restore`` restores: on the server, and for a local path on disk too."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rich.text import Text
+
+from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.files.restore_report import Shortfall, command_lines
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import say
+from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder
+from aeorsync.cli.undo_commands import path_command
+
+if TYPE_CHECKING:
+    from aeorsync.folder.model.events import Outcome
+
+
+class RestoreTarget:
+    """Makes the local steps of a restore; for a path on the server they do nothing.
+
+    Attributes:
+        folder: The synced folder, if the user has named a path in it and it can be restored.
+        before: How the disk differed from the server when the command began.
+        changed_here: How many paths were changed on the disk.
+    """
+
+    def __init__(self, where: ServerPath) -> None:
+        """Find the synced folder, and compare it with the server."""
+        self.where = where
+        self.folder: LocalFolder | None = None
+        self.before = Comparison()
+        self.changed_here = 0
+        self._synced = find_folder(where)
+        self._unusable: str | None = None
+        self._was_on_disk = self._synced is not None and self._synced.has(where.path)
+        if where.local is None:
+            return
+        if self._synced is None:
+            self._unusable = "it was never synced. Sync it, then run this command again"
+            return
+        try:
+            self.before = self._synced.compare()
+        except FolderUnusableError as error:
+            self._unusable = error.message
+        else:
+            self.folder = self._synced
+
+    @property
+    def is_back_on_disk(self) -> bool:
+        """Whether the path itself was missing on the disk, and is there now."""
+        folder = self.folder
+        return folder is not None and not self._was_on_disk and folder.has(self.where.path)
+
+    def locked(self) -> AbstractContextManager[None]:
+        """Return a context in which no other process syncs the folder."""
+        return nullcontext() if self.folder is None else self.folder.locked()
+
+    def save(self) -> None:
+        """Upload local changes, before the server is restored."""
+        if self.folder is not None:
+            self.folder.save()
+
+    def apply(self, shortfall: Shortfall, undo: Sequence[Text]) -> None:
+        """Make the disk equal to the server, and add what still differs to ``shortfall``.
+
+        If that fails or is interrupted, the lines in ``undo`` are printed before the error.
+        """
+        if self.folder is not None:
+            try:
+                self._count(self.folder.apply(shortfall.on_server))
+                shortfall.add_from_disk(self.folder, self.folder.check())
+            except CommandError:
+                text = "The server was restored, but not this disk: run this command again."
+                say(Text(text), *undo, err=True)
+                raise
+        self.add_unusable(shortfall)
+
+    def refill(self, shortfall: Shortfall) -> None:
+        """Download what is missing on the disk, and add what is still missing to ``shortfall``."""
+        if self.folder is not None:
+            self._count(self.folder.refill(shortfall.on_server))
+            relevant = {
+                path: why
+                for path, why in self.folder.check().items()
+                if path in shortfall.on_server or not self.folder.has(path)
+            }
+            shortfall.add_from_disk(self.folder, relevant)
+        self.add_unusable(shortfall)
+
+    def add_unusable(self, shortfall: Shortfall) -> None:
+        """Add the local path to ``shortfall`` if nothing can be restored on the disk."""
+        if self._unusable is not None:
+            shortfall.on_disk[str(self.where.local)] = self._unusable
+
+    def other_copies_lines(self, *options: str) -> Iterator[Text]:
+        """Yield how to restore the synced folders on this disk that the command has left out."""
+        for inner in () if self.folder is None else self.folder.inner_folders():
+            command = path_command("restore", replace(self.where, local=inner), *options)
+            yield from command_lines("a folder in it is synced separately; to restore it", command)
+        if self.where.local is None and self._synced is not None:
+            command = path_command(
+                "restore", replace(self.where, local=self._synced.path), *options
+            )
+            yield from command_lines("only the server was restored; to restore this disk", command)
+
+    def _count(self, outcome: "Outcome") -> None:
+        self.changed_here += outcome.downloaded + outcome.deleted_local

@@ -1,0 +1,200 @@
+"""``aeorsync restore --at``: previews, restores and checks a path as it was at a time.
+
+The reported result comes from comparing again afterwards, not from what the restore replied.
+"""
+
+import dataclasses
+import sys
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+from rich.text import Text
+
+from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.files.restore_report import (
+    NOT_KEPT,
+    Shortfall,
+    command_lines,
+    name_of,
+    preview_lines,
+)
+from aeorsync.cli.files.restore_target import RestoreTarget
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.confirm import confirm
+from aeorsync.cli.output.text import count, say, say_json
+from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.client import AsyncClient
+from aeorsync.client.model import MomentChange, Restored, to_json
+from aeorsync.config.settings import Exit
+from aeorsync.core.reconcile import Direction
+from aeorsync.folder.model.events import Act, Why
+from aeorsync.wire.limits import MAX_RESTORE_PAGE
+
+_STILL_DIFFERENT: Final = "it was changed again meanwhile, or something that stays is in its way"
+_UPLOADS: Final = frozenset({Act.UPLOAD, Act.CONFLICT})
+
+
+def restore_to_time(
+    where: ServerPath, moment: int, *, is_dry: bool, is_agreed: bool, as_json: bool
+) -> None:
+    """Make a file, or a folder with all below it, what it was; ask first if it is a folder."""
+    # A directory that was not there then is usually synced by now: do not advise to sync it.
+    is_directory = where.local is not None and where.local.is_dir()
+    named = dataclasses.replace(where, local=None) if is_directory else where
+    on_server = on_paths([named], lambda client: _preview(client, where, moment))
+    target = RestoreTarget(where)
+    plan, expected = _with_local_changes(on_server, target)
+    if is_dry:
+        if as_json:
+            say_json({**to_json(plan), "path": where.path, "dry_run": True, **expected.as_json()})
+        else:
+            say(*_preview_lines(target, moment, plan, expected))
+        return
+    if plan.changed and not is_agreed:
+        _ask(target, moment, plan, expected)
+    with target.locked():
+        target.save()
+        done, after = on_server, on_server
+        if on_server.changed or target.folder is not None:
+            done, after = on_paths([where], lambda client: _restore(client, where.path, moment))
+        shortfall = _shortfall(after)
+        undo = _undo_lines(where, done)
+        target.apply(shortfall, undo)
+    shortfall.on_server |= {one.path: _STILL_DIFFERENT for one in after.changes}
+    if as_json:
+        facts = {"path": where.path, "dry_run": False, "changed_here": target.changed_here}
+        say_json({**to_json(done), **facts, **shortfall.as_json()})
+    else:
+        say(_summary(target, moment, done, shortfall), *shortfall.lines(), *undo)
+        say(*target.other_copies_lines("--at", exact_time(moment)))
+    shortfall.require_none(where)
+
+
+async def _differences(client: AsyncClient, path: str, moment: int) -> Restored:
+    """Return everything that a restore would change or leave, from all pages."""
+    first = page = await client.restore(path, at=moment, dry_run=True, limit=MAX_RESTORE_PAGE)
+    changes, unknown = [*page.changes], [*page.unknown]
+    while page.next is not None:
+        page = await client.restore(
+            path, at=moment, dry_run=True, after=page.next, limit=MAX_RESTORE_PAGE
+        )
+        changes += page.changes
+        unknown += page.unknown
+    return replace(first, changes=changes, unknown=unknown, next=None)
+
+
+async def _preview(client: AsyncClient, where: ServerPath, moment: int) -> Restored:
+    """Return what would change on the server.
+
+    Raises:
+        NotFoundError: It is one file, which was not there then or is not kept.
+        CommandError: It is a folder that had no files yet.
+    """
+    path = where.path
+    plan = await _differences(client, path, moment)
+    if {*(one.path for one in plan.changes), *plan.unknown} <= {path} and path != "/":
+        is_same = not plan.changes and not plan.unknown
+        if not (is_same and (await client.stat(path)).is_folder):
+            await client.version_at(path, moment)
+    if plan.earliest is not None:
+        command = path_command("restore", where, "--at", exact_time(plan.earliest))
+        raise CommandError(
+            f"{name_of(where)} had no files on the server {name_moment(moment)}, so a restore"
+            " would delete everything. Nothing was changed. Its history begins"
+            f" {name_moment(plan.earliest)}; to return to that time: {command}",
+            Exit.NOT_FOUND,
+        )
+    return plan
+
+
+async def _restore(client: AsyncClient, path: str, moment: int) -> tuple[Restored, Restored]:
+    """Restore on the server; return its reply, and what differs from that time afterwards."""
+    plan = await _differences(client, path, moment)
+    if not plan.changed:
+        return plan, plan
+    return await client.restore(path, at=moment), await _differences(client, path, moment)
+
+
+def _shortfall(plan: Restored) -> Shortfall:
+    return Shortfall(dict.fromkeys(plan.unknown, NOT_KEPT), private=plan.private)
+
+
+def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, Shortfall]:
+    """Add what changes only on the disk to the server's plan; also return what will stay."""
+    shortfall, folder = _shortfall(plan), target.folder
+    target.add_unusable(shortfall)
+    if folder is None:
+        return plan, shortfall
+    options, changes = folder.folder, {one.path: one for one in plan.changes}
+    here: dict[str, str] = {}
+    stays: dict[str, str] = {}
+    for path in target.before.planned:
+        here[path] = "gone" if path in target.before.new else "older"
+    for path, problem in target.before.problems.items():
+        if problem.why is Why.LOCAL_CHANGE and not folder.has(path):
+            here[path] = "back"
+        elif problem.why is not Why.REMOTE_CHANGE or path not in changes:
+            stays[path] = problem.message
+    for path in here.keys() - changes.keys() - shortfall.on_server.keys():
+        changes[path] = MomentChange(path=path, change=here[path] if folder.has(path) else "back")
+    for path, one in changes.items():
+        if options.direction is Direction.PUSH:
+            stays[path] = "this folder downloads nothing"
+        elif one.change == "gone" and not options.delete_local and folder.has(path):
+            stays[path] = "this folder deletes nothing here"
+    shortfall.add_from_disk(folder, stays | dict.fromkeys(here.keys() & plan.unknown, NOT_KEPT))
+    listed = [changes[path] for path in sorted(changes, key=lambda path: path.split("/"))]
+    return replace(plan, changed=len(listed), changes=listed), shortfall
+
+
+def _preview_lines(
+    target: RestoreTarget, moment: int, plan: Restored, expected: Shortfall
+) -> Iterator[Text]:
+    if plan.changed:
+        yield from preview_lines(target.where, moment, plan)
+    elif not expected:
+        yield Text(f"{name_of(target.where)} is as it was {name_moment(moment)}")
+    if unsaved := sum(one.act in _UPLOADS for one in target.before.planned.values()):
+        yield Text(f"Uploaded first, so that nothing is lost: {count(unsaved, 'local change')}")
+    yield from expected.lines("cannot be restored")
+
+
+def _ask(target: RestoreTarget, moment: int, plan: Restored, expected: Shortfall) -> None:
+    """Ask at a terminal, unless only one file changes."""
+    where = target.where
+    if [one.path for one in plan.changes] == [where.path]:
+        return
+    # An older node does not say whether the folder existed before that time.
+    deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
+    if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
+        say(*_preview_lines(target, moment, plan, expected), err=True)
+        confirm(f"Make {name_of(where)} what it was {name_moment(moment)}?", is_agreed=False)
+
+
+def _summary(target: RestoreTarget, moment: int, done: Restored, shortfall: Shortfall) -> Text:
+    where = target.where
+    name, at = name_of(where), name_moment(moment)
+    changed = f"{count(done.changed, 'path')} changed"
+    if target.folder is not None:
+        changed += f" on the server, {target.changed_here:,} on this disk"
+    if shortfall:
+        return Text(f"{name} is not as it was {at}: {changed}")
+    if not (done.changed or target.changed_here):
+        return Text(f"{name} is as it was {at}")
+    if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
+        return Text(f"{name} is back, as it was written {name_moment(done.changes[0].written_at)}")
+    return Text(f"{name} is as it was {at}: {changed}")
+
+
+def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
+    if done.before is None:
+        return []
+    only = done.changes[0] if done.changed == len(done.changes) == 1 else None
+    if only is not None and (only.path, only.change) == (where.path, "back"):
+        # ``--at`` never deletes the one path that it is given.
+        return command_lines("to undo that", path_command("rm", where))
+    command = path_command("restore", where, "--at", exact_time(done.before))
+    return command_lines("to undo that", command)

@@ -1,0 +1,87 @@
+"""``aeorsync restore --version`` and ``--snapshot``: restores a state that has a name."""
+
+from typing import Final
+
+from rich.text import Text
+
+from aeorsync.cli.admin.snapshots import PRE_RESTORE, latest_pre_restore
+from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
+from aeorsync.cli.files.restore_target import RestoreTarget
+from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.client import AsyncClient
+from aeorsync.client.model import Restored
+from aeorsync.errors import NotFoundError
+
+_MAX_VERSIONS: Final = 100_000
+
+
+def restore_version(
+    where: ServerPath, *, snapshot: str | None, version: str | None, as_json: bool
+) -> None:
+    """Make a path what it is in a snapshot, or what one of its versions is."""
+    if snapshot == PRE_RESTORE:
+        known = on(where.node, lambda client: client.snapshots())
+        snapshot = latest_pre_restore([one.name for one in known])
+
+    async def restore(client: AsyncClient) -> tuple[Restored, bool]:
+        existed = await client.exists(where.path)
+        return await client.restore(where.path, snapshot=snapshot, version=version), existed
+
+    target = RestoreTarget(where)
+    if target.folder is not None:  # a mistyped name must not upload anything
+        on_paths([where], lambda client: _require_source(client, where.path, snapshot, version))
+    with target.locked():
+        target.save()
+        done, existed = on_paths([where], restore)
+        shortfall = Shortfall(private=done.private)
+        undo = _undo_lines(where, done) if existed else []
+        target.apply(shortfall, undo)
+    if as_json:
+        kept = [one.version for one in done.kept]
+        facts = {"changed": done.changed, "auto_snapshot": done.auto_snapshot, "kept": kept}
+        private = {"private": done.private} if done.private else {}
+        here = {"changed_here": target.changed_here}
+        say_json({"path": where.path, **facts, **private, **here, **shortfall.as_json()})
+    else:
+        say(_summary(target, done, shortfall), *shortfall.lines(), *undo)
+        source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
+        say(*target.other_copies_lines(*source))
+    shortfall.require_none(where)
+
+
+async def _require_source(
+    client: AsyncClient, path: str, snapshot: str | None, version: str | None
+) -> None:
+    """Raise `NotFoundError` if the path is not in the snapshot, or never had the version."""
+    try:
+        await client.stat(path, snapshot=snapshot, version=version)
+    except NotFoundError:
+        # The history also has the versions from before a rename.
+        known = () if version is None else (await client.history(path, _MAX_VERSIONS)).versions
+        if all(one.id != version for one in known):
+            raise
+
+
+def _summary(target: RestoreTarget, done: Restored, shortfall: Shortfall) -> Text:
+    name = name_of(target.where)
+    if not (done.changed or target.changed_here or shortfall):
+        return Text(f"{name} is as it was already")
+    state = "is not fully restored" if shortfall else "is back"
+    kept_as = done.auto_snapshot and f"; what was there is kept as snapshot {done.auto_snapshot}"
+    return Text(f"{name} {state}{kept_as or ''}")
+
+
+def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
+    if done.kept:
+        commands = (path_command("restore", where, "--version", one.version) for one in done.kept)
+        return command_lines("what it replaced is kept; to bring that back", *commands)
+    if done.auto_snapshot is not None:
+        source = "--snapshot", done.auto_snapshot
+    elif done.before is not None:
+        source = "--at", exact_time(done.before)
+    else:
+        return []
+    return command_lines("to undo that", path_command("restore", where, *source))

@@ -1,0 +1,163 @@
+"""``aeorsync restore`` without options: brings back what was deleted, and replaces nothing.
+
+the path is                              the command
+-----------                              -----------
+deleted on the server                    brings it back, with what was deleted with it
+a directory that was emptied             brings back what was deleted in it last
+a directory that still has entries       prints the command for what was deleted in it last
+local, and files are missing on disk     also downloads them again
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from rich.text import Text
+
+from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.file_client import ServerPath, is_folder
+from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
+from aeorsync.cli.files.restore_target import RestoreTarget
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import count, say, say_json
+from aeorsync.cli.private import wholes
+from aeorsync.cli.private.opening import Look, on_paths
+from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.client import AsyncClient
+from aeorsync.client.model import Trashed, Undeleted
+from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.errors import ConflictError, NotFoundError
+
+_PAUSE_MS: Final = 60_000
+"""Deletions without so long a pause between them count as one, as on a node."""
+_MAX_COMMANDS: Final = 5
+_NO_CONTENT: Final = "no reachable node has the content"
+_TAKEN: Final = "something newer is in its place"
+
+
+@dataclass(frozen=True, slots=True)
+class _NotDeleted:
+    """The path exists on the server.
+
+    Attributes:
+        inside: What was deleted in it last, the latest first.
+    """
+
+    error: ConflictError
+    inside: Sequence[Trashed] = ()
+
+
+def undelete(where: ServerPath, *, as_json: bool) -> None:
+    """Restore what was deleted at a path; a folder is restored with its contents."""
+    target = RestoreTarget(where)
+    with target.locked():
+        found = _on_server(where)
+        done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
+        reasons = dict.fromkeys(done.missing, _NO_CONTENT) | dict.fromkeys(done.taken, _TAKEN)
+        shortfall = Shortfall(reasons, private=done.private)
+        target.refill(shortfall)
+    hint = [] if isinstance(found, Undeleted) else _hint(where, found.inside)
+    if isinstance(found, _NotDeleted) and not (target.changed_here or shortfall):
+        if hint:
+            say(*hint, err=True)
+            raise CommandError(found.error.message)
+        history = path_command("history", where)
+        raise CommandError(f"{found.error.message}. To find an earlier state: {history}")
+    if as_json:
+        facts = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
+        lists = {"paths": done.paths, "taken": done.taken}
+        private = {"private": done.private} if done.private else {}
+        here = {"changed_here": target.changed_here}
+        say_json({"path": where.path, **facts, **lists, **private, **here, **shortfall.as_json()})
+    else:
+        say(*_summary(target, done, shortfall), *shortfall.lines(), *hint)
+    shortfall.require_none(where)
+
+
+def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
+    async def bring_back(client: AsyncClient) -> Undeleted | _NotDeleted:
+        try:
+            whole = await wholes.undelete(client, where.path)
+            return whole or await client.undelete(where.path, recursive=True)
+        except ConflictError as error:
+            return _NotDeleted(error)
+
+    found = on_paths([replace(where, is_folder=False)], bring_back, Look.KEYS)
+    if isinstance(found, Undeleted):
+        return found
+    error = found.error
+    return on_paths([where], lambda client: _in_directory(client, where.path, error))
+
+
+async def _in_directory(
+    client: AsyncClient, path: str, error: ConflictError
+) -> Undeleted | _NotDeleted:
+    """Bring back what was deleted last in a directory, if that has left it empty."""
+    if not await is_folder(client, path):
+        return _NotDeleted(error)
+    deleted = _deleted_last(await client.trash(path, None))
+    async for _ in client.list(path):
+        return _NotDeleted(error, deleted)
+    if not deleted:
+        return _NotDeleted(error)
+    paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
+    for one in _outermost(deleted):
+        try:
+            back = await client.undelete(one, recursive=True)
+        except NotFoundError:
+            missing.append(one)
+            continue
+        changed += back.changed
+        paths += back.paths or [one]
+        missing += back.missing
+        taken += back.taken
+    return Undeleted(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
+
+
+def _deleted_last(trash: Sequence[Trashed]) -> list[Trashed]:
+    """Return the paths that were deleted together last, the latest first; moves do not count."""
+    last: list[Trashed] = []
+    for one in sorted(trash, key=lambda one: -one.deleted_at):
+        if last and last[-1].deleted_at - one.deleted_at > _PAUSE_MS:
+            break
+        if not one.moved_to:
+            last.append(one)
+    return last
+
+
+def _outermost(deleted: Sequence[Trashed]) -> list[str]:
+    paths = {one.path for one in deleted}
+    return sorted(path for path in paths if paths.isdisjoint(ancestors(TreePath(path))))
+
+
+def _hint(where: ServerPath, deleted: Sequence[Trashed]) -> list[Text]:
+    """Return the commands that bring back what was deleted last in a directory."""
+    if not deleted:
+        return []
+    first, paths = deleted[-1].deleted_at, _outermost(deleted)
+    fact = Text(f"Deleted in it {name_moment(first)}: {count(len(deleted), 'path')}")
+    if len(paths) > _MAX_COMMANDS:
+        command = path_command("restore", where, "--at", exact_time(first - 1))
+        return [fact, *command_lines("to return to just before that", command)]
+    commands = (path_command("restore", _inside(where, path)) for path in paths)
+    return [fact, *command_lines("to bring that back", *commands)]
+
+
+def _inside(where: ServerPath, path: str) -> ServerPath:
+    local = where.local and where.local / path[len(where.path) :].lstrip("/")
+    return replace(where, path=TreePath(path), local=local)
+
+
+def _summary(target: RestoreTarget, done: Undeleted, shortfall: Shortfall) -> list[Text]:
+    name = name_of(target.where)
+    changed = max(done.changed, target.changed_here)
+    if not changed:
+        return []
+    if shortfall.on_disk:
+        here = f"{target.changed_here:,} on this disk"
+        return [Text(f"back in {name}: {count(done.changed, 'path')} on the server, {here}")]
+    is_itself = target.where.path in (done.paths or [done.path] * done.changed)
+    if target.is_back_on_disk or (is_itself and not done.private):
+        inside = f", with {count(changed - 1, 'path')} in it" if changed > 1 else ""
+        return [Text(f"{name} is back{inside}")]
+    return [Text(f"back in {name}: {count(changed, 'path')}")]

@@ -1,0 +1,309 @@
+"""The part of ``aeorsync restore`` that concerns a synced folder on this machine.
+
+The disk is changed only by passes of the folder client (`folder.plan.restoring`), with the options
+of the folder's last sync. A watching client pauses meanwhile (`folder.ledger.pause`). If the
+command is interrupted, the folder is in an ordinary state: the next sync continues from there.
+"""
+
+import os
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+from urllib.parse import quote
+
+from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.local_paths import find_synced
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.sync.keeper import stand_in
+from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
+from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.client import AsyncClient
+from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.settings import Exit
+from aeorsync.config.xdg import home
+from aeorsync.core.paths import parse
+from aeorsync.core.reconcile import Direction
+from aeorsync.errors import BusyError, OtherFolderError
+from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.ledger import pause
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.lock import KeeperLock
+from aeorsync.folder.ledger.private_key import read_key
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, SyncedWith
+from aeorsync.folder.model import local
+from aeorsync.folder.model.events import Act, Event, Outcome, PassEnded, Planned, Problem, Why
+from aeorsync.folder.model.options import Options, RestorePass, RestoreStep
+from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.observe.private_folders import PrivateFolders
+from aeorsync.folder.session import FolderSync
+from aeorsync.runtime import bridge
+
+WAIT_S: Final = 60.0
+"""How long another process may take to close the folder."""
+_POLL_S: Final = 0.1
+_NOT_SYNCED: Final = frozenset({Why.WITHHELD, Why.SPECIAL, Why.NOT_EMPTY})
+"""Problems about files that take no part in the sync, and so none in a restore."""
+
+
+class FolderUnusableError(CommandError):
+    """The folder cannot be restored on this disk; the message says why, and what to do."""
+
+
+@dataclass(slots=True)
+class Comparison:
+    """How the disk differs from the server at the restored path, by paths on the server.
+
+    Attributes:
+        planned: What a sync would do.
+        problems: What a sync could not do, or may not because of its options.
+        new: The planned paths that the server does not have.
+        is_all_equal: Whether nothing is planned in the rest of the folder either.
+    """
+
+    planned: dict[str, Planned] = field(default_factory=dict)
+    problems: dict[str, Problem] = field(default_factory=dict)
+    new: set[str] = field(default_factory=set)
+    is_all_equal: bool = True
+
+
+def find_folder(where: ServerPath) -> "LocalFolder | None":
+    """Return a folder of this machine that is synced with a path, or with one above it.
+
+    For a local path, that is the innermost folder which contains it.
+    """
+    if where.local is None:
+        known = FolderRegistry(home("XDG_STATE_HOME")).all()
+    else:
+        known = [(one.record, one.note) for one in find_synced(str(where.local))]
+    for record, note in known:
+        is_inside = Scope.of(note.path).relative(where.path.rstrip("/")) is not None
+        if is_inside and note.is_at(where.node.url) and record.ledger.exists():
+            return LocalFolder(where, record, note)
+    return None
+
+
+class LocalFolder:
+    """A synced folder in which one path is restored. Paths are those on the server.
+
+    Attributes:
+        path: The restored path on this disk.
+        url: The restored path on the server, as a URL.
+        folder: The whole folder, with the options of its last sync.
+    """
+
+    def __init__(self, where: ServerPath, record: FolderRecord, note: Note) -> None:
+        self._node = where.node
+        self._record = record
+        self._note = note
+        self._scope = Scope.of(note.path)
+        self._inside = self._relative(where.path)
+        self._problems: dict[str, Problem] = {}
+        self._outcome = Outcome()
+        self.path = self.on_disk(where.path)
+        self.url = note.url + quote(where.path)
+        options = note.options or SyncedWith()
+        self.folder = SyncFolder(
+            local=Path(note.local),
+            remote=Remote(note.url, parse(note.path)),
+            profile=note.profile,
+            direction=Direction(note.direction),
+            include=options.include,
+            exclude=options.exclude,
+            delete_local=options.delete_local,
+            delete_remote=options.delete_remote,
+        )
+
+    def on_disk(self, path: str) -> Path:
+        """Return where a path of the server is on this disk."""
+        return Path(self._note.local, self._relative(path))
+
+    def has(self, path: str) -> bool:
+        """Whether anything is at a path on this disk."""
+        return os.path.lexists(self.on_disk(path))
+
+    def inner_folders(self) -> list[Path]:
+        """Return the other synced folders inside the restored path."""
+        known = {Path(note.local) for _, note in FolderRegistry(home("XDG_STATE_HOME")).all()}
+        return sorted(one for one in known if self.path in one.parents and one.is_dir())
+
+    def compare(self) -> Comparison:
+        """Compare the disk with the server. It changes nothing, and a client may be running.
+
+        Raises:
+            FolderUnusableError: Syncing the folder needs the user's attention first.
+        """
+        if self._note.options is None:
+            raise FolderUnusableError(
+                "an older aeorsync synced it last, so its options are not known. Sync it with this"
+                " version (restart a watching client), then run this command again"
+            )
+        found = Comparison()
+
+        def collect(event: Event) -> None:
+            if isinstance(event, Planned):
+                if local.is_inside(event.path, self._inside):
+                    found.planned[self._scope.absolute(event.path)] = event
+                else:
+                    found.is_all_equal = False
+
+        def read(copy: Path) -> None:
+            with Ledger(copy) as ledger:
+                found.new = {at for at in found.planned if _is_new(ledger, self._relative(at))}
+
+        async def dry_run(client: AsyncClient) -> Outcome:
+            with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
+                real = self.folder.local, self._record.ledger
+                _, ledger = await bridge.run(stand_in, *real, Path(scratch))
+                try:
+                    async with self._sync(client, RestoreStep.COMPARE, ledger) as sync:
+                        outcome = await sync.run_once(collect)
+                except (RootGoneError, OtherFolderError) as error:
+                    raise FolderUnusableError(error.message) from error
+                await bridge.run(read, ledger)
+                return outcome
+
+        found.problems = self._relevant(on(self._node, dry_run).problems)
+        return found
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other processes from syncing the folder; a watching client pauses.
+
+        Raises:
+            CommandError: Another process does not close the folder.
+        """
+        registry = FolderRegistry(home("XDG_STATE_HOME"))
+        refuse_overlaps(registry, self.folder, self._record, self._note)
+        refuse_others(self.folder, self._note, {one.folder.name for one, _ in registry.all()})
+        with ExitStack() as held:
+            try:
+                held.enter_context(pause.requested(self._record.folder))
+                held.callback(self._wait_for_lock().release)
+            except BusyError as error:
+                raise CommandError(error.message, Exit.DATA_LOCKED) from error
+            held.enter_context(self._record.running())
+            yield
+
+    def save(self) -> Outcome:
+        """Upload new and edited files, so that a restore cannot lose them."""
+        return self._run(RestoreStep.SAVE)
+
+    def apply(self, spared: Iterable[str]) -> Outcome:
+        """Make the disk equal to the server, except at paths that the server could not restore."""
+        return self._run(RestoreStep.APPLY, spared)
+
+    def refill(self, spared: Iterable[str]) -> Outcome:
+        """Download what is missing on the disk; ``spared`` as for `apply`."""
+        return self._run(RestoreStep.REFILL, spared)
+
+    def check(self) -> dict[str, str]:
+        """Return the paths at which the disk still differs from the server, each with a reason."""
+        found = self.compare()
+        kept = {path for path, one in self._problems.items() if one.why is Why.NOT_EMPTY}
+        problems = {
+            path: one.message
+            for path, one in (found.problems | self._problems).items()
+            if one.why not in _NOT_SYNCED and (path in found.problems or path in found.planned)
+        }
+        planned = {
+            path: _REASONS[one.act]
+            for path, one in found.planned.items()
+            if not (path in kept and one.act is Act.DELETE_LOCAL)
+        }
+        if found.is_all_equal and not planned:
+            on(self._node, self._update_status)
+        return planned | problems
+
+    def _wait_for_lock(self) -> KeeperLock:
+        place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
+        for _ in range(round(WAIT_S / _POLL_S)):
+            if not self._record.is_running:
+                return KeeperLock(self.folder.local, place)
+            time.sleep(_POLL_S)
+        raise BusyError(
+            f"another aeorsync process is still syncing {self.folder.local}. Wait for it or stop"
+            " it, then run this command again. Nothing was changed"
+        )
+
+    def _run(self, step: RestoreStep, spared: Iterable[str] = ()) -> Outcome:
+        async def passes(client: AsyncClient) -> Outcome:
+            async with self._sync(client, step, self._record.ledger, spared) as sync:
+                return await sync.run_once()
+
+        self._outcome = outcome = on(self._node, passes)
+        self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
+        return outcome
+
+    async def _update_status(self, client: AsyncClient) -> None:
+        """Record the last pass for ``sync status``, since it has left nothing undone."""
+        writer = StatusWriter(self._record, self.folder, is_real=True)
+        sync = self._sync(client, RestoreStep.APPLY, self._record.ledger)
+        async with writer.writing(sync.status):
+            writer.take(PassEnded(self._outcome))
+
+    def _sync(
+        self,
+        client: AsyncClient,
+        step: RestoreStep,
+        ledger: Path,
+        spared: Iterable[str] = (),
+    ) -> FolderSync:
+        folder, private = self.folder, None
+        if (key := read_key(self._record.folder)) is not None:
+            from aeorsync.client.private.server import PrivateServer  # noqa: PLC0415  # ciphers
+            from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
+
+            secret, part = FolderKey(key.secret), folder.remote.path
+            private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
+        options = Options(
+            direction=folder.direction,
+            include=folder.include,
+            exclude=folder.exclude,
+            delete_local=folder.delete_local,
+            delete_remote=folder.delete_remote,
+            dry_run=step is RestoreStep.COMPARE,
+            restore=RestorePass(step, self._inside, frozenset(map(self._relative, spared))),
+        )
+        return FolderSync(
+            folder.local,
+            client,
+            folder.remote.path,
+            options,
+            ledger,
+            private=private,
+            private_folders=PrivateFolders(home("XDG_STATE_HOME")),
+        )
+
+    def _relevant(self, problems: Iterable[Problem]) -> dict[str, Problem]:
+        """Return the problems in the restored path, and those of directories above it."""
+        return {
+            self._scope.absolute(one.path): one
+            for one in problems
+            if one.why not in _NOT_SYNCED
+            and (
+                local.is_inside(one.path, self._inside) or local.is_inside(self._inside, one.path)
+            )
+        }
+
+    def _relative(self, path: str) -> str:
+        return self._scope.relative(path.rstrip("/")) or ""
+
+
+_CHANGED_HERE: Final = "it was changed here, and the server does not have that change"
+_REASONS: Final = {
+    Act.UPLOAD: _CHANGED_HERE,
+    Act.CONFLICT: _CHANGED_HERE,
+    Act.DOWNLOAD: "it was not downloaded",
+    Act.DELETE_LOCAL: "it was not deleted here",
+    Act.DELETE_REMOTE: "it is missing here",
+}
+
+
+def _is_new(ledger: Ledger, path: str) -> bool:
+    """Whether the server has nothing at a path."""
+    change = ledger.change_of(path)
+    return ledger.agreed(path) is None if change is None else not change

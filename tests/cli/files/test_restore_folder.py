@@ -1,0 +1,476 @@
+"""One ``aeorsync restore`` of a local path leaves the server and this disk as they were."""
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync import AsyncClient, Client
+from aeorsync.cli.sync import restoring
+from aeorsync.cli.undo_commands import exact_time
+from aeorsync.client.model import Restored
+from aeorsync.config.settings import Exit
+from aeorsync.folder.ledger.registry import FolderRegistry
+from tests.cli.conftest import Call
+from tests.support.nodes import NodeProcess
+from tests.support.stretching import quick_stretch
+
+__all__ = ["quick_stretch"]
+
+FILES = {f"{('', 'tax/', 'photos/2025/')[n % 3]}f{n}.txt": f"file {n}" for n in range(15)}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    with NodeProcess(tmp_path_factory.mktemp("restore") / "data") as node:
+        yield node
+
+
+class Laptop:
+    """A computer with one synced folder, in which its commands run."""
+
+    def __init__(self, home: Path, url: str, call: Call, patch: pytest.MonkeyPatch) -> None:
+        self.folder, self.state, self.url = home / "docs", home / "state", url
+        self.folder.mkdir(parents=True)
+        self.options: list[str] = []
+        self._call, self._patch = call, patch
+
+    def run(self, *words: object, code: int | None = Exit.OK) -> Any:
+        self._patch.setenv("XDG_STATE_HOME", str(self.state))
+        self._patch.chdir(self.folder)
+        return self._call(*words, code=code)
+
+    def follow(self, text: str, code: int = Exit.OK) -> Any:
+        """Run the last command that a message recommends."""
+        words = text.rpartition(" aeorsync ")[2].partition("\n")[0]
+        return self.run(*shlex.split(words), code=code)
+
+    def sync(self, *options: str, code: int = Exit.OK) -> Any:
+        return self.run("sync", self.folder, self.url, *self.options, *options, code=code)
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name).write_text(text)
+
+    def delete(self, *names: str) -> None:
+        for path in (self.folder / name for name in names):
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    def encrypt(self) -> dict[str, str]:
+        """Do what ransomware does; return the files afterwards."""
+        names = list(self.files())
+        self.delete(*names)
+        self.write({f"{name}.locked": f"locked {name}" for name in names})
+        return self.files()
+
+    def files(self) -> dict[str, str]:
+        found = (one for one in self.folder.rglob("*") if one.is_file())
+        return {
+            one.relative_to(self.folder).as_posix(): one.read_text()
+            for one in found
+            if not one.name.startswith((".aeorsync-tmp", ".aeorsync-private"))
+        }
+
+
+Make = Callable[..., Laptop]
+
+
+@pytest.fixture(params=["plain"])
+def laptop(
+    request: pytest.FixtureRequest,
+    aeorsync: Call,
+    node: NodeProcess,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Make:
+    """Makes computers that have synced the same new folder of the server."""
+    monkeypatch.setenv("AEORSYNC_URL", node.url)
+    monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
+    monkeypatch.setenv("AEORSYNC_PASSPHRASE", "correct horse battery")
+    made: list[Laptop] = []
+
+    def make(*options: str, files: dict[str, str] | None = None, code: int = Exit.OK) -> Laptop:
+        url = f"{node.url}/{tmp_path.name}"
+        one = Laptop(tmp_path / f"laptop{len(made)}", url, aeorsync, monkeypatch)
+        one.options = [*options, *["--private"] * (request.param == "private")]
+        one.write(files or {})
+        one.sync(code=code)
+        made.append(one)
+        return one
+
+    return make
+
+
+also_private = pytest.mark.parametrize("laptop", ["plain", "private"], indirect=True)
+
+
+def now() -> str:
+    """Return a time that is after everything so far, and before everything that follows."""
+    moment = time.time_ns() // 1_000_000 + 1
+    while time.time_ns() // 1_000_000 <= moment:
+        pass
+    return exact_time(moment)
+
+
+def delete_unconfirmed(laptop: Laptop, names: Iterable[str]) -> None:
+    """Delete files on the server, as a faulty program does."""
+    with Client(os.environ["AEORSYNC_URL"], os.environ["AEORSYNC_KEY"]) as client:
+        for name in names:
+            client.delete(f"/{laptop.url.rpartition('/')[2]}/{name}")
+
+
+def contents(files: dict[str, str]) -> list[tuple[str, str]]:
+    """Return files without the ids in the names of conflict copies."""
+    return sorted((name.partition(" (conflict")[0], text) for name, text in files.items())
+
+
+@also_private
+@pytest.mark.parametrize("synced", ["never", "held", "fully"])
+def test_restore_after_ransomware_returns_disk_and_server_and_can_be_undone(
+    laptop: Make, synced: str
+) -> None:
+    ada, bob = laptop(files=FILES), laptop()
+    good = now()
+    damaged = ada.encrypt()
+    if synced == "held":
+        ada.sync(code=Exit.MASS_DELETION)
+    elif synced == "fully":
+        ada.sync("--max-delete", "100%")
+        bob.sync("--max-delete", "100%")
+    preview = json.loads(ada.run("restore", ".", "--at", good, "--dry-run", "--json").out)
+    assert sorted(one["change"] for one in preview["changes"]) == ["back"] * 15 + ["gone"] * 15
+    assert ada.files() == damaged
+    done = ada.run("restore", ".", "--at", good)
+    assert "is as it was" in done.out
+    assert ada.files() == FILES == laptop().files()
+    ada.run("sync", "status")
+    ada.run("sync", "release", ada.folder, code=None)
+    for one in (ada, bob):
+        one.sync()  # the guard does not ask
+        assert one.files() == FILES
+    ada.follow(done.out)
+    assert ada.files().items() >= damaged.items()
+
+
+@also_private
+def test_restore_keeps_unsynced_edits_as_versions_and_works_on_the_second_attempt(
+    laptop: Make,
+) -> None:
+    ada = laptop(files=FILES)
+    too_early = now()
+    ada.write({"f0.txt": "good edit", "new/good.txt": "good"})
+    ada.delete("f3.txt")
+    ada.sync()
+    good, wanted = now(), ada.files()
+    (ada.folder / "tax").rename(ada.folder / "renamed")
+    ada.sync()
+    ada.write({"f0.txt": "never uploaded", "later/x.txt": "later"})
+    before = ada.files()
+    first = ada.run("restore", ".", "--at", too_early)
+    assert ada.files() == FILES
+    ada.run("restore", ".", "--at", good)
+    assert ada.files() == wanted == laptop().files()
+    assert not (ada.folder / "later").exists()
+    ada.follow(first.out)
+    assert ada.files() == before
+
+
+@also_private
+def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(laptop: Make) -> None:
+    ada, bob = laptop(files=FILES), laptop()
+    calm = now()
+    for one, text in ((ada, "by ada"), (bob, "by bob")):
+        one.write({"f0.txt": text})
+    ada.sync()
+    bob.sync(code=Exit.CONFLICTS)
+    ada.sync(code=Exit.CONFLICTS)
+    disputed, both = now(), ada.files()
+    ada.write({name: "edited copy" for name in both if "(conflict" in name})
+    back = ada.run("restore", ".", "--at", calm)
+    assert ada.files() == FILES
+    ada.run("restore", ".", "--at", disputed)
+    assert (contents(ada.files()), ada.files()["f0.txt"]) == (contents(both), both["f0.txt"])
+    bob.sync(code=Exit.CONFLICTS)
+    assert contents(bob.files()) == contents(both)
+    ada.delete(*(name for name in ada.files() if "(conflict" in name))
+    ada.run("restore", ".", "--at", disputed)
+    assert contents(ada.files()) == contents(both)
+    ada.follow(back.out)
+    assert "edited copy" in ada.files().values()
+
+
+@also_private
+@pytest.mark.parametrize("path", ["photos", "photos/2025/f2.txt"])
+def test_restore_of_a_part_changes_and_uploads_nothing_else(laptop: Make, path: str) -> None:
+    ada = laptop(files=FILES)
+    good = now()
+    ada.delete("photos", "f3.txt")
+    ada.write({"f0.txt": "work in progress"})
+    expected = ada.files() | {name: text for name, text in FILES.items() if name.startswith(path)}
+    ada.run("restore", f"./{path}", "--at", good)
+    assert ada.files() == expected
+    assert laptop().files() == FILES
+    ada.sync()
+    assert ada.files() == expected == laptop().files()
+
+
+def test_restore_replaces_a_file_that_took_the_place_of_a_directory_and_the_reverse(
+    laptop: Make,
+) -> None:
+    ada = laptop(files=FILES)
+    good = now()
+    ada.delete("tax", "f0.txt")
+    ada.write({"tax": "a file", "f0.txt/inside": "in a directory"})
+    before = ada.files()
+    done = ada.run("restore", ".", "--at", good)
+    assert ada.files() == FILES
+    ada.follow(done.out)
+    assert ada.files() == before
+
+
+def test_restore_releases_deletions_that_are_held_against_this_disk(laptop: Make) -> None:
+    ada, bob = laptop(files={"old.txt": "old"}), laptop()
+    good = now()
+    bob.write(FILES)
+    for one in (bob, ada):
+        one.sync()
+    full = now()
+    delete_unconfirmed(ada, FILES)
+    ada.sync(code=Exit.MASS_DELETION)
+    ada.run("restore", ".", "--at", full)
+    assert ada.files() == FILES | {"old.txt": "old"} == laptop().files()
+    ada.run("restore", ".", "--at", good)
+    assert ada.files() == {"old.txt": "old"}
+
+
+def test_restore_neither_uploads_nor_deletes_ignored_files_though_the_ignore_file_is_damaged(
+    laptop: Make,
+) -> None:
+    own = {".env": "secret one", "cache/x": "secret two"}
+    ada = laptop("--exclude", "cache/", files={**FILES, **own, ".aeorsyncignore": ".env\n"})
+    good, wanted = now(), ada.files()
+    ada.write({".aeorsyncignore": "garbage\n", "later/.env": "secret three", "later/a": "a"})
+    ada.run("restore", ".", "--at", good)
+    assert ada.files() == wanted | {"later/.env": "secret three"}
+    for name in (*own, "later/.env"):
+        ada.run("history", f"{ada.url}/{name}", code=Exit.NOT_FOUND)
+
+
+def test_restore_pauses_a_watching_client_which_then_continues(laptop: Make) -> None:
+    ada = laptop(files=FILES)
+    command = [sys.executable, "-m", "aeorsync", "sync", str(ada.folder), ada.url, "-w", "--json"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watcher:
+
+        def wait_for(*words: str) -> None:
+            assert any(all(word in line for word in words) for line in watcher.stdout or ())
+
+        try:
+            wait_for("pass-ended")
+            good = now()
+            ada.encrypt()
+            wait_for('"held"')
+            ada.run("restore", ".", "--at", good)
+            assert ada.files() == FILES
+            ada.write({"after.txt": "after"})
+            wait_for("uploaded", "after.txt")
+            assert laptop().files() == FILES | {"after.txt": "after"}
+        finally:
+            watcher.terminate()
+
+
+def test_restore_changes_nothing_while_another_process_keeps_the_folder_open(
+    laptop: Make, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ada = laptop(files=FILES)
+    good = now()
+    ada.write({"f0.txt": "bad"})
+    ada.sync()
+    monkeypatch.setattr(restoring, "WAIT_S", 0.1)
+    [(record, _)] = FolderRegistry(ada.state / "aeorsync").all()
+    with record.running():
+        ada.run("restore", ".", "--at", good, code=Exit.DATA_LOCKED)
+    assert laptop().files()["f0.txt"] == "bad"
+
+
+def test_restore_does_not_guess_the_options_of_a_folder_that_an_older_client_synced(
+    laptop: Make,
+) -> None:
+    ada = laptop("--exclude", "secret", files={**FILES, "secret": "mine"})
+    good = now()
+    [note] = ada.state.rglob("note.json")
+    note.write_text(json.dumps({**json.loads(note.read_text()), "options": None}))
+    assert "older aeorsync" in ada.run("restore", ".", "--at", good, code=Exit.FAILED).out
+    assert laptop().files() == FILES
+
+
+def test_restore_in_a_download_only_folder_lists_local_edits_and_uploads_nothing(
+    laptop: Make,
+) -> None:
+    ada, bob = laptop(files=FILES), laptop("--direction", "pull")
+    good = now()
+    ada.write({"f0.txt": "bad"})
+    for one in (ada, bob):
+        one.sync()
+    bob.write({"f3.txt": "only here"})
+    bob.delete("tax")
+    assert "f3.txt" in bob.run("restore", ".", "--at", good, "--dry-run").out.split("cannot")[1]
+    done = bob.run("restore", ".", "--at", good, code=Exit.FAILED)
+    assert "is not as it was" in done.out
+    assert f"{bob.folder}/f3.txt" in done.out
+    assert (bob.files(), laptop().files()) == (FILES | {"f3.txt": "only here"}, FILES)
+    bob.delete("f3.txt")
+    bob.run("restore", ".", "--at", good)
+    assert bob.files() == FILES
+
+
+def test_restore_in_an_upload_only_folder_prints_the_command_that_downloads(laptop: Make) -> None:
+    ada = laptop("--direction", "push", files=FILES)
+    good = now()
+    ada.write({"f0.txt": "bad"})
+    ada.delete("tax")
+    before = ada.files()
+    done = ada.run("restore", ".", "--at", good, code=Exit.FAILED)
+    ada.sync()
+    assert (ada.files(), laptop().files()) == (before, FILES)
+    ada.follow(done.out.partition("to undo")[0])
+    assert ada.files() == FILES
+    ada.run("restore", ".", "--at", good)
+
+
+@also_private
+@pytest.mark.parametrize("path", [".", "./tax"])
+def test_restore_to_before_the_first_sync_is_refused_and_names_the_earliest_time(
+    laptop: Make, path: str
+) -> None:
+    ada = laptop(files=FILES)
+    now()
+    ada.write({"tax/f1.txt": "bad"})
+    ada.sync()
+    refused = ada.run("restore", path, "--at", "yesterday", "--yes", code=Exit.NOT_FOUND)
+    assert ada.files() == laptop().files() == FILES | {"tax/f1.txt": "bad"}
+    if "--private" in ada.options:
+        ada.run("restore", path, "--at", refused.err.split()[-1])
+    else:
+        ada.follow(refused.err)
+    assert ada.files() == FILES
+
+
+@pytest.mark.parametrize("damage", ["edited", "deleted"])
+def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_disk(
+    laptop: Make, monkeypatch: pytest.MonkeyPatch, damage: str
+) -> None:
+    ada, bob = laptop(files=FILES), laptop()
+    good = now()
+    if damage == "edited":
+        bob.write({"f0.txt": "bad", "f3.txt": "bad"})
+        bob.sync()
+    else:
+        delete_unconfirmed(ada, FILES)
+        ada.sync(code=Exit.MASS_DELETION)
+    real = AsyncClient.restore
+
+    async def without_f0(client: AsyncClient, path: str, **options: Any) -> Restored:
+        """Reply as a node that has lost the old content of one file."""
+        plan = await real(client, path, **options | {"dry_run": True})
+        rest = [one for one in plan.changes if one.path != f"{path}/f0.txt"]
+        for one in () if options.get("dry_run") else rest:
+            await real(client, one.path, **options)
+        return replace(plan, changed=len(rest), changes=rest, unknown=[f"{path}/f0.txt"], stays=1)
+
+    monkeypatch.setattr(AsyncClient, "restore", without_f0)
+    done = ada.run("restore", ".", "--at", good, code=Exit.FAILED)
+    assert all(words in done.out for words in ("is not as it was", "/f0.txt", "copy them"))
+    assert ada.files() == FILES
+    reply = json.loads(ada.run("restore", ada.url, "--at", good, "--json", code=Exit.FAILED).out)
+    assert (reply["complete"], len(reply["not_restored"])) == (False, 1)
+    if damage == "deleted":
+        ada.sync(code=Exit.MASS_DELETION)  # the last copy stays held
+        assert ada.files() == FILES
+
+
+def test_restore_of_a_server_path_prints_the_command_for_this_disk(laptop: Make) -> None:
+    ada = laptop(files=FILES)
+    good = now()
+    ada.delete("tax")
+    ada.follow(ada.run("restore", ada.url, "--at", good).out)
+    assert ada.files() == FILES
+
+
+@pytest.mark.parametrize("path", ["./tax", "./f0.txt"])
+def test_undo_of_a_restore_of_something_deleted_deletes_it_again(laptop: Make, path: str) -> None:
+    ada = laptop(files=FILES)
+    good = now()
+    ada.delete(path)
+    ada.sync()
+    before = ada.files()
+    done = ada.run("restore", path, "--at", good)
+    assert ada.files() == FILES
+    ada.follow(done.out)
+    ada.sync()
+    assert ada.files() == before
+
+
+@also_private
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_restore_without_a_time_brings_back_a_deleted_or_emptied_directory(
+    laptop: Make, *, is_synced: bool
+) -> None:
+    ada = laptop(files=FILES)
+    ada.write({"f0.txt": "an edit that stays"})
+    wanted = ada.files()
+    for path, deleted in (
+        ("./tax", [name for name in FILES if name.startswith("tax/")]),
+        ("./photos", ["photos"]),
+        (".", ["tax"]),
+    ):
+        ada.delete(*deleted)
+        if is_synced:
+            ada.sync()
+        if is_synced and path == ".":
+            ada.follow(ada.run("restore", path, code=Exit.FAILED).err)
+        else:
+            ada.run("restore", path)
+        assert ada.files() == wanted
+    assert "aeorsync history" in ada.run("restore", ".", code=Exit.FAILED).err
+
+
+def test_restore_of_a_version_or_snapshot_reaches_the_disk_and_keeps_local_edits(
+    laptop: Make,
+) -> None:
+    ada = laptop(files=FILES)
+    ada.run("snapshots", "create", "good")
+    version = json.loads(ada.run("stat", f"{ada.url}/f0.txt", "--json").out)["version"]
+    for words in (("./f0.txt", "--version", version), (".", "--snapshot", "good")):
+        ada.write({"f0.txt": f"unsynced before {words[1]}"})
+        before = ada.files()
+        ada.run("restore", *words[:2], "1-1", code=Exit.NOT_FOUND)
+        assert before["f0.txt"] != laptop().files()["f0.txt"]
+        done = ada.run("restore", *words)
+        assert ada.files() == FILES
+        ada.follow(done.out)
+        assert ada.files() == before
+
+
+def test_auto_pre_restore_names_the_snapshot_of_the_latest_restore(laptop: Make) -> None:
+    ada = laptop(files=FILES)
+    ada.run("snapshots", "create", "first")
+    for text in ("one", "two"):
+        ada.write({"f0.txt": text})
+        ada.sync()
+        ada.run("snapshots", "restore", "first")
+        ada.sync()
+    ada.run("snapshots", "restore", "auto-pre-restore")
+    ada.sync()
+    assert ada.files()["f0.txt"] == "two"
+    ada.run("restore", ".", "--snapshot", "auto-pre-restore")
+    assert ada.files() == FILES
