@@ -16,11 +16,6 @@ def undo_command(node: Target, path: str, version: str) -> str:
     return _command(node, "restore", path, "--version", version)
 
 
-def undo_moment_command(node: Target, path: str, before_ms: int) -> str:
-    """Return the command that makes a path, and all below it, what they were at a moment."""
-    return _command(node, "restore", path, "--at", exact_time(before_ms))
-
-
 def path_command(name: str, where: ServerPath, *options: str) -> str:
     """Return a command about a path, named as the user did: on this disk, or on its server."""
     if where.local is None:
