@@ -9,6 +9,9 @@ time of the one before:
 
 So the reader scans all entries once, and then reads the past versions of one path after another,
 those with the latest bound first. All changes after the `horizon` are known by then.
+
+One exception: a file that was deleted after a conflict may have another side that arrived later
+than its tombstone says. That edit is found only when the past of its path is read.
 """
 
 from collections import defaultdict

@@ -1,0 +1,49 @@
+"""The reader of changes never claims to know more than it has read, whichever node wrote."""
+
+import random
+from contextlib import closing, suppress
+
+import pytest
+
+from aeorsync.core.auth.access import EVERYTHING
+from aeorsync.core.paths import ROOT
+from aeorsync.errors import ConflictError, NotFoundError
+from aeorsync.storage.changes.operations import delete, rename
+from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.snapshots.change_reader import ChangeReader
+from tests.storage.snapshots.test_moment import go_back
+from tests.support.repositories import do, exchange, memory_repository, put
+
+
+def change_something(nodes, clock, chance: random.Random) -> None:
+    clock.now += chance.choice([10, 5000, 600_000, 40_000_000])
+    node, path = chance.choice(nodes), f"/f{chance.randrange(15)}"
+    with suppress(ConflictError, NotFoundError):
+        match chance.randrange(12):
+            case 0 | 1:
+                do(node, delete, path)
+            case 2:
+                do(node, rename, path, f"/f{chance.randrange(15, 20)}")
+            case 3:
+                go_back(node, clock.now - 1_000_000)
+            case 4:
+                thin(node)
+            case _:
+                put(node, path, b"%d" % chance.randrange(4), mtime=chance.randrange(10**18))
+    exchange(*nodes)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_all_changes_after_the_horizon_are_known_before_the_rest_is_read(node, clock, seed):
+    chance = random.Random(seed)
+    with closing(memory_repository(8, clock)) as peer:
+        for _ in range(80):
+            change_something([node, peer], clock, chance)
+    with node.view() as view:
+        reader, claims = ChangeReader(view, ROOT, EVERYTHING, clock.now + 1), {}
+        while horizon := reader.horizon:
+            claims[horizon] = {(one.when, one.key) for one in reader.changes(horizon + 1)}
+            reader.read_more(1)
+        assert len(claims) > 3
+        for horizon, known in claims.items():
+            assert known == {(one.when, one.key) for one in reader.changes(horizon + 1)}
