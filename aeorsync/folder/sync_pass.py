@@ -120,7 +120,6 @@ class Pair(msgspec.Struct):
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     is_watching: bool = False
-    lately: object = None
     swept: bool = False
     renewed: bool = False
     is_behind: bool = False
@@ -139,7 +138,6 @@ class Pass:
     def __init__(
         self, pair: Pair, look: LookScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
-        pair.is_watching |= pair.lately is not None
         self._pair = pair
         self._look = look
         self._work = PassContext(

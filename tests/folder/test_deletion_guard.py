@@ -84,7 +84,7 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     assert "5 of 35 files were deleted on the server" in stopped.value.message
     assert (stopped.value.paths, "30 of" in stopped.value.question) == (set(NOTES), False)
     release(a, Side.LOCAL)
-    assert stops(a) == {Side.REMOTE: 30}
+    assert (stops(a), a.names) == ({Side.REMOTE: 30}, [])
     a.make(*PHOTOS)
     assert a.sync().deleted_remote == 0
     assert (a.held, held(a)) == (sorted(PHOTOS), {})

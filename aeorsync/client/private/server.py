@@ -368,8 +368,9 @@ class PrivateServer:
         """Return what the node says has become of some versions."""
         paths, asked = self._hide_versions(versions)
         reply = await self._calls.seen(asked)
-        lists = reply.stands, reply.past, reply.late, reply.hidden, [], [], reply.confirmed
-        return SeenReply(*([paths[one] for one in some if one in paths] for some in lists))
+        lists = reply.stands, reply.past, reply.late, reply.hidden, reply.confirmed
+        *plain, confirmed = ([paths[one] for one in some if one in paths] for some in lists)
+        return replace(SeenReply(*plain), confirmed=confirmed)
 
     async def deletions(
         self, versions: Mapping[str, Held], *, confirm: bool = False

@@ -17,9 +17,9 @@ The limit applies to the files that the folder had at any moment of the last day
 files nor a slow pace hide a mass deletion (`_Count`). The server stores which deletions are
 confirmed, and tells the other machines.
 
-A hold stops a single run before it changes anything. A watching client leaves out the held
-deletions and goes on. A path stays in the journal (`holds`) until it is back or deleted, so a
-release survives a crash.
+A hold stops a single run, which then carries out only released deletions. A watching client leaves
+out the held deletions and goes on. A path stays in the journal (`holds`) until it is back or
+deleted, so a release survives a crash.
 
 Two cases stop every client, even for one file: the synced path is gone from the server, or the
 server may be another one and has never seen a version that it would delete or replace here.
@@ -54,7 +54,7 @@ _DEFAULT_LIMIT: Final = DeleteLimit()
 
 
 class MassDeletionError(ConflictError):
-    """A pass would delete more than it may. It changed nothing; earlier passes may have.
+    """A pass would delete more than it may. It made only deletions that were released.
 
     Attributes:
         paths: The files that the question is about; see `Options.agreed`.
@@ -67,13 +67,6 @@ class MassDeletionError(ConflictError):
         super().__init__(message)
         self.paths = frozenset(paths)
         self.question = question or f"{message}\nDelete them all the same?"
-
-
-class RecentDeletions:
-    """Marks a pair as watched; replaced by `Pair.is_watching`."""
-
-    def __init__(self, _clock: object) -> None:
-        pass
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +158,7 @@ class DeletionGuard:
         self._held: dict[Side, dict[str, bool]] = {}  # the same by side, as it applies now
         self._summaries: dict[Side, Hold] = {}
         self._has_notes = False
+        self._error: MassDeletionError | None = None  # raised by `finish`
 
     async def check(self) -> bool:
         """Remove the held deletions from the plan; return False if the pass has to stop.
@@ -184,26 +178,50 @@ class DeletionGuard:
         stops = bool(summaries) and not self._is_watching
         if not self._options.dry_run:
             await bridge.run(self._record, decisions, summaries, stops=stops)
-        message = holds.describe(self._work.root.path, summaries)
         if stops:
-            first = next(one for one in decisions if one.held)
-            question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
-            self._stop(f"{message} Then sync again", first.held, question)
-            return True
-        if held := {path for one in decisions for path in one.held}:
-            _keep_files(self._plan, held)
-            if self._scanned is not None and self._stored.keys().isdisjoint(held):
-                self._work.rest.is_all = True  # the other half of a rename may be on its way
-            else:
-                self._work.trouble("", Why.HELD, f"{message} Everything else is still synced")
+            self._stop_single_run(decisions, summaries)
+        elif summaries:
+            self._leave_out_held(decisions, summaries)
         for decision in decisions:
             await self._share_confirmation(decision)
         return True
 
     async def finish(self) -> None:
-        """Forget the releases that were used, and notice what may end a hold."""
+        """Forget the releases that were used, and notice what may end a hold.
+
+        Raises:
+            MassDeletionError: A single run has carried out a release, and holds other deletions.
+        """
         if self._has_notes:
             await bridge.run(self._finish)
+        if self._error is not None:
+            raise self._error
+
+    def _stop_single_run(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
+        """Stop the run; deletions that the user has released are carried out first."""
+        message = f"{holds.describe(self._work.root.path, summaries)} Then sync again"
+        first = next(one for one in decisions if one.held)
+        question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
+        released = {path for one in decisions for path in one.confirmed if self._stored.get(path)}
+        if self._options.dry_run or not released:
+            self._stop(message, first.held, question)
+            return
+        others = {path for side in Side for path in self._deleted(side)} - released
+        _keep_files(self._plan, others)
+        _restrict_to_deletions(self._plan, released)
+        for decision in decisions:
+            decision.confirmed &= released
+        self._error = MassDeletionError(message, first.held, question)
+
+    def _leave_out_held(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
+        """Let a watching client go on without the held deletions, and report them."""
+        held = {path for one in decisions for path in one.held}
+        _keep_files(self._plan, held)
+        if self._scanned is not None and self._stored.keys().isdisjoint(held):
+            self._work.rest.is_all = True  # the other half of a rename may be on its way
+        else:
+            message = holds.describe(self._work.root.path, summaries)
+            self._work.trouble("", Why.HELD, f"{message} Everything else is still synced")
 
     def _finish(self) -> None:
         held = self._journal.held.all()
@@ -566,3 +584,13 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
     plan.remove = [step for step in plan.remove if step.path not in kept]
     plan.drop = [drop for drop in plan.drop if drop.path not in kept]
     plan.edits = [one for one in plan.edits if one.found.fingerprint or one.path not in kept]
+
+
+def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
+    """Reduce a plan to the deletions of some files, with their folders and conflict copies."""
+    paths = local.folders_above(files).union(files)
+    plan.take, plan.give, plan.settle = [], [], {}
+    plan.remove = [step for step in plan.remove if step.path in paths]
+    plan.drop = [drop for drop in plan.drop if drop.path in paths]
+    plan.edits = [one for one in plan.edits if not one.found.fingerprint and one.path in files]
+    plan.show = {path: state for path, state in plan.show.items() if path in files}
