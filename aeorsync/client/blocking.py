@@ -397,6 +397,8 @@ class Client:
     status = _waits(AsyncClient.status)
     trigger = _waits(AsyncClient.trigger)
     stop_cycles = _waits(AsyncClient.stop_cycles)
+    purge = _waits(AsyncClient.purge)
+    purges = _waits(AsyncClient.purges)
     placement = _waits(AsyncClient.placement)
 
     blob_config = _waits(AsyncClient.blob_config)

@@ -37,5 +37,7 @@ def test_a_purge_warns_of_another_file_under_an_earlier_path(run, node, moved):
     with Client(node.url, node.key) as client:
         client.put(f"{moved}/my draft", b"another file")
         said = run("purge", f"{moved}/notes", "--yes").stderr.decode()
-        assert said.endswith("# also removes what is there now\n")
+        assert said.endswith("# also removes the history of what is there now\n")
+        run(*shlex.split(said.splitlines()[-1], comments=True)[1:], "--yes")
+        assert len(client.history(f"{moved}/my draft").versions) == 1
         assert client.read(f"{moved}/my draft") == b"another file"

@@ -190,11 +190,18 @@ def test_nothing_is_left_of_a_secret_on_any_node(nodes: Pair, run: Run) -> None:
     refused = run("purge", "/docs/secret", code=2).stderr.decode()
     assert "1 file" in refused
     assert "monday" in refused
-    said = run("purge", "/docs/secret", "--yes").stdout.decode()
+    said = run("purge", "/docs/secret", "--yes", code=31).stdout.decode()
     assert "away" in said
     assert traces(a.data) == []
+    assert b"away" in run(*said.splitlines()[-1].split()[1:], code=31).stdout
     b.start()
-    wait_until(lambda: "gone from all nodes" in run("purge", "--status").stdout.decode())
+
+    def is_done() -> bool:
+        [state] = a.ask("GET", "/system/purges").json()["items"]
+        return all(one["done"] for one in state["nodes"])
+
+    wait_until(is_done)
+    assert b"gone from all nodes" in run("purge", "--status").stdout
     assert traces(a.data) == []
     assert traces(b.data) == []
     assert b.ask("GET", "/files/docs/secret").status_code == 404

@@ -18,6 +18,7 @@ from aeorsync.errors import (
     BadRequestError,
     NotFoundError,
     PreconditionError,
+    TooLargeError,
     UnavailableError,
 )
 from aeorsync.runtime import bridge, randomness
@@ -45,11 +46,13 @@ class PurgeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         path: A file, a symlink, or a folder with all that is in it.
         dry_run: Only tell what it would concern.
         seen: ``seen`` of such an answer: if there is more by now, nothing is removed.
+        old_versions: Remove only old versions and deleted files; what is there now stays.
     """
 
     path: str
     dry_run: bool = False
     seen: str | None = None
+    old_versions: bool = False
 
 
 class UnpurgedPath(msgspec.Struct, frozen=True):
@@ -77,6 +80,8 @@ class PurgedReply(msgspec.Struct, frozen=True, omit_defaults=True):
         seen: Stands for all that was found.
         earlier_paths: Paths from before a move that still hold versions; the first 100. Absent
             if there are none.
+        conflicts: With ``old_versions``, files that have several current contents, all of which
+            stay; the first 100. Absent if there are none.
     """
 
     id: str | None
@@ -87,6 +92,7 @@ class PurgedReply(msgspec.Struct, frozen=True, omit_defaults=True):
     copies: list[TreePath]
     seen: str
     earlier_paths: list[UnpurgedPath] = []
+    conflicts: list[TreePath] = []
 
 
 class PurgingNode(msgspec.Struct, frozen=True):
@@ -99,7 +105,7 @@ class PurgingNode(msgspec.Struct, frozen=True):
         left: What it still has to do, or waits for; null if it has said nothing.
         is_linked: Whether the node that answers can reach it now.
         is_older: Whether it can be reached, and has said nothing for a minute: its version does
-            not know purges, and keeps the past of the path and its bytes for a while.
+            not know such purges, and keeps the past of the path and its bytes for a while.
     """
 
     node_id: int
@@ -110,7 +116,7 @@ class PurgingNode(msgspec.Struct, frozen=True):
     is_older: bool
 
 
-class PurgeState(msgspec.Struct, frozen=True):
+class PurgeState(msgspec.Struct, frozen=True, omit_defaults=True):
     """Something that was purged.
 
     Attributes:
@@ -121,6 +127,7 @@ class PurgeState(msgspec.Struct, frozen=True):
         entries: How many files and folders are there now: written since, or elsewhere before that
             node knew of the purge.
         nodes: The members of the cluster, but for those that filters of links keep from it.
+        old_versions: Whether only old versions were purged. Absent if everything was.
     """
 
     id: str
@@ -129,6 +136,7 @@ class PurgeState(msgspec.Struct, frozen=True):
     author: Author | None
     entries: int
     nodes: list[PurgingNode]
+    old_versions: bool = False
 
 
 class PurgesReply(ListReply, frozen=True):
@@ -141,7 +149,7 @@ class PurgesReply(ListReply, frozen=True):
     "POST",
     "/system/purges",
     request=PurgeRequest,
-    errors=(NotFoundError, PreconditionError, UnavailableError),
+    errors=(NotFoundError, PreconditionError, TooLargeError, UnavailableError),
     parameters=(ID,),
 )
 async def purge(call: Call) -> Json[PurgedReply]:
@@ -155,7 +163,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     if path == paths.ROOT:
         raise BadRequestError("path must name a file or folder; the root cannot be purged")
     repository = call.node.repository
-    found = await bridge.run(survey, repository, path)
+    found = await bridge.run(survey, repository, path, old_versions=request.old_versions)
     earlier = await bridge.run(_unpurged, call.node, path)
     if request.dry_run:
         return answer(_purged(path, found, earlier, None))
@@ -169,6 +177,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
         path=path,
         seen=found.seen,
         is_exact=request.seen is not None,
+        in_snapshots=found.in_snapshots,
     )
     return await call.commit(
         lambda by: repository.commit(operation, by, alone=True),
@@ -206,6 +215,7 @@ def _purged(
         copies=found.copies,
         seen=mark_of(found.seen),
         earlier_paths=earlier,
+        conflicts=found.conflicts,
     )
 
 
@@ -232,6 +242,7 @@ def _states(
                     author=node.files.authors.of(one.written),
                     entries=last - first,
                     nodes=[_node(node, one, at, at in linked) for at in told],
+                    old_versions=one.current is not None,
                 )
             )
     return PurgesReply(items)

@@ -1,7 +1,6 @@
 """``aeorsync purge``: removes a path for good, and tells which nodes have done so."""
 
 import asyncio
-import shlex
 import textwrap
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -17,9 +16,13 @@ from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import console, count, joined, listed, say, when
 from aeorsync.cli.private.opening import Look, as_private, on_paths
+from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit, Target
-from aeorsync.errors import NotFoundError
+from aeorsync.core.paths import TreePath
+from aeorsync.core.private.layout import SUFFIX
+from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
+from aeorsync.wire.purges import BYTES_DEFERRED
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
@@ -28,6 +31,8 @@ EPILOG: Final = """\
 Examples:
 
 aeorsync purge /notes/passwords.txt
+
+aeorsync purge /notes/plan.txt --old-versions
 
 aeorsync purge --status
 """
@@ -39,14 +44,21 @@ _PATIENCE: Final = 60
 _LOOK_S: Final = 1.0
 _SHOWN: Final = 5
 _WIDTH: Final = 80
+_SYNCED: Final = "Synced folders delete their copies at their next sync, on every computer."
 _STAYS: Final = (
-    "Exports, backups, and copies under other names or on other computers stay."
+    "Exports, backups, downloads, edited copies and copies under other names stay."
     " If a password leaked, change it first."
 )
-
-_SIGN: Final = "The private folder stays. To purge that: aeorsync purge {}.private"
-_DELETED: Final = "A private folder that was there stays. To purge that: aeorsync purge {}.private"
+_CURRENT_STAYS: Final = "The current files stay, also in synced folders."
+_OLD_STAY: Final = (
+    "Exports, backups, downloads and folders that have not synced yet keep what they have."
+    " If a password leaked, change it first."
+)
+_SNAPSHOTS_LOSE: Final = "A snapshot that holds an old version of a file loses that file."
+_SIGN: Final = "The private folder stays. To purge that: {}"
+_DELETED: Final = "A private folder that was there stays. To purge that: {}"
 _MOVED: Final = "Nodes cannot tell copies of private files, nor the paths that they had before."
+_TOO_OLD: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
 
 commands = Commands()
 
@@ -58,6 +70,12 @@ def purge(
         typer.Argument(metavar="[PATH]", help="A file or folder.", autocompletion=complete_path),
     ] = None,
     *,
+    old_versions: Annotated[
+        bool,
+        typer.Option(
+            "--old-versions", help="Keep the current files; remove old versions and deleted files."
+        ),
+    ] = False,
     status: Annotated[
         bool, typer.Option("--status", help="Only tell which nodes have not done it yet.")
     ] = False,
@@ -67,58 +85,91 @@ def purge(
     """Remove a file or folder with its past for good, on all nodes and from all snapshots.
 
     Only root may do it, and nobody can bring it back. What is left is the name of the path.
+    Synced folders delete their copies, unless you pass --old-versions. The exit code is 31 if a
+    node has not done it yet.
     """
     if status:
-        where = None if path is None else place(path, caller)
-        reply = ask(caller.node if where is None else where.node, "GET", PURGES)
-        if where is not None:
-            there, _ = _located(where)
-            ours = (one for one in reply["items"] if one["path"] == there)
-            reply["items"] = [{**one, "path": where.path} for one in ours]
-        caller.show(reply, _draw_all)
+        _show_status(path, caller)
         return
     if path is None:
         raise CommandError("say what to purge, or --status", Exit.USAGE)
     where = place(path, caller)
     there, is_root = _located(where)
     is_inside = there != where.path
-    found = preview(where, there)
+    if old_versions and is_root:
+        there, is_root, is_inside = there + SUFFIX, False, True
+    found = preview(where, there, old_versions=old_versions)
     if not caller.as_json:
-        say(*_drawn({**found, "copies": []} if is_root else found), err=True)
-        if is_root or (not is_inside and _was_root(where)):
-            say(Text(printable((_SIGN if is_root else _DELETED).format(where.path))), err=True)
-        elif is_inside:
-            say(Text(_MOVED), err=True)
-        elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
-            say(Text(f"Versions under earlier paths stay: {_some(earlier)}", "yellow"), err=True)
-    what = f"{'the past of the sign ' * is_root}{printable(where.path)}"
+        say(_counts(found, old_versions=old_versions), err=True)
+        if is_root:
+            say(Text(_SIGN.format(_purge_command(where, where.path + SUFFIX))), err=True)
+        else:
+            say(*_consequences(where, found, old_versions=old_versions), err=True)
+            say(*_left_elsewhere(where, found, is_private=is_inside), err=True)
+    what = "the old versions of " * old_versions + "the past of the sign " * is_root
+    what += printable(where.path)
     confirm(f"Remove {what} for good from all nodes of {where.node.url}?", is_agreed=yes)
-    if is_inside:
+    if is_inside and not old_versions:
         on_paths([where], lambda client: _delete(client, where.path), Look.ABOVE)
         before, found = found, preview(where, there)
         if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it is deleted, and was not purged")
     # Who was asked has agreed to what was there then, and to nothing else.
-    done = start(where.node, there, None if yes else found["seen"])
+    done = start(where.node, there, None if yes else found["seen"], old_versions=old_versions)
     if is_root:
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loaded by now
 
         on(where.node, lambda client: wholes.put_sign(client, where.path))
     state = await_nodes(where.node, str(done["id"]))
-    reply = {**done, "path": where.path, "nodes": state["nodes"]}
-    show(reply, lambda it: _draw_done(it, is_root=is_root), as_json=caller.as_json)
-    if not (caller.as_json or is_inside or is_root):
-        say(*_earlier_path_lines(done), err=True)
+    # The marker file of a private folder was put back on purpose.
+    entries = 0 if old_versions or is_root else state["entries"]
+    reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
+    verb = "are" if old_versions else "is"
+    show(reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json)
+    if not (caller.as_json or is_root):
+        say(Text(_CURRENT_STAYS if old_versions else _SYNCED), err=True)
+        if not is_inside:
+            say(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
+    if entries or done.get("conflicts") or _unfinished(state):
+        raise CommandError("the purge is not complete", Exit.PROBLEMS, is_told=True)
 
 
-def _earlier_path_lines(reply: Reply) -> Iterable[Text]:
+def _show_status(path: str | None, caller: Caller) -> None:
+    """Show all purges, or those that concern a path; fail while a node has not done one."""
+    where = None if path is None else place(path, caller)
+    reply = ask(caller.node if where is None else where.node, "GET", PURGES)
+    if where is not None:
+        there, is_root = _located(where)
+        own = {there, there + SUFFIX} if is_root else {there}
+        reply["items"] = [
+            {**one, "path": where.path} if one["path"] in own else one
+            for one in reply["items"]
+            if one["path"] in own or _overlap(one["path"], there)
+        ]
+    caller.show(reply, _draw_all)
+    if any(map(_unfinished, reply["items"])):
+        raise CommandError("a purge is not complete", Exit.PROBLEMS, is_told=True)
+
+
+def _overlap(one: str, other: str) -> bool:
+    """Whether one of two paths is inside the other."""
+    return one.startswith(f"{other.rstrip('/')}/") or other.startswith(f"{one}/")
+
+
+def _purge_command(where: ServerPath, path: str, *options: str) -> str:
+    """Return the command that purges a path on the same server."""
+    return path_command("purge", ServerPath(where.node, TreePath(path), is_folder=False), *options)
+
+
+def _earlier_path_lines(where: ServerPath, reply: Reply, *, old_versions: bool) -> Iterable[Text]:
     """Yield the commands that remove the versions from before a move."""
     earlier = reply.get("earlier_paths", ())
     if earlier:
         yield Text("Versions from before a move remain under earlier paths. To remove them:")
     for one in earlier:
-        command = printable(shlex.join(["aeorsync", "purge", one["path"]]))
-        warning = "  # also removes what is there now" * one["is_in_use"]
+        flags = ["--old-versions"] * (old_versions or one["is_in_use"])
+        warning = "  # also removes the history of what is there now" * one["is_in_use"]
+        command = _purge_command(where, one["path"], *flags)
         yield Text.assemble((f"  {command}", "cyan"), (warning, "yellow"))
 
 
@@ -140,21 +191,27 @@ def _was_root(where: ServerPath) -> bool:
     return on(where.node, lambda client: Roots(client).was_root(where.path))
 
 
-def preview(where: ServerPath, there: str) -> Reply:
+def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Reply:
     """Return what a purge would concern."""
+    request = {"path": there, "dry_run": True, **_scope(old_versions=old_versions)}
     try:
-        found = ask(
-            where.node, "POST", PURGES, {"path": there, "dry_run": True}, deadline_s=_LONG_S
-        )
+        found = ask(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
     except CommandError as error:
+        if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
+            raise CommandError(_TOO_OLD.format(where.node.url)) from error
         raise CommandError(error.message.replace(there, where.path), error.exit_code) from error
     return {**found, "path": where.path}
 
 
-def start(node: Target, path: str, seen: str | None) -> Reply:
+def start(node: Target, path: str, seen: str | None, *, old_versions: bool = False) -> Reply:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
-    request = {"path": path} if seen is None else {"path": path, "seen": seen}
+    request = {"path": path, "seen": seen, **_scope(old_versions=old_versions)}
     return ask(node, "POST", PURGES, request, deadline_s=_LONG_S)
+
+
+def _scope(*, old_versions: bool) -> dict[str, bool]:
+    """Return the field for a purge of old versions, which older nodes refuse even when false."""
+    return {"old_versions": True} if old_versions else {}
 
 
 async def _delete(client: "AsyncClient", path: str) -> None:
@@ -163,15 +220,42 @@ async def _delete(client: "AsyncClient", path: str) -> None:
         await client.delete(path, recursive=True)
 
 
-def _drawn(found: Reply) -> Iterable[Text]:
-    """Tell what a purge concerns, and what it leaves."""
-    what = f"{count(found['files'], 'file')} with {count(found['contents'], 'content')}"
+def _counts(found: Reply, *, old_versions: bool) -> Text:
+    """Tell how much a purge removes."""
+    files, contents = count(found["files"], "file"), found["contents"]
+    what = f"{files} with {count(contents, 'content')}"
+    if old_versions:
+        what = f"{count(contents, 'old or deleted version')} of {files}"
     names = found["snapshots"]
     also = f", also in {count(len(names), 'snapshot')}: {_some(names)}" if names else ""
-    yield Text(f"{printable(str(found['path']))}: {what}{also}")
+    return Text(f"{printable(str(found['path']))}: {what}{also}")
+
+
+def _consequences(where: ServerPath, found: Reply, *, old_versions: bool) -> Iterable[Text]:
+    """Tell what becomes of the copies outside of the nodes."""
+    if old_versions:
+        if found["snapshots"]:
+            yield Text(_SNAPSHOTS_LOSE, "yellow")
+        yield Text(_CURRENT_STAYS)
+        yield Text(_OLD_STAY)
+        return
+    yield Text(_SYNCED, "yellow")
+    yield Text("To keep the current files, and remove only their history:")
+    yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
+    yield Text(_STAYS)
+
+
+def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Iterable[Text]:
+    """Tell what stays on the nodes under other paths."""
+    if is_private:
+        yield Text(_MOVED)
+        return
     if found["copies"]:
         yield Text(f"The same content is also here, and stays: {_some(found['copies'])}", "yellow")
-    yield Text(_STAYS)
+    if _was_root(where):
+        yield Text(_DELETED.format(_purge_command(where, where.path + SUFFIX)))
+    elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
+        yield Text(f"Versions under earlier paths stay: {_some(earlier)}", "yellow")
 
 
 def _some(names: Sequence[str]) -> str:
@@ -185,7 +269,7 @@ def await_nodes(node: Target, name: str) -> Reply:
         for _ in range(_PATIENCE):
             asyncio.run(asyncio.sleep(_LOOK_S))
             state = _state(node, name)
-            busy = [one for one in state["nodes"] if one["is_linked"] and not one["done"]]
+            busy = [one for one in _unfinished(state) if one["is_linked"]]
             if not busy:
                 break
             shown.update(why_pending(busy[0]))
@@ -194,6 +278,11 @@ def await_nodes(node: Target, name: str) -> Reply:
 
 def _state(node: Target, name: str) -> Reply:
     return next(one for one in ask(node, "GET", PURGES)["items"] if one["id"] == name)
+
+
+def _unfinished(purge: Reply) -> list[Reply]:
+    """Return the nodes that have more left to do than to collect bytes after a fixed time."""
+    return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
 
 def why_pending(one: Reply) -> str:
@@ -207,17 +296,29 @@ def why_pending(one: Reply) -> str:
     )
 
 
-def _draw_done(reply: Reply, *, is_root: bool) -> Iterable[Text]:
-    path = "the past of the sign " * is_root + printable(str(reply["path"]))
-    waiting = _waiting(reply)
-    if not waiting:
-        return [Text(f"{path} is gone from all nodes")]
-    return [
-        Text(f"{path} is gone, but not all of it from these nodes:"),
-        *waiting,
-        Text("To see how far they are:", "dim"),
-        Text("  aeorsync purge --status", "cyan"),
-    ]
+def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
+    """Tell the result of a purge; ``subject`` names what was purged, and ends with its verb."""
+    waiting, conflicts = _waiting(reply), reply.get("conflicts", ())
+    if not (waiting or conflicts or reply["entries"]):
+        yield Text(f"{subject} gone from all nodes")
+        return
+    if conflicts or reply["entries"] or _unfinished(reply):
+        yield Text(f"The purge of {printable(where.path)} is not complete.")
+    else:
+        yield Text(f"{subject} purged, and no node can serve or restore it.")
+    if waiting:
+        yield Text("These nodes still have some of it:")
+        yield from waiting
+        yield Text("To see how far they are:", "dim")
+        yield Text(f"  {_purge_command(where, where.path, '--status')}", "cyan")
+    if conflicts:
+        yield Text("These files have several current versions, which all stay:", "yellow")
+        yield from _below(_some(conflicts), "yellow")
+        yield Text("Resolve their conflicts, or save those that have none. Then run:")
+        yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
+    if reply["entries"]:
+        yield Text("Something was written there meanwhile, and stays. To remove it too:", "yellow")
+        yield Text(f"  {_purge_command(where, where.path)}", "cyan")
 
 
 def _draw_all(reply: Reply) -> Iterable[Text]:
@@ -228,8 +329,13 @@ def _draw_all(reply: Reply) -> Iterable[Text]:
     drawn = [head]
     for one, line in zip(reply["items"], lines, strict=True):
         drawn.append(line)
-        if one["entries"]:
-            drawn += _below(f"{count(one['entries'], 'entry', 'entries')} there now", "dim")
+        if one.get("old_versions"):
+            drawn += _below("only its old versions", "dim")
+        elif one["entries"]:
+            entries = count(one["entries"], "entry", "entries")
+            drawn += _below(f"{entries} there again, perhaps with the same content", "yellow")
+            drawn += _waiting(one) or _below("all nodes have removed the earlier ones", "dim")
+            continue
         drawn += _waiting(one) or _below("gone from all nodes", "green")
     return drawn
 

@@ -46,6 +46,35 @@ class NodeCalls(Caller):
         call = Call(method="POST", path="/sync/stop", query={"peer": peer}, may_repeat=True)
         return await self._ask(call, Json)
 
+    async def purge(
+        self,
+        path: str,
+        *,
+        old_versions: bool = False,
+        dry_run: bool = False,
+        seen: str | None = None,
+    ) -> Json:
+        """Remove a file or folder for good, with its history and from snapshots; needs a root key.
+
+        Synced folders delete their copies. Other nodes follow later: `purges` tells when.
+
+        Args:
+            path: The path on the server.
+            old_versions: Remove only old versions and deleted files. A server that is too old for
+                that raises `BadRequestError`, and removes nothing.
+            dry_run: Only return what would be removed.
+            seen: ``seen`` of a dry run; raises `PreconditionError` if anything was written since.
+        """
+        body: Json = {"path": path, "dry_run": dry_run, "seen": seen}
+        if old_versions:
+            body["old_versions"] = True
+        call = Call(method="POST", path="/system/purges", body=body, deadline_s=LONG_S)
+        return await self._ask(call, Json)
+
+    async def purges(self) -> Json:
+        """Return what was purged, as ``items``; each has ``nodes``, with ``done`` for each."""
+        return await self._ask(Call(method="GET", path="/system/purges"), Json)
+
     async def placement(self, path: str | None = None) -> Json:
         """Return which nodes keep the content of files, where folders limit their copies.
 

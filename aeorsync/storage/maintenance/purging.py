@@ -34,6 +34,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import has_traces, name_of, take_out
 from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, Fork, Snapshot, read_every
 from aeorsync.storage.tree.views import View
+from aeorsync.wire.purges import BYTES_DEFERRED
 
 HELP_MS: Final = 60_000
 """How long the other nodes leave the snapshots to the one where the path was purged."""
@@ -42,7 +43,6 @@ _DELETIONS: Final = "the deletions have not all arrived there"
 _FORGETTING: Final = "its past is being removed"
 _REWRITING: Final = "the snapshots are being written anew"
 _COLLECTING: Final = "its bytes are being removed"
-_SPARED: Final = "its bytes go after a day and a half, since folders limit their copies"
 
 Record: TypeAlias = Snapshot | Fork
 
@@ -133,7 +133,9 @@ class Purging:
         with self._repository.view() as view:
             scope = self._scope(purge, view)
             for key, entry in traces_in(view, purge.path):
-                if not has_any((key, entry), purge.seen) or scope.is_filtered_out(key):
+                if not has_any((key, entry), purge.seen, purge.current) or scope.is_filtered_out(
+                    key
+                ):
                     continue
                 if scope.is_untouched(key, entry):
                     awaited = awaited if has_deletions else _DELETIONS
@@ -162,7 +164,7 @@ class Purging:
                 self._awaited.add(record.trees)
                 awaited = f"{name_of(record)} is not all there yet"
                 continue
-            has = partial(has_traces, view, record, purge.path, purge.seen)
+            has = partial(has_traces, view, record, purge.path, purge.seen, current=purge.current)
             if not has():
                 self._clean.add((purge.id, record.trees))
             elif has(scope.applies_to):
@@ -187,7 +189,7 @@ class Purging:
         for record in found.records if rewrites else ():
             with self._repository.view() as view:
                 applies = self._scope(purge, view).applies_to
-                take_out(self._repository, record, purge.path, purge.seen, applies)
+                take_out(self._repository, record, purge.path, purge.seen, applies, purge.current)
 
     def _collect(self, due: Sequence[Purge]) -> bool:
         """Collect the bytes of purged files; return False if some have to stay for now."""
@@ -199,10 +201,11 @@ class Purging:
             spared = [
                 purge
                 for purge in due
-                if purge.left.get(self._node) != _SPARED or purge.said_ms[self._node] >= before
+                if purge.left.get(self._node) != BYTES_DEFERRED
+                or purge.said_ms[self._node] >= before
             ]
             for purge in spared:
-                self._say(purge, _SPARED)
+                self._say(purge, BYTES_DEFERRED)
             if spared:
                 return False
         for purge in due:

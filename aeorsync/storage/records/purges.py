@@ -1,12 +1,15 @@
 """Records of what was purged, and of how far each node is with it.
 
-    /.aeordb-system/purges/<id>/<path>       msgpack [[incarnation, n], ...]
+    /.aeordb-system/purges/<id>/<path>       msgpack [[incarnation, n], ...], or `_OldVersions`
     /.aeordb-system/purges/<id>.<node id>    text: what that node still has to do, if anything
 
 Who purged it, when and where, the version of the first one tells. Only the node itself writes the
 second. A node without one is away, or its version is older than purges. Both stay, since a node
 may come back after months. A filter of a link lets the first pass if it lets the path pass, or
 something in it.
+
+The record of a purge of old versions is a map. Nodes up to version 0.1.1907 skip a record that
+they cannot read as a vector: they remove nothing, and never say that they are done.
 
 So a purge of a folder can arrive at a node that has files in it which the purging node never saw.
 Its vector may cover their versions, since a node numbers its writes in all folders together.
@@ -26,15 +29,29 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, is_inside, join, to_key
 from aeorsync.core.replication.knowledge import Knowledge, is_vector
-from aeorsync.core.versions import Entry, Kind, Vector, Version, decode_entry
-from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, PreconditionError
+from aeorsync.core.versions import Dot, Entry, Kind, Vector, Version, decode_entry
+from aeorsync.errors import (
+    UNREADABLE,
+    AeorError,
+    BadRequestError,
+    PreconditionError,
+    TooLargeError,
+)
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.changes.purge import has_any, is_content, is_seen, purge
+from aeorsync.storage.changes.purge import (
+    Current,
+    has_any,
+    is_content,
+    is_seen,
+    late_deletions,
+    purge,
+    purge_old_versions,
+)
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.notes import TEXT, Notes
-from aeorsync.storage.tree.snapshot_records import PURGES, path_in_fork, path_in_purge
+from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, path_in_fork, path_in_purge
 from aeorsync.storage.tree.views import View
 
 _MAX_RECORD: Final = 1 << 23
@@ -43,6 +60,16 @@ _DIGITS: Final = 32
 _SAID: Final = Notes("purges", TEXT)
 """By the id of a purge, the id of the version in which this database last said what is left."""
 _PUT_BACK: Final = "its data may be from before that, so it looks again"
+
+
+class _OldVersions(msgspec.Struct, frozen=True):
+    """The record of a purge of old versions."""
+
+    seen: Vector
+    current: frozenset[Dot]
+
+
+_RECORD: Final = msgspec.msgpack.Decoder(Vector | _OldVersions)
 
 
 class Purge(msgspec.Struct, frozen=True):
@@ -56,6 +83,7 @@ class Purge(msgspec.Struct, frozen=True):
     # nothing are not in it.
     left: Mapping[int, str]
     said_ms: Mapping[int, int]  # by node id, when it said so; milliseconds since the Unix epoch
+    current: Current = None
 
 
 class PurgeScope(msgspec.Struct, frozen=True):
@@ -76,6 +104,8 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
         Either the deletion is still on its way, or the purging node never had the file.
         """
+        if self.purge.current is not None:
+            return self._is_present(key, entry)
         present = self.view.entry(to_key(path_in_fork(key) or from_key(key)))
         if present is None or self._has_arrived(present):
             return False
@@ -85,6 +115,13 @@ class PurgeScope(msgspec.Struct, frozen=True):
     def applies_to(self, key: bytes, entry: Entry) -> bool:
         """Whether the purge removes the versions of a trace that its vector covers."""
         return not (self.is_filtered_out(key) or self.is_untouched(key, entry))
+
+    def _is_present(self, key: bytes, entry: Entry) -> bool:
+        """Whether the present tree still has a version of a trace, so that it is not old here."""
+        present = None if key.startswith(OF_PATHS) else self.view.entry(key)
+        if present is None or late_deletions(present):
+            return False
+        return not {one.dot for one in present.versions}.isdisjoint(x.dot for x in entry.versions)
 
     def _has_arrived(self, present: Entry | None) -> bool:
         """Whether an entry is the purge's deletion, or was written after it."""
@@ -97,7 +134,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
 def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
     """Return all that was purged and can be read here, latest first."""
-    records: list[tuple[str, TreePath, Vector, Version]] = []
+    records: list[tuple[str, TreePath, Vector, Current, Version]] = []
     left: dict[str, dict[int, str]] = {}
     said: dict[str, dict[int, int]] = {}
     own = _SAID.all(repository)
@@ -111,7 +148,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
         with suppress(AeorError):  # damaged here, or something else that a peer wrote
             data = b"".join(repository.read(version.content))
             if path is not None:
-                records.append((purge_id, path, parse_purge(data), version))
+                records.append((purge_id, path, *_parse_record(data), version))
             elif node.isdecimal():
                 text = data[:_MAX_TEXT].decode("utf-8", "replace")
                 if int(node) == view.head.node and own.get(purge_id) != version.id:
@@ -119,8 +156,8 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
                 left.setdefault(purge_id, {})[int(node)] = text
                 said.setdefault(purge_id, {})[int(node)] = version.updated
     found = [
-        Purge(one, path, dict(seen), version, left.get(one, {}), said.get(one, {}))
-        for one, path, seen, version in records
+        Purge(one, path, dict(seen), version, left.get(one, {}), said.get(one, {}), current)
+        for one, path, seen, current, version in records
     ]
     return sorted(found, key=lambda one: (-one.written.stamp, one.id))
 
@@ -138,15 +175,26 @@ def purge_and_record(
     seen: Knowledge,
     *,
     is_exact: bool = False,
+    in_snapshots: Mapping[Dot, bytes] | None = None,
 ) -> None:
     """Purge a path on a draft, and record it for all nodes; see `storage.changes.purge`.
 
-    With ``is_exact``, raises `PreconditionError` if there is more by now than was seen.
+    With ``is_exact``, raises `PreconditionError` if there is more by now than was seen. With
+    ``in_snapshots`` (`Survey.in_snapshots`), only old versions are purged.
     """
-    known = purge(draft, path, seen)
+    record: Vector | _OldVersions
+    if in_snapshots is None:
+        known = purge(draft, path, seen)
+        record = tuple(sorted(known.items()))
+    else:
+        known, current = purge_old_versions(draft, path, seen, in_snapshots)
+        record = _OldVersions(tuple(sorted(known.items())), frozenset(current))
     if is_exact and known != seen:
         raise changed_since(path)
-    content = repository.store_small(msgspec.msgpack.encode(sorted(known.items())))
+    data = msgspec.msgpack.encode(record, order="deterministic")
+    if len(data) > _MAX_RECORD:
+        raise TooLargeError(f"{path} has too many files; nothing was removed. Purge it in parts")
+    content = repository.store_small(data)
     place = TreePath(join(PURGES, purge_id) + path)
     # Folders above it would be records of their own, which tell more than a filter may let pass.
     put_file(draft, place, FileState(content, "application/msgpack"), has_folder=True)
@@ -182,7 +230,9 @@ def purges_of(
         return []
     path = path_in_fork(key) or from_key(key)
     found = (
-        one for one in purges if is_inside(path, one.path) and has_any((key, entry), one.seen)
+        one
+        for one in purges
+        if is_inside(path, one.path) and has_any((key, entry), one.seen, one.current)
     )
     return [one for one in found if view is None or PurgeScope(one, view).applies_to(key, entry)]
 
@@ -192,16 +242,22 @@ def without_purged(
 ) -> Entry | None:
     """Return an entry at a key without the versions that were purged; None if none is left."""
     for one in purges_of(purges, key, entry, view):
-        entry = Entry(tuple(each for each in entry.versions if not is_seen(key, each, one.seen)))
+        rest = (each for each in entry.versions if not is_seen(key, each, one.seen, one.current))
+        entry = Entry(tuple(rest))
     return entry if entry.versions else None
 
 
 def parse_purge(data: bytes) -> Vector:
     """Read the record of a purge that a peer may have written: the versions that were seen."""
+    return _parse_record(data)[0]
+
+
+def _parse_record(data: bytes) -> tuple[Vector, Current]:
     try:
-        seen = msgspec.msgpack.decode(data, type=Vector)
+        record = _RECORD.decode(data)
     except UNREADABLE as error:
         raise BadRequestError("the record of a purge cannot be read") from error
+    seen, current = (record, None) if isinstance(record, tuple) else (record.seen, record.current)
     if not is_vector(seen):
         raise BadRequestError("the record of a purge names no versions")
-    return seen
+    return seen, current

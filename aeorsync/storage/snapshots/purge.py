@@ -1,8 +1,8 @@
 """Tells what a purge of a path concerns, and takes a purged path out of snapshots and forks."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Final, TypeAlias
 
 import msgspec
@@ -11,14 +11,17 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, is_inside, to_key
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.tree import merkle
-from aeorsync.core.versions import Entry, Kind, decode_entry, encode_entry
+from aeorsync.core.versions import Dot, Entry, Kind, decode_entry, encode_entry
 from aeorsync.errors import NotFoundError
 from aeorsync.storage.changes.purge import (
+    Current,
     Trace,
+    dot_of,
     has_any,
-    is_bookkeeping,
     is_content,
+    is_file,
     is_seen,
+    live_contents,
     see,
     traces,
     traces_in,
@@ -44,43 +47,72 @@ class Survey(msgspec.Struct, frozen=True):
     # ones.
     copies: list[TreePath]
     seen: Knowledge  # the versions that the past tells of
+    # Only for old versions. The content hashes of the versions in snapshots that equal a live one:
+    in_snapshots: Mapping[Dot, bytes] | None = None
+    # The first live paths that hold more than one content, all of which stay:
+    conflicts: list[TreePath] = []
 
 
-def survey(repository: Repository, path: TreePath) -> Survey:
+class _Findings:
+    """Collects what traces tell."""
+
+    def __init__(self, staying: set[bytes] | None) -> None:
+        """With ``staying``, only files with other content hashes count."""
+        self.seen: dict[int, int] = {}
+        self.known: set[tuple[bytes, bytes]] = set()  # keys of paths, with content hashes
+        self._staying = staying
+
+    def add(self, found: Iterator[Trace], equal: dict[Dot, bytes]) -> bool:
+        """Add traces; return whether a purge removes any. Versions that stay go to ``equal``."""
+        is_any = False
+        for key, entry in found:
+            see(self.seen, (key, entry))
+            own = path_in_fork(key)
+            for version in filter(is_content, entry.versions):
+                if not is_file(key, version):
+                    is_any |= self._staying is None
+                elif self._staying is not None and version.content.hash in self._staying:
+                    equal[dot_of(key, version)] = version.content.hash
+                else:
+                    is_any = True
+                    self.known.add((key if own is None else to_key(own), version.content.hash))
+        return is_any
+
+
+def survey(repository: Repository, path: TreePath, *, old_versions: bool = False) -> Survey:
     """Look at all that is known of a path. Blocking; reads the whole live tree.
+
+    With ``old_versions``, contents that live files at or below the path have do not count.
 
     Raises `NotFoundError` if nothing was ever there, or it is forgotten, and `UnavailableError` if
     a snapshot is not all on this node, so nobody knows what it has.
     """
-    seen: dict[int, int] = {}
-    known: set[tuple[bytes, bytes]] = set()
     names: list[str] = []
+    in_snapshots: dict[Dot, bytes] = {}
     with repository.view() as view:
-        is_there = _look(traces_in(view, path), seen, known)
+        staying = live_contents(traces_in(view, path)) if old_versions else None
+        findings = _Findings(staying)
+        is_there = findings.add(traces_in(view, path), {}) or bool(old_versions and findings.seen)
         snapshots, forks = read_every(view, repository.read)
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
             if not repository.has_trees(record.trees):
                 raise not_here(name_of(record))
-            if _look(traces_in(view.at(*record.trees), path), seen, known):
+            if findings.add(traces_in(view.at(*record.trees), path), in_snapshots):
                 names.append(record.name)
         if not (is_there or names):
             raise NotFoundError(f"nothing is known of {path}")
+        known = findings.known
         copies = _copies(view, path, {content for _, content in known})
-    return Survey(len({key for key, _ in known}), len(known), names, copies, seen)
+        conflicts = list(islice(_conflicts(view, path), MAX_COPIES)) if old_versions else []
+    files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
+    return Survey(files, len(known), names, copies, findings.seen, equal, conflicts)
 
 
-def _look(found: Iterator[Trace], seen: dict[int, int], known: set[tuple[bytes, bytes]]) -> bool:
-    """Add what some traces tell; return whether they hold anything."""
-    is_any = False
-    for key, entry in found:
-        see(seen, (key, entry))
-        own = path_in_fork(key)
-        for version in filter(is_content, entry.versions):
-            is_any = True
-            if version.kind != Kind.DIRECTORY and not is_bookkeeping(key):
-                known.add((key if own is None else to_key(own), version.content.hash))
-    return is_any
+def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
+    for key, entry in traces(view.head.root, view.cache.read, path):
+        if len({one.content.hash for one in entry.versions if is_file(key, one)}) > 1:
+            yield path_in_fork(key) or from_key(key)
 
 
 def _copies(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
@@ -109,11 +141,16 @@ def _all(_key: bytes, _entry: Entry) -> bool:
 
 
 def has_traces(
-    view: View, record: Snapshot | Fork, path: TreePath, seen: Knowledge, applies: Applies = _all
+    view: View,
+    record: Snapshot | Fork,
+    path: TreePath,
+    seen: Knowledge,
+    applies: Applies = _all,
+    current: Current = None,
 ) -> bool:
     """Whether the trees of a snapshot or fork hold a version of a path that a vector covers."""
     found = traces_in(view.at(*record.trees), path)
-    return any(has_any(trace, seen) and applies(*trace) for trace in found)
+    return any(has_any(trace, seen, current) and applies(*trace) for trace in found)
 
 
 def take_out(
@@ -122,6 +159,7 @@ def take_out(
     path: TreePath,
     seen: Knowledge,
     applies: Applies = _all,
+    current: Current = None,
 ) -> None:
     """Write a snapshot or fork anew, without the versions of a path that a vector covers.
 
@@ -135,7 +173,7 @@ def take_out(
                 root,
                 read,
                 {
-                    key: _rest(key, entry, seen)
+                    key: _rest(key, entry, seen, current)
                     for key, entry in traces(root, read, path)
                     if applies(key, entry)
                 },
@@ -146,9 +184,9 @@ def take_out(
         commit(repository, change).result()
 
 
-def _rest(key: bytes, entry: Entry, seen: Knowledge) -> bytes | None:
+def _rest(key: bytes, entry: Entry, seen: Knowledge, current: Current) -> bytes | None:
     """Return what stays of an entry in its tree; None for nothing."""
-    stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen)))
+    stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen, current)))
     if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
         return None
     return encode_entry(stays)
