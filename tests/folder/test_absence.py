@@ -341,7 +341,7 @@ HOLDING = {
 
 @pytest.mark.parametrize("is_older", [False, True], ids=["this client", "an older client"])
 @pytest.mark.parametrize("before", HOLDING.values(), ids=HOLDING)
-def test_deletions_that_were_not_to_travel_do_not_travel_later(
+def test_after_other_options_only_deletions_that_the_server_can_undo_travel(
     a: Person, b: Person, before: Options, *, is_older: bool
 ) -> None:
     b.make("x", "y")
@@ -358,9 +358,9 @@ def test_deletions_that_were_not_to_travel_do_not_travel_later(
         with Ledger(a.ledger) as ledger:
             ledger.journal.deletions = None  # it did not note that
     dry = a.sync(Options(dry_run=True))
-    assert (dry.changes, dry.deleted_local, dry.deleted_remote) == (1, 0, 0)
+    assert (dry.changes, dry.deleted_local, dry.deleted_remote) == (1, not before.delete_local, 0)
     sync(a, b)
-    assert a.texts == b.texts == {"x": "x", "y": "y"}
+    assert a.names == b.names == (["x", "y"] if before.delete_local else ["y"])
 
 
 @pytest.mark.parametrize(

@@ -281,6 +281,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ],
     ("POST", "/sync/deletions"): [Row("/sync/deletions", SOMEBODY, {"versions": {}})],
     ("POST", "/sync/seen"): [Row("/sync/seen", SOMEBODY, {"versions": {}})],
+    ("POST", "/sync/trash"): [Row("/sync/trash", SOMEBODY, {"paths": []})],
     ("POST", "/sync/chunks"): [Row("/sync/chunks", SOMEBODY, {"hashes": []})],
     ("POST", "/sync/nodes"): [
         Row("/sync/nodes", ROOT, {"ids": [], "include_system": True}, LET_IN)

@@ -15,7 +15,7 @@ older than what the server has, as in an old copy that is synced for the first t
 that another computer syncs, too. The server knows its own past by the content (`recall`), and then
 its state is the newer one. After a folder or its records were put back, that holds for what others
 have deleted, too, and for conflict copies that are left of what was settled meanwhile. After any
-other fresh start, `observe.stale_copies` finds what others have deleted.
+other fresh start, `plan.stale_copies` finds what others have deleted.
 
 Whether the folder or its records were put back is told by the *generation* of the folder. Both
 carry it, and it grows in both together, after changes:
@@ -135,13 +135,15 @@ def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[Found]) -> None:
             journal.sent.clear()
             journal.conflicts.clear()
             journal.tombstones.clear()
+        if is_old or renewal.takes:
+            begin_fresh_start(ledger, trusts_dates=not is_old)
         journal.made.clear()
         ledger.clear_pending(path for path, _ in ledger.pending())
         journal.cursor = None
 
 
 def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
-    """Have the next full pass look for `observe.stale_copies`. Blocking.
+    """Have the next full pass look for `plan.stale_copies`. Blocking.
 
     With ``trusts_dates``, files that were written after the last full pass are none.
     """
@@ -175,7 +177,7 @@ async def recall(
     new = {path for path, found in founds.items() if found.was is None and not shown.get(path)}
     copies = {path for path in new if looks_like_copy(local.name(path))}
     if not is_behind:
-        # Other files that the server has deleted are left to `observe.stale_copies`.
+        # Other files that the server has deleted are left to `plan.stale_copies`.
         is_first = bool(copies) and await bridge.run(work.ledger.is_empty)
         new = copies if is_first else set()
     if not (new or shown):

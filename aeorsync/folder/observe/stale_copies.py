@@ -57,7 +57,7 @@ _NO_VERSION: Final[Kept] = "", ""
 _TOO_MANY: Final = (
     "{count} of {known} files in this folder were deleted or moved on the server. Nothing was"
     " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
-    " them here too, run `{release}` and sync again"
+    " them here too, sync again after `{release}`"
 )
 _REFILLING: Final = "uploading {count} of {known} files again that were deleted on the server"
 _REMOVED: Final = (

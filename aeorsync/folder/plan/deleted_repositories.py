@@ -3,7 +3,7 @@
 An edit normally outlasts a deletion. But ``git status`` alone rewrites ``.git/index``, and a
 repository must not return as that one file. So if one side has deleted ``HEAD``, and the other one
 has changed nothing in the repository but git's records (`program_files.is_note`), these go too.
-Staged or committed work always adds other files, and then the records stay.
+Staging or committing new content adds other files, and then the records stay.
 """
 
 from collections.abc import Collection, Iterable

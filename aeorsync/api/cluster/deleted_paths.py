@@ -1,0 +1,223 @@
+"""``POST /sync/trash``: tells a client without records which of its files were deleted.
+
+The client first looks up the paths that only it has, and compares the kept versions with its
+files. For those that match, it asks whether they can be restored. This node fetches missing bytes
+from its peers before it says so.
+
+A caller learns only what the history of a path that it may read would show.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import takewhile
+from typing import Final, NamedTuple
+
+from aeorsync.api.cluster.members import require_not_away
+from aeorsync.api.request import permissions
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Access, Call, Json, Revisions, Routes, answer
+from aeorsync.core import paths
+from aeorsync.core.auth import access as rules
+from aeorsync.core.auth.access import Op
+from aeorsync.core.chunks.manifest import check_references
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import ROOT, TreePath, to_key
+from aeorsync.core.private.layout import SEALED_TYPE
+from aeorsync.core.versions import Content, Kind, Version
+from aeorsync.errors import (
+    BadRequestError,
+    CorruptError,
+    NotFoundError,
+    TooLargeError,
+    UnavailableError,
+)
+from aeorsync.runtime import bridge
+from aeorsync.storage.commit.past import find_past, past_versions
+from aeorsync.storage.records.purges import read_purges
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.tree import move_records
+from aeorsync.storage.tree.views import View
+from aeorsync.wire import limits
+from aeorsync.wire.deleted import (
+    MAX_PATHS,
+    DeletedPath,
+    DeletedReply,
+    DeletedRequest,
+    DeletedVersion,
+)
+
+_VERSIONS_PER_PATH: Final = 100
+_VERSIONS_PER_RESPONSE: Final = 2_000
+_SEAL_BYTES: Final = 8 * limits.KIB
+"""Bytes that are read of a file in a private folder; they hold the seal of the longest path."""
+
+routes = Routes()
+
+
+class _Deleted(NamedTuple):
+    item: DeletedPath
+    versions: list[Version]
+
+
+@routes.add(
+    "POST", "/sync/trash", access=Access.SYNC, request=DeletedRequest, sees=Revisions.PRESENT
+)
+async def deleted_paths(call: Call) -> Json[DeletedReply]:
+    """Tell which paths were deleted, and which of their versions can be restored."""
+    permissions.require_login(call)
+    await require_not_away(call)
+    request = await call.body(DeletedRequest, limits.MAX_BLOBS_JSON)
+    if len(request.paths) + len(request.versions) > MAX_PATHS:
+        raise TooLargeError(f"one request asks about at most {MAX_PATHS} paths")
+    repository, access = call.node.repository, call.caller.access
+    found, remaining = await bridge.run(_look_up, repository, request.paths, access)
+    wanted = await bridge.run(_find_versions, repository, request.versions, access)
+    sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
+    await _fetch(call.node, [*sealed, *wanted.values()])
+    return answer(await bridge.run(_reply, repository, found, wanted, remaining))
+
+
+class _DeletedPaths:
+    """Finds deleted paths in one view, also under the earlier names of their directories."""
+
+    def __init__(self, repository: Repository, view: View, access: rules.Access) -> None:
+        self._view = view
+        self._access = access
+        self._purged = {one.path for one in read_purges(repository, view) if one.current is None}
+        # By directory: its earlier paths, each with the time of the move away from it.
+        self._earlier: dict[TreePath, dict[TreePath, int]] = {ROOT: {}}
+        self._has_tombstones: dict[TreePath, bool] = {}
+
+    def find(self, text: str) -> _Deleted | None:
+        """Return what is kept of a path; None if it exists, is unknown or is hidden."""
+        path = _readable(text, self._access)
+        if path is None or path == ROOT:
+            return None
+        if place := next(self._tombstones(path), None):
+            at, last = place
+            is_directory = last.kind == Kind.DIRECTORY and not last.is_purge
+            kept = () if last.kind == Kind.DIRECTORY else past_versions(self._view, at)
+            latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
+            item = DeletedPath(text, at, is_directory, last.is_purge)
+            found = _Deleted(item, [one.version for one in latest])
+        elif self._purged and not self._purged.isdisjoint((path, *paths.ancestors(path))):
+            # The record of a purge outlasts its tombstones.
+            found = _Deleted(DeletedPath(text, path, is_purged=True), [])
+        else:
+            return None
+        return found if self._view.live_entry(path) is None else None
+
+    def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
+        """Yield the deletions at a path, and at the paths that it would have had earlier."""
+        directory = paths.parent(path)
+        if last := self._deletion(path):
+            yield path, last
+        for earlier, moved_ms in self._earlier_paths(directory).items():
+            at = paths.join(earlier, paths.name(path))
+            last = self._deletion(at) if self._access.may(at, Op.READ) else None
+            if last is not None and last.updated <= moved_ms:
+                yield at, last
+
+    def _deletion(self, path: TreePath) -> Version | None:
+        directory = paths.parent(path)
+        if directory not in self._has_tombstones:
+            # This spares a new directory one lookup for each of its files.
+            self._has_tombstones[directory] = any(self._view.tombstones(directory))
+        entry = self._view.entry(to_key(path)) if self._has_tombstones[directory] else None
+        last = None if entry is None else visible_versions(entry).winner
+        return last if last is not None and last.deleted else None
+
+    def _earlier_paths(self, directory: TreePath) -> dict[TreePath, int]:
+        unknown, above = [], directory
+        while above not in self._earlier:
+            unknown.append(above)
+            above = paths.parent(above)
+        for path in reversed(unknown):
+            entry = self._view.entry(to_key(path))
+            if entry is None:  # it may have been deleted before its parent was moved
+                inherited = self._earlier[paths.parent(path)].items()
+                found = {paths.join(at, paths.name(path)): when for at, when in inherited}
+            else:
+                created = visible_versions(entry).winner.created
+                moves = move_records.earlier_moves(self._view, path, created)
+                known = takewhile(lambda move: self._access.may(move.source, Op.READ), moves)
+                found = {move.source: move.when_ms for move in known}
+            self._earlier[path] = found
+        return self._earlier[directory]
+
+
+def _readable(text: str, access: rules.Access) -> TreePath | None:
+    """Return a path if the caller may read it. A disk may have names that no node accepts."""
+    with suppress(BadRequestError, NotFoundError):
+        path = paths.parse(text)
+        return path if access.may(path, Op.READ) else None
+    return None
+
+
+def _look_up(
+    repository: Repository, some: Sequence[str], access: rules.Access
+) -> tuple[list[_Deleted], list[str]]:
+    """Return the deleted ones among some paths, and the paths that did not fit."""
+    found: list[_Deleted] = []
+    count = 0
+    with repository.view() as view:
+        finder = _DeletedPaths(repository, view, access)
+        for number, text in enumerate(some):
+            if count >= _VERSIONS_PER_RESPONSE:
+                return found, list(some[number:])
+            if one := finder.find(text):
+                found.append(one)
+                count += len(one.versions)
+    return found, []
+
+
+def _find_versions(
+    repository: Repository, versions: Mapping[str, str], access: rules.Access
+) -> dict[str, Version]:
+    with repository.view() as view:
+        return {
+            text: version
+            for text, version_id in versions.items()
+            if (path := _readable(text, access)) and (version := find_past(view, path, version_id))
+        }
+
+
+async def _fetch(node: Node, versions: Sequence[Version]) -> None:
+    """Fetch from peers the bytes that this node lacks, as a restore would."""
+    contents = list({one.content for one in versions if one.kind == Kind.FILE})
+    if contents:
+        with suppress(UnavailableError, CorruptError):
+            await node.member.past.bring(contents)
+
+
+def _reply(
+    repository: Repository,
+    found: Sequence[_Deleted],
+    wanted: Mapping[str, Version],
+    remaining: list[str],
+) -> DeletedReply:
+    for item, versions in found:
+        item.versions.extend(_described(repository, one) for one in versions)
+    restorable = [path for path, one in wanted.items() if _has_bytes(repository, one)]
+    return DeletedReply([one.item for one in found], restorable, remaining)
+
+
+def _described(repository: Repository, version: Version) -> DeletedVersion:
+    if version.kind == Kind.SYMLINK:
+        return DeletedVersion(version.id, target=version.target)
+    seal = _first_bytes(repository, version.content) if version.media_type == SEALED_TYPE else b""
+    return DeletedVersion(version.id, version.content.hash.hex(), seal=seal)
+
+
+def _first_bytes(repository: Repository, content: Content) -> bytes:
+    """Return the beginning of a file, which holds its first chunk; empty if that is missing."""
+    with suppress(CorruptError):
+        first = next((size for _, size in check_references(content.refs)), 0)
+        return b"".join(repository.read(content, 0, min(first, _SEAL_BYTES)))
+    return b""
+
+
+def _has_bytes(repository: Repository, version: Version) -> bool:
+    with suppress(CorruptError):
+        return version.kind != Kind.FILE or not repository.touch([version.content])[0]
+    return False

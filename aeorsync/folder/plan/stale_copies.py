@@ -1,0 +1,361 @@
+"""Finds local files that were deleted on the server while this client had no record of them.
+
+A new file is normally uploaded. But after a *fresh start* (a new ledger, other patterns, other
+deletion options) a file may be new only to the ledger. So the first full pass asks the server
+about the paths that only the folder has:
+
+    the server                                              the local entry
+    ----------                                              ---------------
+    has a deleted version with this content at this path,   is a *stale copy*, and is deleted
+      and can restore it
+    has a deleted directory there, and only stale copies    is a stale copy
+      are in it here
+    has purged the path                                     is uploaded, with a notice
+    has anything else, or is too old to tell                is uploaded
+
+A file is no stale copy if the ledger shows that the user put it there: both sides had deleted the
+path, or the file was written after the last full pass. Nor is a file that an ignore file protects.
+
+A stale copy is recorded as agreed, without a version, together with a pending deletion. From then
+on it is planned and limited like any deletion. While that waits, each full pass has the server
+confirm the version again. A crash before the record repeats the search, since the same transaction
+ends the fresh start.
+
+If the stale copies are more than `Options.max_delete` allows, or the server has none of the
+folder's files, the folder may be a backup that is meant to refill the server. Nothing is recorded
+then: the user decides, and ``--direction push`` uploads the files.
+"""
+
+import shlex
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.core.reconcile import Direction
+from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.events import Act, Noted, Planned, Why
+from aeorsync.folder.model.local import FOLDER, Agreed, Found
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.observe.renewal import as_agreed, read_contents
+from aeorsync.folder.plan import withheld
+from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.folder.scan import program_files
+from aeorsync.runtime import bridge
+from aeorsync.wire.deleted import DeletedPath, DeletedRequest
+from aeorsync.wire.headers import NS_PER_MS
+
+Waiting = list[tuple[str, bytes]]
+Kept = tuple[str, str]
+"""Where the server keeps the content of a stale copy: the path there, and the version's id."""
+
+_NO_VERSION: Final[Kept] = "", ""
+"""For a directory, and for git's own records in a deleted repository."""
+_TOO_MANY: Final = (
+    "{count} of {known} files in this folder were deleted or moved on the server. Nothing was"
+    " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
+    " them here too, sync again after `{release}`"
+)
+_REFILLING: Final = "uploading {count} of {known} files again that were deleted on the server"
+_REMOVED: Final = (
+    "{what} deleted or renamed on the server earlier, and now here too. The server keeps the"
+    " content. To get {which} back: {command}"
+)
+_PURGED: Final = (
+    "{what} purged on the server, and this folder uploads its copy again. To remove {which} for"
+    " good, also from this folder: {command}"
+)
+
+
+class StaleCopies:
+    """The search for stale copies in one pass."""
+
+    def __init__(
+        self, work: PassContext, options: Options, founds: dict[str, Found], waiting: Waiting
+    ) -> None:
+        """Take the local and the pending changes; stale copies are taken out of ``founds``."""
+        self._work = work
+        self._journal = work.ledger.journal
+        self._options = options
+        self._founds = founds
+        self._rows = dict(waiting)
+        self._deletes = options.direction is not Direction.PUSH and options.delete_local
+
+    async def find(self, *, is_full: bool) -> Waiting:
+        """Return the pending changes, with the deletions of stale copies.
+
+        Raises:
+            MassDeletionError: The folder may be a backup of an emptied server.
+        """
+        if not (self._founds or self._rows or is_full):
+            return []
+        is_fresh, earlier, new = await bridge.run(self._prepare, is_full=is_full)
+        if earlier:
+            await self._confirm_again(earlier)
+        # An edit of a deleted file is uploaded, but the file may have been purged.
+        edited = [
+            path
+            for path, found in self._founds.items()
+            if self._rows.get(path) == b"" and found.was and _is_leaf(found)
+        ]
+        deleted = await self._look_up([*new, *edited])
+        stale = await self._prove({path: deleted[path] for path in new if path in deleted})
+        if is_fresh:
+            await bridge.run(self._apply, stale)
+        if self._options.direction is not Direction.PULL:
+            self._report_purged(sorted(path for path, one in deleted.items() if one.is_purged))
+        return sorted(self._rows.items())
+
+    def _prepare(self, *, is_full: bool) -> tuple[bool, dict[str, Kept], list[str]]:
+        """Return whether this is a fresh start, what to confirm again, and what to look up."""
+        journal = self._journal
+        if not is_full:
+            self._postpone_git_records()
+            return False, {}, []
+        earlier = journal.stale.all() if self._deletes else {}
+        since_ms = journal.fresh_start
+        # A restore uploads what is here first, and then decides about it.
+        if since_ms is None or self._options.restore is not None:
+            return False, earlier, []
+        was_ignored = withheld.protection(self._work.ledger)
+        has_tombstones = bool(journal.tombstones)
+
+        def is_candidate(path: str, found: Found) -> bool:
+            look = found.fingerprint
+            if look is None or found.was or found.copy or self._rows.get(path):
+                return False
+            if since_ms and look.ctime_ns // NS_PER_MS > since_ms:
+                return False
+            if has_tombstones and journal.tombstones.get(path + "/" * is_folder(look)):
+                return False
+            return not was_ignored(path, is_folder(look))
+
+        return (
+            True,
+            earlier,
+            [path for path, one in self._founds.items() if is_candidate(path, one)],
+        )
+
+    def _postpone_git_records(self) -> None:
+        """Leave the records of a repository whose deletion waits to the pass that plans it."""
+        for path in list(filter(program_files.is_note, self._founds)):
+            head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
+            if head not in self._rows and self._work.ledger.change_of(head) == b"":
+                del self._founds[path]
+                self._rows.pop(path, None)
+
+    # Asking the server
+
+    async def _look_up(self, paths: Collection[str]) -> dict[str, DeletedPath]:
+        asked = {self._work.scope.absolute(path): path for path in paths}
+        reply = await self._work.server.deleted(DeletedRequest(list(asked))) if asked else None
+        return {asked[one.path]: one for one in reply.items if one.path in asked} if reply else {}
+
+    async def _restorable(self, kept: Mapping[str, Kept]) -> dict[str, Kept]:
+        if not kept:
+            return {}
+        versions = dict(kept.values())
+        reply = await self._work.server.deleted(DeletedRequest(versions=versions))
+        confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
+        return {path: one for path, one in kept.items() if one in confirmed}
+
+    async def _prove(self, deleted: Mapping[str, DeletedPath]) -> dict[str, Kept]:
+        """Return the stale copies among the entries at deleted paths."""
+        if not deleted:
+            return {}
+        stale = await self._restorable(await bridge.run(self._compare, deleted))
+        spared = await bridge.run(self._settle_repositories, stale)
+        directories = {
+            path
+            for path, one in deleted.items()
+            if one.is_directory and is_folder(self._founds[path].fingerprint)
+        } - spared
+        staying = (
+            path
+            for path, found in self._founds.items()
+            if found.fingerprint and path not in stale and path not in directories
+        )
+        return stale | dict.fromkeys(directories - local.folders_above(staying), _NO_VERSION)
+
+    async def _confirm_again(self, earlier: Mapping[str, Kept]) -> None:
+        """Have stale copies uploaded after all whose versions the server has lost meanwhile."""
+        waiting = {
+            path: kept
+            for path, kept in earlier.items()
+            if kept != _NO_VERSION and self._rows.get(path) == b""
+        }
+        lost = waiting.keys() - await self._restorable(waiting)
+        if not lost:
+            return
+        # A repository stays whole, and a file keeps the directories above it.
+        repositories = await bridge.run(self._repositories, lost)
+        lost |= {path for path in earlier if not repositories.isdisjoint(_above(path))}
+        lost |= local.folders_above(lost) & earlier.keys()
+        for path in lost:
+            self._rows.pop(path, None)
+            self._founds.pop(path, None)
+        if not self._options.dry_run:
+            await bridge.run(self._forget, lost)
+            self._work.rest.is_all = True
+
+    def _forget(self, paths: Collection[str]) -> None:
+        with self._work.ledger.transaction():
+            self._work.ledger.forget(paths)
+            self._work.ledger.clear_pending(paths)
+            self._journal.stale.remove(paths)
+
+    # Comparing; all of it is blocking
+
+    def _compare(self, deleted: Mapping[str, DeletedPath]) -> dict[str, Kept]:
+        """Return the files and symlinks that equal a kept version."""
+        self._read(path for path, one in deleted.items() if one.versions)
+        equal = {}
+        for path, item in deleted.items():
+            found = self._founds[path]
+            here = (found.content.hash.hex(), "") if found.content else ("", found.target)
+            same = (one for one in item.versions if (one.content_hash, one.target) == here)
+            if any(here) and (version := next(same, None)):
+                equal[path] = item.kept_at, version.version
+        return equal
+
+    def _read(self, paths: Iterable[str]) -> None:
+        """Add their contents to the files among some paths, unless they are changing."""
+        some = (self._founds[path] for path in paths)
+        files = {
+            one.path: one for one in some if one.fingerprint and one.fingerprint.kind is Kind.FILE
+        }
+        for path, content in read_contents(self._work, files).items():
+            self._founds[path] = replace(files[path], content=content, is_unread=False)
+
+    def _repositories(self, paths: Iterable[str]) -> set[str]:
+        """Return the git directories that some paths are in."""
+        is_there = self._work.root.is_there
+        return {
+            directory
+            for directory in ("", *local.folders_above(paths))
+            if all(is_there(local.join(directory, name)) for name in ("HEAD", "objects"))
+        }
+
+    def _settle_repositories(self, stale: dict[str, Kept]) -> set[str]:
+        """Change ``stale`` so that no repository is left broken; return the paths that must stay.
+
+        A repository goes as a whole, with git's own records, or it keeps its objects: commits that
+        exist only here may need them.
+        """
+        inside: dict[str, list[str]] = {one: [] for one in self._repositories(stale)}
+        for path, found in self._founds.items() if inside else ():
+            for directory in inside.keys() & _above(path) if found.fingerprint else ():
+                inside[directory].append(path)
+        spared: set[str] = set()
+        for directory, paths in inside.items():
+            others = {one for one in paths if one not in stale and _is_leaf(self._founds[one])}
+            if local.join(directory, "HEAD") not in stale:
+                objects = local.join(directory, "objects")
+                spared.update(path for path in paths if local.is_inside(path, objects))
+            elif all(map(program_files.is_note, others)):
+                self._read(others)
+                stale.update({one: _NO_VERSION for one in others if self._founds[one].content})
+            else:
+                spared.update(paths)
+        for path in spared:
+            stale.pop(path, None)
+        return spared
+
+    # Deciding; all of it is blocking
+
+    def _apply(self, stale: Mapping[str, Kept]) -> None:
+        """Record the stale copies and end the fresh start, unless the user has to decide."""
+        work, options = self._work, self._options
+        files = {path for path in stale if _is_leaf(self._founds[path])}
+        if counts := files and self._too_many(files):
+            if options.direction is Direction.PUSH:
+                work.report(Noted("", _REFILLING.format_map(counts)))
+                stale = {}
+            elif self._deletes and not self._is_allowed(files):
+                release = shlex.join(["aeorsync", "sync", "release", str(work.root.path)])
+                message = _TOO_MANY.format(**counts, release=release)
+                if not options.dry_run:
+                    self._journal.held.update({"": False})  # the empty path stands for all
+                    raise MassDeletionError(message, files)
+                work.trouble("", Why.HELD, message)
+        agreed = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
+        if options.dry_run:
+            for path in sorted(stale) if self._deletes else ():
+                work.report(Planned(path, Act.DELETE_LOCAL))
+                work.stats.deleted_local += 1
+            return
+        deletions = dict.fromkeys(stale, b"")
+        with work.ledger.transaction(lasts=bool(stale)):
+            work.ledger.record(agreed)
+            work.ledger.postpone(deletions)
+            self._journal.stale.update(stale)
+            self._journal.fresh_start = None
+        self._rows |= deletions
+
+    def _too_many(self, files: Collection[str]) -> dict[str, int] | None:
+        """Return the numbers for a message if the server looks emptied. Moves do not count."""
+        shown = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
+        arriving = {state.content for path, state in shown.items() if path not in self._founds}
+        count = sum(_agreed(self._founds[path]).content not in arriving for path in files)
+        new = {path for path, one in self._founds.items() if not one.was and _is_leaf(one)}
+        agreed = self._work.ledger.count()
+        has_shared = bool(agreed or new & shown.keys()) or count < len(files)
+        limit = self._options.max_delete
+        # The limit of a folder that only uploads says nothing about deletions here.
+        limit = Options().max_delete if limit.is_none else limit
+        if limit.allows(count, agreed + len(new)) and (has_shared or not limit.is_percent):
+            return None
+        return {"count": count, "known": agreed + len(new)}
+
+    def _is_allowed(self, files: set[str]) -> bool:
+        """Whether the user has agreed: by the limit, at the terminal, or by ``sync release``."""
+        options = self._options
+        is_released = bool(self._journal.held.get(""))
+        return options.max_delete.is_none or files <= options.agreed or is_released
+
+    def _report_purged(self, paths: list[str]) -> None:
+        if files := [path for path in paths if _is_leaf(self._founds.get(path))]:
+            command = "aeorsync", "purge", self._work.scope.absolute(files[0])
+            self._work.report(_notice(_PURGED, files, command))
+
+
+def report_removed(work: PassContext) -> None:
+    """Tell the user which stale copies this pass has deleted, and drop their notes. Blocking."""
+    ledger = work.ledger
+    stale = ledger.journal.stale.all() if ledger.journal.stale else {}
+    ended = {path: kept for path, kept in stale.items() if ledger.change_of(path) != b""}
+    ledger.journal.stale.remove(ended)
+    removed = [
+        path
+        for path in sorted(ended.keys() & work.stats.solved)
+        if ended[path] != _NO_VERSION and ledger.agreed(path) is None
+    ]
+    if removed:
+        at, version = ended[removed[0]]
+        work.report(_notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version)))
+
+
+def _notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
+    """Return one notice about several files, with a command for the first."""
+    more = len(paths) - 1
+    what = f"this and {more} more file{'s' * (more > 1)} were" if more else "it was"
+    words = {"what": what, "which": "this one" if more else "it", "command": shlex.join(command)}
+    return Noted(paths[0], text.format_map(words))
+
+
+def _above(path: str) -> tuple[str, ...]:
+    return *local.ways(local.parent(path)), ""
+
+
+def _is_leaf(found: Found | None) -> bool:
+    """Whether a file or symlink is there."""
+    return found is not None and found.fingerprint is not None and not is_folder(found.fingerprint)
+
+
+def _agreed(found: Found) -> Agreed:
+    if found.content is not None:
+        return as_agreed(found, found.content)
+    return Agreed(found.fingerprint or FOLDER, found.mtime_ns, found.target.encode())

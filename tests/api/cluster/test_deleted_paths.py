@@ -1,0 +1,69 @@
+"""``POST /sync/trash`` tells what is kept at deleted paths, and nothing that is hidden."""
+
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from aeorsync.core.hashing import content_hash
+from tests.api.asking import put
+from tests.api.conftest import Browser
+
+
+def look_up(call: Browser, *paths: str, token: str | None = None) -> dict[str, Any]:
+    reply = call.json("POST", "/sync/trash", json={"paths": paths}, token=token)
+    return {one["path"]: one for one in reply["items"]}
+
+
+def restorable(call: Browser, item: dict[str, Any], token: str | None = None) -> bool:
+    body = {"versions": {item["kept_at"]: item["versions"][0]["version"]}}
+    return "restorable" in call.json("POST", "/sync/trash", json=body, token=token)
+
+
+def move(call: Browser, path: str, to: str) -> None:
+    call.json("POST", "/files/batch", json={"changes": [{"op": "move", "path": path, "to": to}]})
+
+
+@pytest.fixture
+def deleted(call: Browser) -> dict[str, Any]:
+    """The item of ``/a/d/x``, which was deleted with its directory."""
+    put(call, "/a/d/x", b"text")
+    put(call, "/a/live", b"live")
+    call.json("DELETE", "/files/a/d?recursive=true")
+    return look_up(call, "/a/d/x")["/a/d/x"]
+
+
+def test_only_deleted_paths_are_listed_with_their_hashes(call: Browser, deleted) -> None:
+    found = look_up(call, "/", "/a", "/a/live", "/a/never", "/a/d", "/a/d/x", "/.aeordb-system")
+    assert found.keys() == {"/a/d", "/a/d/x"}
+    assert found["/a/d"]["is_directory"]
+    assert [one["content_hash"] for one in deleted["versions"]] == [content_hash(b"text").hex()]
+    assert restorable(call, deleted)
+
+
+def test_a_version_without_its_bytes_is_not_restorable(call: Browser, deleted) -> None:
+    with patch.object(call.here.node.repository, "touch", return_value=({b"lost": 4}, False)):
+        assert not restorable(call, deleted)
+
+
+def test_a_limited_key_learns_nothing_of_hidden_deletions(call: Browser, deleted) -> None:
+    move(call, "/a", "/b")
+    put(call, "/a/secret", b"hunter2")
+    call.json("POST", "/system/purges", json={"path": "/a/secret"})
+    paths = "/a/d/x", "/a/secret", "/b/d", "/b/d/x"
+    assert look_up(call, *paths).keys() == set(paths)
+    assert look_up(call, "/b/d/x")["/b/d/x"]["kept_at"] == "/a/d/x"
+    guest = call.here.key(("/b/**", "crudl---"), ("/b", "crudl---"))
+    assert look_up(call, *paths, token=guest) == {}
+    assert not restorable(call, deleted, guest)
+
+
+def test_a_long_response_names_the_remaining_paths(call, deleted, monkeypatch) -> None:
+    monkeypatch.setattr("aeorsync.api.cluster.deleted_paths._VERSIONS_PER_RESPONSE", 1)
+    reply = call.json("POST", "/sync/trash", json={"paths": ["/a/d/x", "/a/d"]})
+    assert reply == {"items": [deleted], "remaining": ["/a/d"]}
+
+
+def test_too_many_paths_are_refused_and_invalid_ones_skipped(common: Browser) -> None:
+    assert common.status("POST", "/sync/trash", json={"paths": ["/a"] * 2001}) == 413
+    assert look_up(common, "a\0", "/a" * 5000, "/" + "a" * 300) == {}

@@ -1,0 +1,376 @@
+"""A client without records of a file does not bring back what others deleted or renamed."""
+
+import shlex
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.client.calls.syncing import SyncCalls
+from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import Act, Noted, Planned, Why
+from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.observe import forgeries
+from aeorsync.folder.plan.deletion_limit import MassDeletionError
+from aeorsync.wire.deleted import DeletedReply, DeletedRequest
+from tests.folder.stories import (
+    ANY,
+    PULL,
+    PUSH,
+    Make,
+    Person,
+    are_equal,
+    on_server,
+    share,
+    sync,
+    told,
+)
+from tests.folder.test_git import commit, git, subjects
+from tests.support.hosts import Host
+from tests.support.nodes import NodeProcess
+from tests.support.people import Synced
+from tests.support.private import Diary
+
+DEFAULT = Options()
+KEEPING = Options(delete_local=False)
+
+
+def forget(who: Synced) -> None:
+    for file in who.ledger.parent.glob("ledger.sqlite3*"):
+        file.unlink()
+
+
+def notices(who: Synced) -> list[Noted]:
+    return [event for event in who.events if isinstance(event, Noted)]
+
+
+def delete_and_rename(a: Synced, b: Synced) -> None:
+    """Both have a tree; then ``a`` deletes a file, a symlink and directories, and renames one."""
+    for path in ("keep", "junk", "draft/x", "old/deep/y"):
+        a.write(path, path)
+    (a.path / "empty").mkdir()
+    (a.path / "link").symlink_to("keep")
+    sync(a, b)
+    for path in ("junk", "link", "old/deep/y"):
+        (a.path / path).unlink()
+    for path in ("old/deep", "old", "empty"):
+        (a.path / path).rmdir()
+    (a.path / "draft").rename(a.path / "final")
+    a.sync()
+
+
+def stays_deleted(a: Synced, b: Synced) -> bool:
+    assert not b.sync(DEFAULT).problems
+    a.sync()
+    return a.names == b.names == ["final", "final/x", "keep"]
+
+
+def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    forget(b)
+    assert stays_deleted(a, b)
+    [notice] = notices(b)
+    assert "3 more files were deleted or renamed on the server" in notice.message
+    assert (b.sync().changes, notices(b)) == (0, [])
+
+
+@pytest.mark.parametrize(
+    "once",
+    [
+        PUSH,
+        KEEPING,
+        Options(delete_remote=False),
+        Options(include=("keep",)),
+        Options(exclude=("junk", "old/", "draft/")),
+    ],
+    ids=["push", "no-delete-local", "no-delete-remote", "include", "exclude"],
+)
+@pytest.mark.parametrize("has_ledger", [True, False])
+def test_one_run_with_other_options_does_not_undo_deletions(
+    a: Person, b: Person, once: Options, *, has_ledger: bool
+) -> None:
+    delete_and_rename(a, b)
+    if not has_ledger:
+        forget(b)
+    assert b.sync(once).uploaded == 0
+    assert stays_deleted(a, b)
+
+
+def test_a_file_that_was_restored_and_deleted_again_stays_deleted(a: Person, b: Person) -> None:
+    share(a, b, "keep", "junk")
+    a.delete("junk")
+    sync(a, b)
+    share(a, b, "junk")
+    a.delete("junk")
+    a.sync()
+    b.sync(Options(include=("keep",)))
+    b.sync()
+    assert b.names == ["keep"]
+
+
+def test_deletions_from_before_a_rename_of_the_parent_stay_deleted(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    change = {"op": "move", "path": a.remote, "to": f"{a.remote}-new"}
+    a.ask("POST", "/files/batch", json={"changes": [change]})
+    for who in (a, b):
+        who.remote += "-new"
+        forget(who)
+    assert stays_deleted(a, b)
+
+
+def test_a_renewed_limited_key_does_not_undo_deletions(hosted: Make, host: Host) -> None:
+    a, b = hosted("a"), hosted("b")
+    delete_and_rename(a, b)
+    b.token, _ = host.here.make_key(rules=(KeyRule("/**", "crudl---"), KeyRule("/", "crudl---")))
+    forget(b)
+    assert stays_deleted(a, b)
+
+
+def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b: Person) -> None:
+    share(a, b, "keep", "d/edited", "d/same", "d/older")
+    a.write("d/older", "newer")
+    a.sync()
+    a.delete("d")
+    a.sync()
+    b.write("d/edited", "by b")
+    b.write("d/new", "d/same")
+    forget(b)
+    sync(b, a)
+    assert a.texts == b.texts == {"keep": "keep", "d/edited": "by b", "d/new": "d/same"}
+
+
+@pytest.mark.parametrize("then", [ANY, Options(exclude=("*.tmp",)), Options(include=("keep",))])
+def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
+    a: Person, b: Person, then: Options
+) -> None:
+    share(a, b, "keep", "d/back")
+    a.delete("d")
+    sync(a, b)
+    b.make("d/back")
+    b.sync(then)
+    sync(b, a)
+    assert a.names == b.names == ["d", "d/back", "keep"]
+
+
+def test_a_stale_copy_that_the_user_puts_back_is_uploaded(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    forget(b)
+    b.sync()
+    b.make("junk")
+    sync(b, a)
+    assert a.read("junk") == "junk"
+
+
+def test_a_dry_run_lists_stale_copies_and_decides_nothing(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    forget(b)
+    before = b.names
+    assert b.sync(Options(dry_run=True)).uploaded == 0
+    assert Planned("junk", Act.DELETE_LOCAL) in b.events
+    assert b.names == before
+    assert stays_deleted(a, b)
+
+
+# The server has to be able to restore the file
+
+
+@pytest.fixture
+def lose_bytes(monkeypatch: pytest.MonkeyPatch):
+    """Returns a function after whose call the server can restore nothing."""
+    deleted = SyncCalls.deleted
+
+    async def without_bytes(self: SyncCalls, request: DeletedRequest) -> DeletedReply:
+        return replace(await deleted(self, request), restorable=[])
+
+    return lambda: monkeypatch.setattr(SyncCalls, "deleted", without_bytes)
+
+
+def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> None:
+    delete_and_rename(a, b)
+    forget(b)
+    lose_bytes()
+    sync(b, a)
+    assert a.read("old/deep/y") == "old/deep/y"
+    assert are_equal(a, b)
+
+
+def test_a_postponed_deletion_needs_a_new_proof(a, b, lose_bytes) -> None:
+    delete_and_rename(a, b)
+    forget(b)
+    crash = patch("aeorsync.folder.sync_pass.pull", side_effect=KeyboardInterrupt)
+    with crash, pytest.raises(KeyboardInterrupt):
+        b.sync()
+    lose_bytes()
+    sync(b, a)
+    assert a.read("old/deep/y") == b.read("old/deep/y") == "old/deep/y"
+
+
+def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    forget(b)
+    for step in ("client.calls.syncing.SyncCalls.deleted", "folder.sync_pass.pull"):
+        crash = patch(f"aeorsync.{step}", side_effect=KeyboardInterrupt)
+        with crash, pytest.raises(KeyboardInterrupt):
+            b.sync()
+    assert stays_deleted(a, b)
+
+
+# An emptied server
+
+
+@pytest.fixture(params=[2, 30])
+def backup(a: Person, b: Person, request: pytest.FixtureRequest) -> Person:
+    """A copy of a folder that was emptied on the server since."""
+    share(a, b, *(f"d/{number}" for number in range(request.param)))
+    a.delete("d")
+    a.sync()
+    forget(b)
+    return b
+
+
+def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
+    backup: Person, person: Make
+) -> None:
+    before = backup.names
+    assert told(backup.sync(Options(dry_run=True)).problems) == [("", Why.HELD)]
+    for _ in range(2):
+        with pytest.raises(MassDeletionError, match="--direction push"):
+            backup.sync(DEFAULT)
+    backup.sync(PUSH)
+    backup.sync(DEFAULT)
+    assert backup.names == sorted(on_server(person)) == before
+
+
+@pytest.mark.parametrize("by_terminal", [True, False])
+def test_a_backup_is_deleted_once_the_user_agrees(backup: Person, *, by_terminal: bool) -> None:
+    with pytest.raises(MassDeletionError) as asked:
+        backup.sync(PULL)
+    backup.sync(Options(agreed=asked.value.paths) if by_terminal else ANY)
+    assert backup.names == []
+
+
+def test_the_deletion_limit_counts_all_files_of_a_fresh_start(a: Person, b: Person) -> None:
+    share(a, b, *(f"d/{number}" for number in range(12)), *map(str, range(20)))
+    a.delete("d")
+    a.sync()
+    forget(b)
+    with pytest.raises(MassDeletionError, match="12 of 32"):
+        b.sync(Options(max_delete=DeleteLimit.parse("5")))
+    b.sync(DEFAULT)
+    assert are_equal(a, b)
+
+
+# Ignored and purged files
+
+
+def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> None:
+    a.write("shop/.aeorsyncignore", ".env\n")
+    share(a, b, "keep", "shop/code")
+    b.make("shop/.env")
+    a.move("shop", "store")
+    a.sync()
+    forget(b)
+    assert ("shop/.env", Why.WITHHELD) in told(b.sync().problems)
+    assert b.read("shop/.env") == "shop/.env"
+    assert not any(name.endswith(".env") for name in on_server(person))
+
+
+@pytest.mark.parametrize("is_edited", [True, False])
+def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) -> None:
+    share(a, b, "keep", "secret")
+    a.ask("POST", "/system/purges", json={"path": f"{a.remote}/secret"})
+    b.write("secret", "edited") if is_edited else forget(b)
+    b.sync()
+    [notice] = notices(b)
+    assert (notice.path, "was purged" in notice.message) == ("secret", True)
+    assert notice.message.endswith(shlex.join(["aeorsync", "purge", f"{a.remote}/secret"]))
+    assert "secret" in b.names
+
+
+# Git repositories
+
+
+@pytest.fixture
+def repository(a: Person, b: Person) -> Path:
+    """The repository ``r`` in the folder of ``b``; ``a`` has it too."""
+    a.make("keep", "r/f")
+    for line in ("init -q --template= -b main", "add -A", "commit -qm one"):
+        git(a.path / "r", line)
+    sync(a, b)
+    return b.path / "r"
+
+
+@pytest.mark.parametrize("order", ["deletion first", "index first", "lost ledger"])
+def test_a_deleted_repository_does_not_return_as_its_index(
+    a: Person, b: Person, repository: Path, order: str
+) -> None:
+    index = (repository / ".git/index").read_bytes()
+    git(repository, "status")
+    assert (repository / ".git/index").read_bytes() != index
+    b.write("r/.git/FETCH_HEAD", "fetched")
+    a.delete("r")
+    if order == "lost ledger":
+        forget(b)
+    sync(*((b, a) if order == "index first" else (a, b)), a, b)
+    assert a.names == b.names == ["keep"]
+
+
+def test_a_deleted_repository_with_new_commits_stays_whole(a, b, repository: Path) -> None:
+    b.make("r/g")
+    git(repository, "add -A")
+    git(repository, "commit -qm two")
+    a.delete("r")
+    a.sync()
+    forget(b)
+    sync(b, a)
+    for place in (repository, a.path / "r"):
+        git(place, "fsck --strict")
+        assert subjects(place) == ["two", "one"]
+
+
+def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Person) -> None:
+    git(a.path, "init -q --template= -b main")
+    commit(a, "one")
+    git(a.path, "checkout -qb topic")
+    commit(a, "two")
+    git(a.path, "checkout -q main")
+    sync(a, b)
+    git(b.path, "branch mine topic")
+    for line in ("branch -qD topic", "reflog expire --expire=now --all", "prune"):
+        git(a.path, line)
+    a.sync()
+    forget(b)
+    b.sync()
+    assert git(b.path, "branch --format=%(refname:short)").split() == ["main", "mine"]
+    assert subjects(b.path, "mine") == ["two", "one"]
+
+
+# Private folders
+
+
+@pytest.fixture
+def diary(node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Diary:
+    monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+    return Diary(node, f"/{tmp_path.name}", tmp_path)
+
+
+def test_a_lost_ledger_does_not_undo_deletions_in_a_private_folder(diary: Diary) -> None:
+    a, b = diary.home(), diary.home()
+    delete_and_rename(a, b)
+    forget(b)
+    assert stays_deleted(a, b)
+
+
+def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: Diary) -> None:
+    home = diary.home()
+    for name in ("keep", "dropped"):
+        home.write(name, name)
+    home.sync()
+    diary.drop("dropped")
+    forget(home)
+    home.sync()
+    assert home.names == ["dropped", "keep"]
+    with Ledger(home.ledger) as ledger:
+        assert not ledger.journal.stale

@@ -1,0 +1,129 @@
+"""What ``purge`` and a fresh start say is true, and the commands that they recommend work."""
+
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+from aeorsync import Client
+from aeorsync.cli.files import purge
+from aeorsync.config.settings import Exit
+
+
+@pytest.fixture
+def client(node):
+    with Client(node.url, node.key) as client:
+        yield client
+
+
+@pytest.fixture
+def top(tmp_path):
+    return f"/{tmp_path.name}"
+
+
+@pytest.fixture
+def sync(run, node, client, top):
+    """Syncs ``home``, which has ``keep`` and the second version of ``notes``."""
+
+    def sync(*flags: str, code: int = 0) -> str:
+        done = run("sync", "home", f"{node.url}{top}", *flags, code=code)
+        return (done.stdout + done.stderr).decode()
+
+    for name, data in (("keep", b"keep"), ("notes", top.encode()), ("notes", b"clean")):
+        client.put(f"{top}/{name}", data)
+    Path("home").mkdir()
+    sync()
+    return sync
+
+
+def recommended(said: str | bytes, verb: str) -> list[str]:
+    """The arguments of the last such command in a message."""
+    text = said if isinstance(said, str) else said.decode()
+    return [verb, *shlex.split(text.rpartition(f"aeorsync {verb} ")[2].splitlines()[0])]
+
+
+def test_purge_says_before_and_after_that_synced_folders_lose_the_file(run, sync, top):
+    warning = b"Synced folders delete their copies"
+    assert warning in run("purge", f"{top}/notes", code=Exit.USAGE).stderr
+    done = run("purge", f"{top}/notes", "--yes")
+    assert (b"is gone from all nodes" in done.stdout, done.stderr.count(warning)) == (True, 2)
+    sync()
+    assert not Path("home/notes").exists()
+
+
+def test_the_recommended_purge_of_old_versions_keeps_the_file(run, sync, client, top):
+    asked = run("purge", f"{top}/notes", code=Exit.USAGE).stderr
+    done = run(*recommended(asked, "purge"), "--yes")
+    assert b"1 old or deleted version of 1 file" in done.stderr
+    assert b"are gone from all nodes" in done.stdout
+    assert "nothing to do" in sync()
+    assert Path("home/notes").read_bytes() == client.read(f"{top}/notes") == b"clean"
+    assert len(client.history(f"{top}/notes").versions) == 1
+    assert b"only its old versions" in run("purge", "--status", top).stdout
+
+
+def test_a_purge_of_old_versions_is_incomplete_while_a_conflict_holds_one(run, client, top):
+    for data in (b"hunter2", b"clean"):
+        client.put(f"{top}/notes", data, base="")
+    said = run("purge", top, "--old-versions", "--yes", code=Exit.PROBLEMS).stdout
+    assert b"gone from all" not in said
+    run("conflicts", "resolve", f"{top}/notes", "--pick", "winner")
+    run(*recommended(said, "purge"), "--yes")
+    assert client.purge(top, old_versions=True, dry_run=True)["contents"] == 0
+
+
+def test_a_purge_is_incomplete_if_the_file_is_back_meanwhile(run, client, top, monkeypatch):
+    client.put(f"{top}/notes", b"hunter2")
+    await_nodes = purge.await_nodes
+
+    def after_an_upload(*arguments):
+        client.put(f"{top}/notes", b"hunter2")
+        return await_nodes(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(purge, "await_nodes", after_an_upload)
+        said = run("purge", f"{top}/notes", "--yes", code=Exit.PROBLEMS).stdout
+    assert b"gone from all" not in said + run("purge", "--status", f"{top}/notes").stdout
+    assert b"gone from all nodes" in run(*recommended(said, "purge"), "--yes").stdout
+
+
+def test_the_notice_of_a_returning_purged_file_says_how_to_remove_it(run, sync, client, top):
+    client.purge(f"{top}/notes")
+    assert client.purges()["items"][0]["path"] == f"{top}/notes"
+    run("sync", "forget", "home")
+    run(*recommended(sync(), "purge"), "--yes")
+    sync()
+    assert not Path("home/notes").exists()
+
+
+@pytest.mark.usefixtures("sync")
+@pytest.mark.parametrize("is_parent_renamed", [False, True])
+def test_the_notice_of_a_stale_copy_says_how_to_restore_it(
+    run, client, node, top, *, is_parent_renamed
+):
+    client.put(f"{top}/notes", b"newer")
+    client.delete(f"{top}/notes")
+    run("sync", "forget", "home")
+    if is_parent_renamed:
+        client.move(top, f"{top}-new")
+    done = run("sync", "home", f"{node.url}{top}{'-new' * is_parent_renamed}")
+    assert not Path("home/notes").exists()
+    run(*recommended(done.stdout + done.stderr, "restore"))
+    assert client.read(f"{top}/notes") == b"clean"
+
+
+def test_both_commands_that_an_emptied_server_recommends_work(run, sync, client, node, top):
+    shutil.copytree("home", "second")
+    client.delete(top, recursive=True)
+    run("sync", "forget", "home")
+    said = " ".join(sync(code=Exit.MASS_DELETION).split())
+    assert "--direction push" in said
+    second = "sync", "second", f"{node.url}{top}"
+    stopped = run(*second, code=Exit.MASS_DELETION)
+    run(*recommended(stopped.stdout + stopped.stderr, "sync"))
+    run(*second)
+    assert not Path("second/notes").exists()
+    sync("--direction", "push")
+    run("sync", "status")
+    assert client.read(f"{top}/notes") == b"clean"
