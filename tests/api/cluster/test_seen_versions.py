@@ -100,3 +100,29 @@ def test_a_content_that_a_path_once_had_is_older(call: Browser) -> None:
     assert older("1", call.here.key(("/b", "-r--l---"))) == []
     call.json("DELETE", "/files/a")
     assert older("4") == older("1") == ["/a"]
+
+
+@pytest.mark.parametrize("large", [0, 1000], ids=["run apart", "in the writer thread"])
+def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
+    call: Browser, monkeypatch: pytest.MonkeyPatch, large: int
+) -> None:
+    monkeypatch.setattr("aeorsync.api.files.change_groups.LARGE", large)
+    held = {name: write(call, f"/{name}", name) for name in ("d/a", "d/e/b", "d/z", "top", "c")}
+    changes = [{"op": "delete", "path": path, "recursive": True} for path in ("/d", "/top")]
+    headers = {"X-AeorSync-Confirmed": "true"}
+    call.json("POST", "/files/batch", json={"changes": changes}, headers=headers)
+    call.json("DELETE", "/files/c")
+    assert ask(call, **held)["confirmed"] == ["/d/a", "/d/e/b", "/d/z", "/top"]
+
+
+def test_a_later_confirmation_skips_live_files_and_tells_nothing_of_hidden_ones(
+    call: Browser,
+) -> None:
+    held = {name: write(call, f"/{name}", name) for name in ("live", "gone", "hidden")}
+    for name in ("gone", "hidden"):
+        call.json("DELETE", f"/files/{name}")
+    token = call.here.key(("/hidden", "--------"), ("/**", "crudl---"))
+    body = {"versions": {f"/{name}": one for name, one in held.items()}, "confirm": True}
+    reply = call.json("POST", "/sync/deletions", json=body, token=token)
+    call.json("DELETE", "/files/live")
+    assert (list(reply["deleted_at"]), ask(call, **held)["confirmed"]) == (["/gone"], ["/gone"])
