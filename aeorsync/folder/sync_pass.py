@@ -39,7 +39,7 @@ from aeorsync.folder.model.local import Content, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe import interrupted, places, renewal, stale_copies, stand_ins
+from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
 from aeorsync.folder.observe.changes import Observer
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import Age
@@ -55,6 +55,7 @@ from aeorsync.folder.plan import (
     ignore_files_first,
     repositories,
     restoring,
+    stale_copies,
     withheld,
 )
 from aeorsync.folder.plan.deletion_limit import DeletionGuard

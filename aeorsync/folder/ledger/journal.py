@@ -320,7 +320,7 @@ class Journal:
     limit = Value("limit", TEXT)
     """Its `DeleteLimit`; raising that for a single run is a confirmation."""
     fresh_start = Value("fresh-start", NUMBER)
-    """Set until a full pass has looked for `observe.stale_copies`: the time after which no file
+    """Set until a full pass has looked for `plan.stale_copies`: the time after which no file
     is one, in milliseconds since the Unix epoch, or 0.
     """
     knows_permissions = Value("permissions", FLAG)
