@@ -30,6 +30,8 @@ from aeorsync.errors import ConflictError, NotFoundError
 
 _PAUSE_MS: Final = 60_000
 """Deletions without so long a pause between them count as one, as on a node."""
+_HINT_PAUSE_MS: Final = 5_000
+"""The same for a recommended command, which may take back everything that came later."""
 _MAX_COMMANDS: Final = 5
 _NO_CONTENT: Final = "no reachable node has the content"
 _TAKEN: Final = "something newer is in its place"
@@ -60,9 +62,9 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     if isinstance(found, _NotDeleted) and not (target.changed_here or shortfall):
         if hint:
             say(*hint, err=True)
-            raise CommandError(found.error.message)
+            raise CommandError(found.error.told)
         history = path_command("history", where)
-        raise CommandError(f"{found.error.message}. To find an earlier state: {history}")
+        raise CommandError(f"{found.error.told}. To find an earlier state: {history}")
     if as_json:
         facts = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
         lists = {"paths": done.paths, "taken": done.taken}
@@ -95,9 +97,10 @@ async def _in_directory(
     """Bring back what was deleted last in a directory, if that has left it empty."""
     if not await is_folder(client, path):
         return _NotDeleted(error)
-    deleted = _deleted_last(await client.trash(path, None))
+    trash = await client.trash(path, None)
     async for _ in client.list(path):
-        return _NotDeleted(error, deleted)
+        return _NotDeleted(error, _deleted_last(trash, _HINT_PAUSE_MS))
+    deleted = _deleted_last(trash, _PAUSE_MS)
     if not deleted:
         return _NotDeleted(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
@@ -114,11 +117,11 @@ async def _in_directory(
     return Undeleted(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
 
 
-def _deleted_last(trash: Sequence[Trashed]) -> list[Trashed]:
+def _deleted_last(trash: Sequence[Trashed], pause_ms: int) -> list[Trashed]:
     """Return the paths that were deleted together last, the latest first; moves do not count."""
     last: list[Trashed] = []
     for one in sorted(trash, key=lambda one: -one.deleted_at):
-        if last and last[-1].deleted_at - one.deleted_at > _PAUSE_MS:
+        if last and last[-1].deleted_at - one.deleted_at > pause_ms:
             break
         if not one.moved_to:
             last.append(one)
