@@ -138,6 +138,9 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
             here[path] = "back"
         elif problem.why is not Why.REMOTE_CHANGE or path not in changes:
             stays[path] = problem.message
+    for copy in here.keys() & target.before.copies.keys():  # it counts for its file
+        del here[copy]
+        here.setdefault(target.before.copies[copy], "older")
     for path in here.keys() - changes.keys() - shortfall.on_server.keys():
         changes[path] = MomentChange(path=path, change=here[path] if folder.has(path) else "back")
     for path, one in changes.items():

@@ -60,11 +60,12 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         target.refill(shortfall)
     hint = [] if isinstance(found, Undeleted) else _hint(where, found.inside)
     if isinstance(found, _NotDeleted) and not (target.changed_here or shortfall):
+        reason = found.error.told or found.error.message
         if hint:
             say(*hint, err=True)
-            raise CommandError(found.error.told)
+            raise CommandError(reason)
         history = path_command("history", where)
-        raise CommandError(f"{found.error.told}. To find an earlier state: {history}")
+        raise CommandError(f"{reason}. To find an earlier state: {history}")
     if as_json:
         facts = {"changed": done.changed, "auto_snapshot": None, "missing": done.missing}
         lists = {"paths": done.paths, "taken": done.taken}

@@ -6,6 +6,7 @@ command is interrupted, the folder is in an ordinary state: the next sync contin
 """
 
 import os
+import shlex
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -35,9 +36,19 @@ from aeorsync.folder.ledger.lock import KeeperLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, SyncedWith
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Act, Event, Outcome, PassEnded, Planned, Problem, Why
+from aeorsync.folder.model.events import (
+    AS_WANTED,
+    Act,
+    Event,
+    Outcome,
+    PassEnded,
+    Planned,
+    Problem,
+    Why,
+)
 from aeorsync.folder.model.options import Options, RestorePass, RestoreStep
 from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.observe import places
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
@@ -61,12 +72,14 @@ class Comparison:
         planned: What a sync would do.
         problems: What a sync could not do, or may not because of its options.
         new: The planned paths that the server does not have.
+        copies: The conflict copies in the folder, each with the path of its file.
         is_all_equal: Whether nothing is planned in the rest of the folder either.
     """
 
     planned: dict[str, Planned] = field(default_factory=dict)
     problems: dict[str, Problem] = field(default_factory=dict)
     new: set[str] = field(default_factory=set)
+    copies: dict[str, str] = field(default_factory=dict)
     is_all_equal: bool = True
 
 
@@ -150,23 +163,31 @@ class LocalFolder:
                 else:
                     found.is_all_equal = False
 
-        def read(copy: Path) -> None:
+        def complete(copy: Path, outcome: Outcome) -> None:
+            absolute = self._scope.absolute
             with Ledger(copy) as ledger:
                 found.new = {at for at in found.planned if _is_new(ledger, self._relative(at))}
+                found.copies = {
+                    absolute(at): absolute(one.path) for at, one in ledger.copies().items()
+                }
+                found.problems = self._relevant(ledger, outcome.problems)
 
-        async def dry_run(client: AsyncClient) -> Outcome:
+        async def dry_run(client: AsyncClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
                 real = self.folder.local, self._record.ledger
                 _, ledger = await bridge.run(stand_in, *real, Path(scratch))
                 try:
                     async with self._sync(client, RestoreStep.COMPARE, ledger) as sync:
                         outcome = await sync.run_once(collect)
-                except (RootGoneError, OtherFolderError) as error:
+                except RootGoneError as error:
+                    forget = shlex.join(["aeorsync", "sync", "forget", self._note.local])
+                    advice = f"If it is lost, run {forget} and sync again to download it"
+                    raise FolderUnusableError(f"{error.message}. {advice}") from error
+                except OtherFolderError as error:
                     raise FolderUnusableError(error.message) from error
-                await bridge.run(read, ledger)
-                return outcome
+                await bridge.run(complete, ledger, outcome)
 
-        found.problems = self._relevant(on(self._node, dry_run).problems)
+        on(self._node, dry_run)
         return found
 
     @contextmanager
@@ -278,12 +299,16 @@ class LocalFolder:
             private_folders=PrivateFolders(home("XDG_STATE_HOME")),
         )
 
-    def _relevant(self, problems: Iterable[Problem]) -> dict[str, Problem]:
+    def _relevant(self, ledger: Ledger, problems: Iterable[Problem]) -> dict[str, Problem]:
         """Return the problems in the restored path, and those of directories above it."""
+        # Inner private folders and aeorsync's own data are reported, but never synced.
+        own_there = places.own_there(ledger, dict(ledger.pending()), is_all=True)
+        skipped = {*ledger.journal.places.all(), *own_there} - {*local.ways(self._inside)}
         return {
             self._scope.absolute(one.path): one
             for one in problems
             if one.why not in _NOT_SYNCED
+            and not (one.why in AS_WANTED and one.path in skipped)
             and (
                 local.is_inside(one.path, self._inside) or local.is_inside(self._inside, one.path)
             )

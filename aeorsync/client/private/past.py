@@ -278,7 +278,7 @@ class PrivatePast(PrivateWrites):
         """Return the versions that a path had, best first; none if one of them cannot be read."""
         if change.kind == "directory":
             return [(_folder(change.path), NOW)]
-        sides = []
+        sides: list[_Source] = []
         for version in (change.version, *change.others) if change.version else ():
             found = await self._version(change.was_at or change.path, version)
             if found is None:

@@ -70,8 +70,8 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """
     if not work.ledger.journal.doubt:
         return
-    steps = (*plan.remove, *(take for take in plan.take if take.here and not take.is_held))
-    kept = {step.path for step in steps if step.path in unseen}
+    replaced = [take.path for take in plan.take if take.here and not take.is_held]
+    kept = {path for path in (*replaced, *(one.path for one in plan.remove)) if path in unseen}
     for path in sorted(kept):
         work.trouble(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
     above = local.folders_above(kept)

@@ -203,6 +203,8 @@ def test_restore_brings_back_both_sides_of_a_conflict_and_removes_later_ones(lap
     bob.sync(code=Exit.CONFLICTS)
     assert contents(bob.files()) == contents(both)
     ada.delete(*(name for name in ada.files() if "(conflict" in name))
+    preview = json.loads(ada.run("restore", ".", "--at", disputed, "--dry-run", "--json").out)
+    assert [one["path"].rpartition("/")[2] for one in preview["changes"]] == ["f0.txt"]
     ada.run("restore", ".", "--at", disputed)
     assert contents(ada.files()) == contents(both)
     ada.follow(back.out)
@@ -264,6 +266,35 @@ def test_restore_neither_uploads_nor_deletes_ignored_files_though_the_ignore_fil
     assert ada.files() == wanted | {"later/.env": "secret three"}
     for name in (*own, "later/.env"):
         ada.run("history", f"{ada.url}/{name}", code=Exit.NOT_FOUND)
+
+
+def test_restore_around_a_private_folder_fails_only_if_that_has_changed(laptop: Make) -> None:
+    ada = laptop(files=FILES)
+    inner = "sync", ada.folder / "diary", f"{ada.url}/diary", "--private"
+    ada.write({"diary/a": "secret"})
+    ada.run(*inner)
+    ada.sync()
+    good, wanted = now(), ada.files()
+    ada.write({"f0.txt": "bad"})
+    ada.run("restore", ".", "--at", good)
+    ada.write({"diary/a": "bad"})
+    ada.run(*inner)
+    ada.follow(ada.run("restore", ".", "--at", good, code=Exit.FAILED).out)
+    assert ada.files() == wanted
+
+
+def test_restore_of_a_folder_that_is_gone_from_the_disk_says_how_to_download_it(
+    laptop: Make, aeorsync: Call, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ada = laptop(files=FILES)
+    good = now()
+    monkeypatch.chdir(ada.folder.parent)
+    shutil.rmtree(ada.folder)
+    done = aeorsync("restore", ada.folder, "--at", good, code=Exit.FAILED)
+    assert f"aeorsync sync forget {ada.folder}" in done.out
+    aeorsync("sync", "forget", ada.folder)
+    aeorsync("sync", ada.folder, ada.url)
+    assert ada.files() == FILES
 
 
 def test_restore_pauses_a_watching_client_which_then_continues(laptop: Make) -> None:
