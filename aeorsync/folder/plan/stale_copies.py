@@ -167,7 +167,7 @@ class StaleCopies:
         if not deleted:
             return {}
         stale = await self._restorable(await bridge.run(self._compare, deleted))
-        spared = await bridge.run(self._settle_repositories, stale)
+        spared = await bridge.run(self._keep_repositories_whole, stale)
         directories = {
             path
             for path, one in deleted.items()
@@ -239,7 +239,7 @@ class StaleCopies:
             if all(is_there(local.join(directory, name)) for name in ("HEAD", "objects"))
         }
 
-    def _settle_repositories(self, stale: dict[str, Kept]) -> set[str]:
+    def _keep_repositories_whole(self, stale: dict[str, Kept]) -> set[str]:
         """Change ``stale`` so that no repository is left broken; return the paths that must stay.
 
         A repository goes as a whole, with git's own records, or it keeps its objects: commits that

@@ -148,7 +148,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
         with suppress(AeorError):  # damaged here, or something else that a peer wrote
             data = b"".join(repository.read(version.content))
             if path is not None:
-                records.append((purge_id, path, *_parse_record(data), version))
+                records.append((purge_id, path, *parse_purge(data), version))
             elif node.isdecimal():
                 text = data[:_MAX_TEXT].decode("utf-8", "replace")
                 if int(node) == view.head.node and own.get(purge_id) != version.id:
@@ -247,12 +247,8 @@ def without_purged(
     return entry if entry.versions else None
 
 
-def parse_purge(data: bytes) -> Vector:
-    """Read the record of a purge that a peer may have written: the versions that were seen."""
-    return _parse_record(data)[0]
-
-
-def _parse_record(data: bytes) -> tuple[Vector, Current]:
+def parse_purge(data: bytes) -> tuple[Vector, Current]:
+    """Read a record that a peer may have written: the versions seen, and those that stay."""
     try:
         record = _RECORD.decode(data)
     except UNREADABLE as error:
