@@ -74,7 +74,7 @@ def status_text(laptop: FolderProcess, code: int) -> str:
 
 def recommended(text: str, word: str) -> list[str]:
     """Return the arguments of the first command in a message that contains a word."""
-    lines = re.findall(r"aeorsync ((?:sync|login) .*?)(?:, then .*)?$", text, re.MULTILINE)
+    lines = re.findall(r"aeorsync (sync .*)$", text, re.MULTILINE)
     return shlex.split(next(line for line in lines if word in line))
 
 
@@ -320,6 +320,19 @@ def test_a_busy_folder_is_waited_for_but_a_second_watching_client_exits(
     uploads(node, laptop, "one")
     assert laptop.once("--watch").returncode == Exit.DATA_LOCKED
     await_client(laptop, Client.WATCHING)
+
+
+def test_a_damaged_ledger_is_waited_for_until_it_is_moved_away(
+    node: NodeProcess, laptop: FolderProcess, tmp_path: Path
+) -> None:
+    laptop.once()
+    ledger = record_of(laptop).ledger
+    ledger.write_text("no database " * 100)
+    laptop.start()
+    await_client(laptop, Client.WAITING, "damaged")
+    assert "move it away" in status_text(laptop, Exit.DAMAGED)
+    ledger.rename(tmp_path / "damaged")
+    uploads(node, laptop, "one")
 
 
 def test_a_client_without_file_descriptors_deletes_nothing_and_resumes(

@@ -99,7 +99,10 @@ def explain(error: Exception, folder: SyncFolder, node: Target | None) -> str:
             return hints.unknown_authority(node)
     if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):
         reason += f". {_START_AFRESH}"
-    return reason.replace("sync forget FOLDER", f"sync forget {shlex.quote(str(folder.local))}")
+    forget = shlex.join(["aeorsync", "sync", "forget", str(folder.local)])
+    return reason.replace(
+        ": aeorsync sync forget FOLDER, then", f", run `{forget}`. Then"
+    ).replace("aeorsync sync forget FOLDER", forget)
 
 
 def sync_command(folder: SyncFolder) -> str:

@@ -4,6 +4,7 @@ import json
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress
+from textwrap import TextWrapper
 from typing import Any, Final
 
 import msgspec
@@ -77,10 +78,10 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
     else:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
+        width = console.width if console.is_terminal else None
         for status, place in shown:
-            for line in _lines(status, _state_code(place)):
-                # Only prose may break between words: names and commands have to be copied.
-                console.print(line, soft_wrap=line.no_wrap is not False or not console.is_terminal)
+            for line in _lines(status, _state_code(place), width):
+                console.print(line)
         if not shown:
             console.print("No folder yet. Begin: aeorsync sync LOCAL REMOTE_URL", style="dim")
     worst = min((status for status, _ in shown), key=_badness, default=None)
@@ -110,7 +111,7 @@ def _facts(status: FolderStatus, place: FolderRecord) -> dict[str, Any]:
     return {**facts, "state_code": code} if (code := _state_code(place)) else facts
 
 
-def _lines(status: FolderStatus, code: str) -> Iterator[Text]:
+def _lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
     note = status.note
     arrow = {"pull": "<-", "push": "->"}.get(note.direction, "<->")
     remote = redact(f"{note.url}{note.path}")
@@ -120,8 +121,8 @@ def _lines(status: FolderStatus, code: str) -> Iterator[Text]:
         (_state(note, status.client), _STYLES[note.state]),
         f"; {_CLIENTS[status.client]}; last pass {ago(note.last_pass)}",
     )
-    yield from _prose(note.reason)
-    yield from _prose(status.advice)
+    yield from _prose(note.reason, width)
+    yield from _prose(status.advice, width)
     if code:
         yield Text(f"  private; state {code}, as on every home that is in step")
     if note.waiting and note.state is not State.WAITING:
@@ -142,10 +143,16 @@ def _lines(status: FolderStatus, code: str) -> Iterator[Text]:
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
 
 
-def _prose(message: str) -> Iterator[Text]:
-    """Yield the lines of a message; those without a command may be wrapped."""
+def _prose(message: str, width: int | None) -> Iterator[Text]:
+    """Yield the lines of a message. Commands and paths are not wrapped, so they can be copied."""
     for line in f"  {with_command_lines(redact(message))}".splitlines() if message else ():
-        yield Text(line, no_wrap="aeorsync " in line)
+        if width is not None and not line.lstrip().startswith("aeorsync "):
+            wrapper = TextWrapper(
+                width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
+            )
+            yield Text(wrapper.fill(line))
+        else:
+            yield Text(line)
 
 
 def _state(note: Note, client: Client) -> str:

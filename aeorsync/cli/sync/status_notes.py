@@ -18,6 +18,7 @@ from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
 from aeorsync.folder.session import Status
+from aeorsync.folder.watch.watch import NOT_ALL_WATCHED
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 
@@ -122,8 +123,10 @@ class StatusWriter:
                 self._problems.pop(path, None)
             case events.Waiting():
                 self._take_waiting(event)
-            case events.Problem("", events.Why.DISK, message):
-                # Told between passes: the folder is kept all the same, so it does not count.
+            case events.Problem("", events.Why.DISK, message) if message.startswith(
+                NOT_ALL_WATCHED
+            ):
+                # No pass reports this. The folder is synced all the same, so it does not count.
                 self._remarks[message] = Trouble("", events.Why.DISK.value, message)
             case events.PassEnded(outcome):
                 self._take_outcome(outcome)

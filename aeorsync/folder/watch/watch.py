@@ -55,8 +55,9 @@ _LONGEST: Final = 10
 """A burst that goes on is reported after so many times the quiet moment."""
 _REST: Final = 20
 """Where others change the folder unseen, scans of it are at least so many listings apart."""
+NOT_ALL_WATCHED: Final = "not every folder can be watched"
 _LIMITED: Final = (
-    "not every folder can be watched; all are looked at every {poll:g} s instead, which is slower."
+    NOT_ALL_WATCHED + "; all are looked at every {poll:g} s instead, which is slower."
     " Nothing is missed. To watch all, allow more: sysctl fs.inotify.{limit}"
 )
 _MASK: Final = (
@@ -133,7 +134,11 @@ class Feed:
         self._rules = rules
         self._skip = rules()
         self._queue = inotify.open_queue()
-        self._wake, self._waker = os.pipe()
+        try:
+            self._wake, self._waker = os.pipe()
+        except OSError:
+            os.close(self._queue)
+            raise
         self._paths: dict[int, str] = {}
         self._numbers: dict[str, int] = {}
         self._inside: dict[str, set[str]] = {}
@@ -236,8 +241,12 @@ class Feed:
             path = left.pop()
             if path and self._skip(path, is_folder=True):
                 continue
-            with suppress(OSError), self._root.walk(path) as handle:
-                left += [local.join(path, name) for name in self._add_one(handle, path)]
+            try:
+                with self._root.walk(path) as handle:
+                    left += [local.join(path, name) for name in self._add_one(handle, path)]
+            except OSError as error:
+                # Otherwise the folder is gone or unreadable, and an event tells when that changes.
+                self._is_limited |= error.errno in {errno.EMFILE, errno.ENFILE}
 
     def _add_one(self, handle: int, path: str) -> list[str]:
         """Watch one folder; return the names of the folders in it."""

@@ -11,6 +11,7 @@ from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import FolderRecord, State
 from aeorsync.folder.model.events import Outcome, PassEnded, PassStarted, Problem, Why
 from aeorsync.folder.session import Status
+from aeorsync.folder.watch.watch import NOT_ALL_WATCHED
 
 PROBLEM = Problem("a", Why.NAME, "cannot be here")
 
@@ -57,6 +58,19 @@ async def test_a_note_never_takes_the_place_of_a_later_one(
             keeping.take(PassEnded(Outcome(problems=problems)))
             await keeping.write()
             assert state(place) is keeping.note.state
+
+
+async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_passed(
+    place: FolderRecord,
+) -> None:
+    unreadable = Problem("", Why.DISK, "the folder cannot be read (Too many open files)")
+    limited = Problem("", Why.DISK, f"{NOT_ALL_WATCHED}; all are looked at every 10 s")
+    keeping = noter(place)
+    async with keeping.writing(Status):
+        for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
+            keeping.take(event)
+        keeping.take(PassEnded(Outcome()))
+        assert [problem.message for problem in keeping.note.problems] == [limited.message]
 
 
 async def test_what_waited_counts_no_more_once_it_has_come(place: FolderRecord) -> None:

@@ -256,6 +256,7 @@ UNSEEN = {
         Mock(side_effect=OSError(errno.EMFILE, "")),
         "max_user_instances",
     ),
+    "no descriptors": (SafeRoot, "walk", Mock(side_effect=OSError(errno.EMFILE, "")), "max_user"),
     "no inotify": (inotify, "_library", None, ""),
     "nfs": (mounts, "kind", lambda _: "nfs4", ""),
     "cifs": (mounts, "kind", lambda _: "cifs", ""),
