@@ -85,6 +85,7 @@ from aeorsync.wire.blobs import (
     Committed,
     ConfigReply,
 )
+from aeorsync.wire.deleted import DeletedPath, DeletedReply, DeletedRequest, DeletedVersion
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import (
@@ -131,6 +132,10 @@ __all__ = [
     "Consistency",
     "Copied",
     "CorruptError",
+    "DeletedPath",
+    "DeletedReply",
+    "DeletedRequest",
+    "DeletedVersion",
     "Delta",
     "DeniedError",
     "DiffReply",
