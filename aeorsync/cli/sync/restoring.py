@@ -5,9 +5,9 @@ of the folder's last sync. A watching client pauses meanwhile (`folder.ledger.pa
 command is interrupted, the folder is in an ordinary state: the next sync continues from there.
 """
 
+import asyncio
 import os
 import shlex
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -203,7 +203,9 @@ class LocalFolder:
         with ExitStack() as held:
             try:
                 held.enter_context(pause.requested(self._record.folder))
-                held.callback(self._wait_for_lock().release)
+                on(self._node, lambda _: self._wait_until_closed())
+                place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
+                held.callback(KeeperLock(self.folder.local, place).release)
             except BusyError as error:
                 raise CommandError(error.message, Exit.DATA_LOCKED) from error
             held.enter_context(self._record.running())
@@ -239,15 +241,15 @@ class LocalFolder:
             on(self._node, self._update_status)
         return planned | problems
 
-    def _wait_for_lock(self) -> KeeperLock:
-        place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
+    async def _wait_until_closed(self) -> None:
         for _ in range(round(WAIT_S / _POLL_S)):
             if not self._record.is_running:
-                return KeeperLock(self.folder.local, place)
-            time.sleep(_POLL_S)
-        raise BusyError(
+                return
+            await asyncio.sleep(_POLL_S)
+        raise CommandError(
             f"another aeorsync process is still syncing {self.folder.local}. Wait for it or stop"
-            " it, then run this command again. Nothing was changed"
+            " it, then run this command again. Nothing was changed",
+            Exit.DATA_LOCKED,
         )
 
     def _run(self, step: RestoreStep, spared: Iterable[str] = ()) -> Outcome:
