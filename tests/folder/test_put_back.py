@@ -14,8 +14,11 @@ from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.reconcile import Direction
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe.changes import OtherClusterError
+from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from tests.api.conftest import NoMember
 from tests.folder.stories import ANY, PULL, Hosted, Make, Person, are_equal, share, sync
@@ -120,6 +123,25 @@ def test_what_an_old_server_forgot_is_not_given_up_for_it(
     with pytest.raises(MassDeletionError):
         a.sync()
     assert a.texts == {"old": "old", name: "after"}
+
+
+def test_the_recommended_release_accepts_a_server_that_forgot(
+    a: Person, b: Person, host: Host, loop: asyncio.Runner
+) -> None:
+    a.write("x", "old")
+    a.sync()
+    loop.run(host.save())
+    a.write("x", "new")
+    a.sync()
+    b.sync(PULL)
+    loop.run(host.put_back())
+    with pytest.raises(MassDeletionError) as asked:
+        b.sync(PULL)
+    assert holds.release_command(b.path, Side.LOCAL) in asked.value.message
+    with Ledger(b.ledger) as ledger:
+        holds.release(ledger, Side.LOCAL)
+    b.sync(PULL)
+    assert b.texts == {"x": "old"}
 
 
 @pytest.mark.parametrize("yes", [ANY, Options(agreed=frozenset("x"))], ids=["flag", "terminal"])
