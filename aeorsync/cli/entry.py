@@ -22,7 +22,9 @@ def main() -> int:
     print_whatever_it_is()
     # Imported here: most of the time that a command takes goes into loading it.
     from aeorsync.cli.run import run  # noqa: PLC0415
+    from aeorsync.config import service_environment  # noqa: PLC0415
 
+    service_environment.load()
     try:
         return run(sys.argv[1:])
     finally:

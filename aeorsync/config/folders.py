@@ -168,6 +168,13 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
     return folder
 
 
+def set_profile(file: Path, local: Path, name: str) -> None:
+    """Have a listed folder use another profile."""
+    for number, one in enumerate(load_if_there(file)):
+        if one.local == local:
+            _write(file, number, {"profile": name})
+
+
 def rename_profile(file: Path, url: str, old: str, new: str) -> None:
     """Have the folders of a server that name a profile name another one."""
     for number, one in enumerate(load_if_there(file)):

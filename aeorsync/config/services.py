@@ -24,3 +24,13 @@ def with_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
     bus = Path("/run/user", str(os.getuid()))
     found = {_BUS: str(bus)} if bus.is_dir() else {}
     return {**found, **environment}
+
+
+def is_wsl(environment: Mapping[str, str] = os.environ) -> bool:
+    """Whether this is the Windows Subsystem for Linux, and not just a container on its kernel."""
+    return bool(wsl_distribution(environment)) or Path("/run/WSL").is_dir()
+
+
+def wsl_distribution(environment: Mapping[str, str] = os.environ) -> str:
+    """Return the name of this WSL distribution; empty if unknown, as under ``ssh`` and ``su``."""
+    return environment.get("WSL_DISTRO_NAME", "")

@@ -102,6 +102,14 @@ def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | N
     return next((one.key for one in _others(environment) if one.url == url), None)
 
 
+def stored_authority(
+    url: str, profile: str | None, environment: Mapping[str, str] = os.environ
+) -> Path | None:
+    """Return the authorities that the login for a server trusts; None for the system's."""
+    others = {name: text for name, text in environment.items() if name != CA_VARIABLE}
+    return target(url, None, others, profile=profile).cluster_ca
+
+
 def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
     return node.key is not None and bool(Profiles.find(environment).names_of(node.url, node.key))

@@ -38,7 +38,7 @@ _RECORD: Final = frozenset(
 _NOTED: Final = re.compile(rb'\{"local":"/.*","url":"http')
 MEMBERS: Final = _NODE | _LEDGER
 """The names in a folder that `of_folder` looks at."""
-_KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json"})
+_KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
 NAMES: Final = (MEMBERS | _KEYS | {"search.sqlite3", _NOTE}) - {"packs", "lock"}
 """Where a folder has none of these names, neither `of_folder` nor `of_file` finds anything."""
 _SEED: Final = rb"[A-Za-z0-9+/]{43}="
@@ -52,6 +52,8 @@ _PRINTED_ROOT_KEY: Final = re.compile(
     rb'(?:only this once\. Keep it safe:|"root_key":)[^_]{0,40}' + _API_KEY + rb"[0-9a-f]{64}"
 )
 _LOGIN: Final = re.compile(rb'\{\s*"profiles"\s*:\s*\{.*"url"\s*:', re.DOTALL)
+_SERVICE_ENVIRONMENT: Final = b"# Environment of the aeorsync service.\n"
+"""The first line of a file that may hold the password of a proxy."""
 
 
 class Own(StrEnum):
@@ -103,7 +105,7 @@ def of_content(head: bytes) -> Own | None:
     """
     if _SIGNING_KEY.match(head) or _IDENTITY.match(head) or _ROOT_KEY.match(head):
         return Own.IDENTITY
-    return Own.LOGIN if _LOGIN.match(head) else None
+    return Own.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
 
 
 def has_printed_root_key(data: bytes) -> bool:

@@ -27,7 +27,12 @@ SYSTEMCTL = """#!/bin/bash
 echo "$*" >> "$HOME/asked"
 [ "$2" = restart ] || exit 0
 cd "$HOME" || exit
-[ -f "$3.pid" ] && kill "$(cat "$3.pid")"
+if [ -f "$3.pid" ] && kill "$(cat "$3.pid")"; then
+    while read -r _ _ state _ < "/proc/$(cat "$3.pid")/stat" && [ "$state" != Z ]; do
+        sleep 0.1
+    done
+fi
+unset {http,https,all,no}_proxy {HTTPS,ALL,NO}_PROXY SSL_CERT_{FILE,DIR} AEORSYNC_{KEY,CLUSTER_CA}
 command=$(sed -n 's/^ExecStart=//p' ".config/systemd/user/$3.service")
 setsid bash -c "echo \\$\\$ > $3.pid; exec $command" < /dev/null > /dev/null 2>> "$3.log" &
 """
@@ -44,7 +49,7 @@ class Machine:
         tools = home / "bin"
         tools.mkdir(parents=True)
         # Programs of the real machine that set up services must not be found.
-        for name in ("bash", "sed", "cat", "setsid", "kill"):
+        for name in ("bash", "sed", "cat", "setsid", "kill", "sleep"):
             (tools / name).symlink_to(shutil.which(name) or name)
         for name, text in programs.items():
             (tools / name).write_text(text)
@@ -131,7 +136,7 @@ def test_a_bare_machine_and_a_second_one_have_the_same_notes(machine: Make) -> N
     assert set(made) == {"code", "command", "path", "url", "expires_at"}
     assert (first.home / ".local/share/aeorsync/root.key").exists()
     said = second.run("accept", url, made["code"], str(others))
-    assert "1 file is here. The folder is kept equal from now on." in said
+    assert "1 file is here. The folder stays in sync while the service runs." in said
     assert "sudo loginctl enable-linger" in said
     (others / "two.txt").write_text("two")
     wait_until((notes / "two.txt").exists)
@@ -173,7 +178,7 @@ def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_ser
     with NodeProcess(tmp_path / "other") as other:
         other.put("/notes/b.txt")
         said = laptop.run("accept", other.url, invited(other), str(place), code=Exit.USAGE)
-        assert f"is kept equal to {nas.url}/notes already" in said
+        assert f"is synced with {nas.url}/notes already" in said
         assert other.read("/notes/a.txt") is None
     assert [one.read_text() for one in files] == before
     assert not (place / "b.txt").exists()
@@ -443,7 +448,7 @@ def test_two_folders_of_one_name_are_not_mixed(machine: Make, nas: NodeProcess) 
 
 
 def test_invite_said_again_does_what_was_left_undone(machine: Make, nas: NodeProcess) -> None:
-    first = machine("nas", systemctl="#!/bin/bash\n")
+    first = machine("nas", systemctl=SYSTEMCTL)
     first.log_in(nas)
     (first.home / "films").mkdir()
     first.ask("invite", "./films", "--no-service")

@@ -1,4 +1,4 @@
-"""``aeorsync accept``: takes up an invitation, and keeps a folder equal from then on."""
+"""``aeorsync accept``: redeems an invitation, and keeps a folder in sync from then on."""
 
 import sys
 from pathlib import Path
@@ -61,14 +61,21 @@ def accept(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Take up an invitation: a folder here is kept equal to one on another machine.
+    """Accept an invitation: keep a folder here in sync with one on another machine.
 
     If the folder has files already, the command asks first: they are uploaded,
     and merged with what is there. Nothing is overwritten unseen.
+
+    It succeeds only after the service that it installs has synced the folder.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
-    from aeorsync.cli.devices.keeping import AGAIN, keep, listed, require_place  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import (  # noqa: PLC0415
+        keep,
+        listed,
+        require_place,
+        without_service,
+    )
     from aeorsync.cli.devices.service import Stays, limits  # noqa: PLC0415
 
     given = parse_code(_asked() if code is None else code)
@@ -98,20 +105,26 @@ def accept(
         has_service=not no_service,
         quiet=as_json,
         cluster=welcome.cluster,
+        may_merge=yes,
     )
     limit = limits(kept.stays)
     if as_json:
         facts = {"url": node.url, "path": path, "folder": str(local)}
         facts |= {"key_id": str(welcome.key_id), "label": welcome.label}
-        say_json({**facts, "fingerprint": arrival.fingerprint, "stays": kept.stays.value})
+        result = {"stays": kept.stays.value, "limit": limit, "problems": kept.problems}
+        say_json({**facts, "fingerprint": arrival.fingerprint, **result})
         return
     here = f"{count(kept.files, 'file')} {'is' if kept.files == 1 else 'are'} here."
+    state = "The folder stays in sync"
+    if kept.problems:
+        here += f" {count(kept.problems, 'path')} could not be synced; see aeorsync sync status."
+        state = "The rest stays in sync"
     if kept.stays is Stays.NO:
-        say(Text(f"{here} Not kept after a restart: run {AGAIN}"))
+        say(Text(f"{here} {without_service(local)}"))
     elif limit is not None:
-        say(Text(f"{here} The folder is kept equal from now on."), Text(limit))
+        say(Text(f"{here} {state} while the service runs."), Text(limit))
     else:
-        say(Text(f"{here} The folder is kept equal from now on, also after a restart."))
+        say(Text(f"{here} {state}, also after a restart."))
 
 
 def _has_files(local: Path) -> bool:

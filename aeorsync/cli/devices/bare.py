@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from rich.text import Text
 
-from aeorsync.cli.devices.service import Service, Stays, command_of, install, limits
+from aeorsync.cli.devices.service import Service, Stays, command_of, install, say_limits
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -70,8 +70,7 @@ def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool)
     stays = install(service) if has_service else Stays.NO
     if stays is not Stays.NO:
         _log_in(url, data, None)
-        if limit := limits(stays):
-            say(Text(limit, "dim"), err=True)
+        say_limits(stays)
         yield
         return
     with _in_foreground(service) as process:

@@ -184,16 +184,19 @@ def _means_here(text: str) -> bool:
 def _taken_up(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Go on with a listed folder that nobody keeps: an earlier command may have been stopped."""
     from aeorsync.cli.devices.keeping import go_on, is_running, listed  # noqa: PLC0415
+    from aeorsync.cli.devices.service import KEEPER, update_restart_rules  # noqa: PLC0415
 
-    for folder in listed():
-        if folder.local == local and not is_running(folder):
-            _warn_unless_kept(local, go_on(folder, has_service=has_service, quiet=quiet))
+    for folder in (one for one in listed() if one.local == local):
+        if not is_running(folder):
+            _warn_of_limits(local, go_on(folder, has_service=has_service, quiet=quiet))
+        elif has_service:
+            update_restart_rules(KEEPER)
 
 
 def _synced_first(
     local: Path, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
-    """Have a folder of this machine kept equal to one of its name on the node."""
+    """Keep a folder of this machine in sync with one of its name on the node."""
     from aeorsync.cli.devices.keeping import keep, listed  # noqa: PLC0415
 
     try:
@@ -210,7 +213,7 @@ def _synced_first(
     if not (may_merge or is_listed) and on(node, lambda client: is_folder(client, path)):
         _confirm_merge(node, path, local)
     kept = keep(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
-    _warn_unless_kept(local, kept.stays)
+    _warn_of_limits(local, kept.stays)
     return node, path
 
 
@@ -240,12 +243,13 @@ async def _is_empty(client: "AsyncClient", path: TreePath) -> bool:
         return await anext(entries, None) is None
 
 
-def _warn_unless_kept(local: Path, stays: "Stays") -> None:
-    from aeorsync.cli.devices.keeping import AGAIN  # noqa: PLC0415
-    from aeorsync.cli.devices.service import Stays  # noqa: PLC0415
+def _warn_of_limits(local: Path, stays: "Stays") -> None:
+    from aeorsync.cli.devices.keeping import without_service  # noqa: PLC0415
+    from aeorsync.cli.devices.service import Stays, say_limits  # noqa: PLC0415
 
     if stays is Stays.NO:
-        say(Text(f"{local} is not kept equal after that: run {AGAIN}", "yellow"), err=True)
+        say(Text(without_service(local), "yellow"), err=True)
+    say_limits(stays)
 
 
 def _show(made: Reply) -> None:

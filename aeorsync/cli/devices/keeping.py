@@ -1,12 +1,13 @@
-"""Has a folder kept equal to a path on a server from now on: ``invite`` and ``accept`` do it.
+"""Sets up a folder to stay in sync with a path on a server, for ``invite`` and ``accept``.
 
     1. the login      profiles.json
     2. the folder     aeorsync.toml
-    3. a first pass
-    4. the service    what runs ``aeorsync sync --all --watch``, see `cli.devices.service`
+    3. the service    enabled, to run ``aeorsync sync --all --watch`` (`cli.devices.service`)
+    4. a first pass
+    5. the service    started, however the pass ended; then awaited (`service_check`)
 
-Each step may be repeated, and finds what is done. After a crash or Ctrl-C in between, the folder
-is listed, and ``aeorsync sync --all --watch`` goes on from there.
+Each step may be repeated, and finds what is done. After a crash in the first pass, the service
+continues at the next boot.
 """
 
 import os
@@ -21,35 +22,39 @@ from urllib.parse import urlsplit
 import msgspec
 from rich.text import Text
 
+from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, require_consent
 from aeorsync.cli.devices.service import KEEPER, Stays, install
+from aeorsync.cli.devices.service_check import ServiceCheck, record_of
 from aeorsync.cli.node_call import CommandError, ask
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import keeper
 from aeorsync.cli.sync.keeper import SyncOptions
-from aeorsync.config import folders
+from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import Remote, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target
+from aeorsync.config.target import stored_authority
 from aeorsync.config.xdg import home
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import StartupError
+from aeorsync.errors import AeorError, StartupError, UntrustedError
 from aeorsync.folder.disk.temp_names import PREFIX
 from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.remote.proxies import proxy_for
 
 AGAIN: Final = "aeorsync sync --all --watch"
-_GOES_ON: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS, Exit.NODE_UNREACHABLE}
-"""Exit codes of a first pass after which the service can do the rest."""
+_PASS_COMPLETED: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
 _NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Kept(msgspec.Struct, frozen=True):
-    """A folder that is kept equal from now on."""
+    """A folder that was synced."""
 
     stays: Stays  # what keeps it after a restart
     files: int  # files in it now
+    problems: int = 0  # paths that could not be synced
 
 
 def require_place(local: Path) -> None:
@@ -72,12 +77,14 @@ def keep(
     has_service: bool,
     quiet: bool,
     cluster: str | None = None,
+    may_merge: bool = False,
 ) -> Kept:
-    """Have a folder kept equal to a path on a server.
+    """Sync a folder with a path on a server; raise `CommandError` unless that has worked.
 
     The folder is made if it is missing; a listed one keeps its options. With ``has_service`` it
-    stays so after a restart of this machine. ``quiet`` says that standard output belongs to a
-    program. ``cluster`` is the name of the server's cluster, if it has proved that.
+    stays in sync. ``quiet`` says that standard output belongs to a program. ``cluster`` is the
+    name of the server's cluster, if it has proved that. ``may_merge`` is the user's consent to
+    sync a listed folder with a new cluster at its old address.
     """
     require_not_private(local, _NOT_ENCRYPTED)
     file, remote = folders.find(None), Remote(node.url, path)
@@ -86,11 +93,19 @@ def keep(
     is_moved = known is not None and known.remote != remote
     if known is not None and is_moved:
         _require_same_place(known, remote, cluster, file)
+    is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
+    if is_new_cluster and not may_merge:
+        require_consent(local, node)
     name = _profile_for(node, local, known)
     # First the login: whoever is stopped here has lost nothing but a line in a file.
     Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
     wanted = known or SyncFolder(local, remote, direction=direction)
     folder = folders.add(file, msgspec.structs.replace(wanted, remote=remote, profile=name))
+    if is_new_cluster:
+        # After the login: a crash in between leaves a client that refuses the new cluster.
+        folders.set_profile(file, local, name)
+        folder = msgspec.structs.replace(folder, profile=name)
+        forget_old_cluster(folder)
     if known is not None and is_moved:
         text = f"{local} is synced by {node.url} from now on, not by {known.remote.url}."
         say(Text(text), err=quiet)
@@ -102,25 +117,72 @@ def keep(
         say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
     stays = go_on(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
     names = (name for _, _, files in os.walk(local) for name in files)
-    return Kept(stays, sum(not name.startswith(PREFIX) for name in names))
+    note = record_of(folder).read()
+    files = sum(not name.startswith(PREFIX) for name in names)
+    return Kept(stays, files, 0 if note is None else note.problem_count)
 
 
 def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> Stays:
-    """Make a pass over a listed folder and set up the service; returns what runs that.
+    """Sync a listed folder and hand it over to the service; return what runs that.
 
-    ``is_moved`` says that a process which keeps the folder already calls an old address.
+    ``is_moved`` says that a process which syncs the folder already calls an old address.
     """
-    with _signals_kept(), redirect_stdout(sys.stderr if quiet else sys.stdout):
-        code = keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
+    if has_service:
+        _save_environment(folder)
+    try:
+        if has_service:
+            install(KEEPER, start=False)
+        with _signals_kept(), redirect_stdout(sys.stderr if quiet else sys.stdout):
+            code = keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
+    except KeyboardInterrupt:  # before the pass had taken over the signal
+        code = Exit.INTERRUPTED
+    finally:  # also if the terminal is gone, so that printing fails
+        check = ServiceCheck(folder)
+        stays = install(KEEPER) if has_service else Stays.NO
     is_held = code == Exit.DATA_LOCKED and is_running(folder)
-    if code not in _GOES_ON and not is_held:
-        text = f"{folder.local} is not equal to {folder.remote.path} yet; to go on: {AGAIN}"
-        raise CommandError(text, code)
-    stays = install(KEEPER) if has_service else Stays.NO
+    may_retry = code == Exit.NODE_UNREACHABLE and stays is not Stays.NO
+    if not (code in _PASS_COMPLETED or is_held or may_retry):
+        raise _unfinished(folder, stays, code)
     if is_held and is_moved and stays in {Stays.CRON, Stays.NO}:  # these end no process
-        text = f"a process keeps {folder.local} by the old address; stop it, then: {AGAIN}"
+        text = f"a process syncs {folder.local} by the old address; stop it, then run: {AGAIN}"
         raise CommandError(text, code)
+    if stays is not Stays.NO:
+        try:
+            check.wait(stays)
+        except KeyboardInterrupt:
+            raise _unfinished(folder, stays, Exit.INTERRUPTED) from None
     return stays
+
+
+def without_service(local: Path) -> str:
+    """Return what happens to a listed folder for which no service was set up."""
+    if any(one.local == local and is_running(one) for one in listed()):
+        return f"No service was set up, but another aeorsync process is syncing {local}."
+    return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
+
+
+def _unfinished(folder: SyncFolder, stays: Stays, code: int) -> CommandError:
+    text = f"{folder.local} is set up, but not in sync yet."
+    if stays is Stays.NO:
+        return CommandError(f"{text} {without_service(folder.local)}", code)
+    does = "continues" if code == Exit.INTERRUPTED else "retries"
+    advice = f"The service {does} in the background. To check on it, run: aeorsync sync status"
+    return CommandError(f"{text} {advice}", code)
+
+
+def _save_environment(folder: SyncFolder) -> None:
+    """Give the service the variables that this command needs to reach the folder's server."""
+    url = folder.remote.url
+    try:
+        uses_proxy = proxy_for(url) is not None
+        authority = stored_authority(url, folder.profile)
+    except AeorError:  # the first pass reports that
+        return
+    service_environment.save(
+        uses_proxy=uses_proxy,
+        uses_certificates=url.startswith("https:") and authority is None,
+        keep_stored=any(one.remote.url != url for one in listed()),
+    )
 
 
 def listed() -> tuple[SyncFolder, ...]:
@@ -155,7 +217,7 @@ def _require_same_place(known: SyncFolder, new: Remote, cluster: str | None, fil
     clusters = {note.cluster for _, note in notes if note.is_at(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(
-            f"{known.local} is kept equal to {old.url}{old.path} already; nothing was changed."
+            f"{known.local} is synced with {old.url}{old.path} already; nothing was changed."
             f" For {new.url}{new.path} name another folder, or first take this one out of {file}."
             " A code that was given is used up: ask for a new one",
             Exit.USAGE,
@@ -170,19 +232,23 @@ def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
             return name
     if entry is not None:
         old = known.get(entry.profile or DEFAULT_PROFILE)
-        if old is None or _has_ended(old):
+        if old is None or _has_ended(old, node):
             return entry.profile or DEFAULT_PROFILE
     if DEFAULT_PROFILE not in known:
         return DEFAULT_PROFILE
     return Profiles.find().unused(f"{urlsplit(node.url).hostname}-{local.name}")
 
 
-def _has_ended(login: Profile) -> bool:
-    """Whether its server refuses a login; one that cannot be asked may still be good."""
+def _has_ended(login: Profile, node: Target) -> bool:
+    """Whether its server refuses a login, or is ``node`` and has a new certificate authority.
+
+    A login whose server cannot be asked may still be good.
+    """
     try:
         ask(Target(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
     except CommandError as error:
-        return error.exit_code == Exit.NODE_REFUSED
+        is_replaced = login.url == node.url and isinstance(error.__cause__, UntrustedError)
+        return is_replaced or error.exit_code == Exit.NODE_REFUSED
     except StartupError:  # whom it trusts cannot be read
         return False
     return False

@@ -14,7 +14,9 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 from enum import Enum
+from functools import cache
 from getpass import getuser
 from importlib.resources import files
 from pathlib import Path
@@ -25,15 +27,24 @@ import msgspec
 from rich.text import Text
 
 from aeorsync.cli.output.text import say
-from aeorsync.config import services
+from aeorsync.config import service_environment, services
 from aeorsync.config.xdg import home
 from aeorsync.runtime.disk import durable
 from aeorsync.runtime.redact import printable
 
 _DEADLINE_S: Final = 60
+_BOOTSTRAP_PAUSES_S: Final = (0.25, 0.5, 1, 2, 4, 8, 16)
+"""Together longer than the 20 s after which launchd kills a process that it was to stop."""
+_CRON_LINE: Final = re.compile(r"@reboot (.*) > /dev/null 2>&1")
+_OLD_RULES: Final = re.compile(
+    r"^# Five failed starts.*\nStartLimitIntervalSec=60\nStartLimitBurst=5\n"
+    r"|^# Usage, settings, .*\n(?:#.*\n)?RestartPreventExitStatus=2 3 (?:4 5 9 11 32 33|5 9 13)\n",
+    re.MULTILINE,
+)
+"""The restart rules that versions up to 0.1.1907 wrote into units, with their comments."""
 _NO_CRONTAB: Final = re.compile("no crontab|no such file", re.IGNORECASE)
 _WORD: Final = r"""(?:"(?:[^"\\]|\\.)*"|\S+)"""
-_PLACES: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_CONFIG|XDG_\w+_HOME)=){_WORD} )+'
+_PLACES: Final = rf'/usr/bin/env (?:(?="?(?:AEORSYNC_(?:CONFIG|ENV_FILE)|XDG_\w+_HOME)=){_WORD} )+'
 _PROGRAM: Final = re.compile(rf'^(?:{_PLACES})?(?:{_WORD} -m |\S*/|"[^"]*/)aeorsync"? ')
 _ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
 
@@ -58,13 +69,23 @@ KEEPER: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 """Keeps all folders of ``aeorsync.toml``."""
 
 
-def install(service: Service) -> Stays:
-    """Have a service run from now on, or begin anew; returns what runs it."""
+def install(service: Service, *, start: bool = True) -> Stays:
+    """Have a service run after every boot, and start or restart it now; return what runs it."""
     command = command_of(service)
     for way, begin in ((Stays.SYSTEMD, _systemd), (Stays.LAUNCHD, _launchd), (Stays.CRON, _cron)):
-        if begin(service, command):
+        if begin(service, command, start=start):
             return way
     return Stays.NO
+
+
+def update_restart_rules(service: Service) -> None:
+    """Update the restart rules in a unit of an older version, without restarting the service."""
+    file = _unit_file(service)
+    if file.exists():
+        old = os.fsdecode(file.read_bytes())
+        if (new := _with_current_rules(old, file.name)) != old:
+            _write(file, os.fsencode(new))
+            _runs("systemctl", "--user", "daemon-reload")
 
 
 def limits(stays: Stays) -> str | None:
@@ -72,9 +93,56 @@ def limits(stays: Stays) -> str | None:
 
     The services of a user need somebody who is logged in, unless systemd may let them linger.
     """
-    if stays is Stays.SYSTEMD and not _runs("loginctl", "enable-linger"):
+    lingers = stays is Stays.SYSTEMD and _runs("loginctl", "enable-linger")
+    if stays is not Stays.NO and services.is_wsl():
+        return _wsl_limit(stays)
+    if stays is Stays.SYSTEMD and not lingers:
         return f"Runs while you are logged in. For always: sudo loginctl enable-linger {getuser()}"
     return "Runs while you are logged in." if stays is Stays.LAUNCHD else None
+
+
+@cache
+def say_limits(stays: Stays) -> None:
+    """Print the `limits` once, although a command may install two services."""
+    if limit := limits(stays):
+        say(Text(limit), err=True)
+
+
+def _wsl_limit(stays: Stays) -> str:
+    name = services.wsl_distribution()
+    # Without systemd, WSL does not start cron either.
+    command = ["sleep", "infinity"] if stays is Stays.SYSTEMD else command_of(KEEPER)
+    words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
+    return (
+        "WSL stops the service when its last terminal closes. Keep one open, or have the"
+        f" Windows Task Scheduler run this at logon: {subprocess.list2cmdline(words)}"
+    )
+
+
+def restart_command(service: Service, stays: Stays) -> str:
+    """Return the shell command that starts an installed service again."""
+    if stays is Stays.SYSTEMD:
+        return f"systemctl --user restart {service.name}"
+    if stays is Stays.LAUNCHD:
+        return f"launchctl kickstart -k gui/{os.getuid()}/{service.name}"
+    return f"nohup {shlex.join(command_of(service))} > /dev/null 2>&1 &"
+
+
+def has_failed(service: Service, stays: Stays) -> bool:
+    """Whether systemd has given up on a service. The other managers never say so."""
+    if stays is not Stays.SYSTEMD:
+        return False
+    done = _run("systemctl", "--user", "is-failed", service.name)
+    return done is not None and done.stdout.strip() == "failed"
+
+
+def last_output(service: Service, stays: Stays, since_ms: int) -> str:
+    """Return the end of a service's log since a time; only systemd keeps one."""
+    if stays is not Stays.SYSTEMD:
+        return ""
+    since = f"--since=@{since_ms // 1000}"
+    done = _run("journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat")
+    return "" if done is None else printable(" ".join(done.stdout.split()))
 
 
 def command_of(service: Service) -> list[str]:
@@ -83,34 +151,54 @@ def command_of(service: Service) -> list[str]:
     is_program = called.name == "aeorsync" and called.is_file()
     program = [str(called.absolute())] if is_program else [sys.executable, "-m", "aeorsync"]
     told = services.places()
+    if service == KEEPER and service_environment.file().exists():
+        told.append(f"{service_environment.FILE_VARIABLE}={service_environment.file()}")
     return [*(["/usr/bin/env", *told] if told else []), *program, *service.arguments]
 
 
-def _systemd(service: Service, command: list[str]) -> bool:
-    file = home("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
+def _systemd(service: Service, command: list[str], *, start: bool = True) -> bool:
+    file = _unit_file(service)
     if not _runs("systemctl", "--user", "daemon-reload"):
         return False
-    _write_unit(file, _line(command))
-    return all(
-        _runs("systemctl", "--user", *words)
-        for words in (("daemon-reload",), ("enable", str(file)), ("restart", service.name))
-    )
+    if not _write_unit(file, _line(command)) and start:
+        _say_kept(file, _line(command))
+    update_restart_rules(service)
+    steps = [("daemon-reload",), ("enable", str(file)), *[("restart", service.name)] * start]
+    return all(_runs("systemctl", "--user", *words) for words in steps)
 
 
-def _write_unit(file: Path, command: str) -> None:
-    """Have a unit run a command, unless somebody has written another one there.
+def _unit_file(service: Service) -> Path:
+    return home("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
+
+
+def _template(name: str) -> str:
+    return (files("aeorsync.cli.devices") / name).read_text("utf-8")
+
+
+def _write_unit(file: Path, command: str) -> bool:
+    """Have a unit run a command; False if somebody has written another one there.
 
     All else in it stays, and so does its mode: it may hold a passphrase.
     """
     is_new = not file.exists()
-    source = files("aeorsync.cli.devices") / file.name if is_new else file
-    unit = source.read_bytes().decode("utf-8", "surrogateescape")
+    unit = _template(file.name) if is_new else os.fsdecode(file.read_bytes())
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
     if found is None or not (is_new or _choices(found[1]) == _choices(command)):
-        _say_kept(file, command)
-    elif is_new or found[1] != command:
-        unit = unit[: found.start(1)] + command + unit[found.end(1) :]
-        _write(file, unit.encode("utf-8", "surrogateescape"))
+        return False
+    if is_new or found[1] != command:
+        _write(file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :]))
+    return True
+
+
+def _with_current_rules(unit: str, name: str) -> str:
+    """Replace each old restart rule that the user has not changed by that of the template."""
+
+    def current(old: re.Match[str]) -> str:
+        key = "StartLimitIntervalSec" if "StartLimit" in old[0] else "RestartPreventExitStatus"
+        rule: str = re.findall(rf"^(?:#.*\n)*{key}=.*\n", _template(name), re.MULTILINE)[0]
+        return rule
+
+    return _OLD_RULES.sub(current, unit)
 
 
 def _say_kept(file: Path, command: str) -> None:
@@ -141,7 +229,7 @@ def _in_unit(word: str) -> str:
     return '"' + plain.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-def _launchd(service: Service, command: list[str]) -> bool:
+def _launchd(service: Service, command: list[str], *, start: bool = True) -> bool:
     if sys.platform != "darwin":
         return False
     file = Path(f"~/Library/LaunchAgents/{service.name}.plist").expanduser()
@@ -151,29 +239,37 @@ def _launchd(service: Service, command: list[str]) -> bool:
         "RunAtLoad": True,
         "KeepAlive": {"SuccessfulExit": False},
     }
-    if file.exists():
-        _change_agent(file, command)
-    else:
+    if not file.exists():
         _write(file, plistlib.dumps(agent))
+    elif not _change_agent(file, command) and start:
+        _say_kept(file, shlex.join(command))
+    if not start:
+        return True
     domain = f"gui/{os.getuid()}"
+    if not _runs("launchctl", "print", domain):  # as under ssh, while nobody is logged in
+        return False
     _runs("launchctl", "bootout", f"{domain}/{service.name}")  # it may run already
+    # bootout returns before the process has ended, and bootstrap fails until then.
+    for seconds in _BOOTSTRAP_PAUSES_S:
+        if _runs("launchctl", "bootstrap", domain, str(file)):
+            return True
+        time.sleep(seconds)
     return _runs("launchctl", "bootstrap", domain, str(file))
 
 
-def _change_agent(file: Path, command: list[str]) -> None:
+def _change_agent(file: Path, command: list[str]) -> bool:
     """Do for a LaunchAgent what `_write_unit` does for a unit."""
     try:
         agent = plistlib.loads(file.read_bytes())
         is_ours = _choices(_line(agent["ProgramArguments"])) == _choices(_line(command))
     except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
         agent, is_ours = {}, False
-    if not is_ours:
-        _say_kept(file, shlex.join(command))
-    elif agent["ProgramArguments"] != command:
+    if is_ours and agent["ProgramArguments"] != command:
         _write(file, plistlib.dumps(agent | {"ProgramArguments": command}))
+    return is_ours
 
 
-def _cron(_: Service, command: list[str]) -> bool:
+def _cron(_: Service, command: list[str], *, start: bool = True) -> bool:
     if shutil.which("crontab") is None:
         return False
     # In a crontab, a percent sign ends the command.
@@ -182,12 +278,16 @@ def _cron(_: Service, command: list[str]) -> bool:
     # The table is written as a whole: one that could not be read would be lost.
     if listed is None or (listed.returncode and not _NO_CRONTAB.search(listed.stderr)):
         return False
-    before = listed.stdout
-    if line not in before.splitlines():
-        text = f"{before.rstrip()}\n{line}\n".lstrip()
+    before = listed.stdout.split("\n")
+    if line not in before:
+        # An earlier line would start first at boot, without the variables of this one.
+        others = "\n".join(one for one in before if not _is_earlier_line(one, command))
+        text = f"{others.rstrip()}\n{line}\n".lstrip()
         done = _run("crontab", "-", given=text)
         if done is None or done.returncode:
             return False
+    if not start:
+        return True
     # Folders that another process keeps stay with that one.
     subprocess.Popen(  # noqa: S603  # this very program
         command,
@@ -197,6 +297,20 @@ def _cron(_: Service, command: list[str]) -> bool:
         start_new_session=True,
     )
     return True
+
+
+def _is_earlier_line(line: str, command: list[str]) -> bool:
+    """Whether a crontab line runs the same command, apart from the service's environment file."""
+
+    def plain(words: list[str]) -> list[str]:
+        added = ("/usr/bin/env", f"{service_environment.FILE_VARIABLE}=")
+        return [word for word in words if not word.startswith(added)]
+
+    found = _CRON_LINE.fullmatch(line.replace("\\%", "%"))
+    try:
+        return found is not None and plain(shlex.split(found[1])) == plain(command)
+    except ValueError:
+        return False
 
 
 def _runs(*words: str) -> bool:

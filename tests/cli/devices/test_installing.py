@@ -29,7 +29,7 @@ def test_no_line_of_a_crontab_is_lost(
     program.write_text(f'#!/bin/sh\nif [ "$1" = -l ]; then {listing}; else {writing}; fi\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(service, "_launchd", lambda *_: False)
+    monkeypatch.setattr(service, "_launchd", lambda *_, **__: False)
     monkeypatch.setattr(service, "command_of", lambda _: ["/bin/sh", "-c", ":"])
     begun, popen = [], subprocess.Popen
 

@@ -1,4 +1,4 @@
-"""A folder that is kept equal has a login, and takes none from others."""
+"""A folder that is synced has a login, and takes none from others."""
 
 from pathlib import Path
 

@@ -1,0 +1,75 @@
+"""Moves a listed folder to a node that was reinstalled: a new cluster at the old address.
+
+The address alone proves nothing: another network may have a stranger's node there. So the user
+must agree before the folder's records are dropped and its files are merged with the new cluster's.
+"""
+
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from aeorsync.cli.node_call import CommandError, ask
+from aeorsync.cli.output.confirm import agrees
+from aeorsync.cli.sync.overlaps import remove_sign
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Exit, Target
+from aeorsync.config.xdg import home
+from aeorsync.errors import BusyError
+from aeorsync.folder.ledger import pause
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.runtime.redact import printable
+
+_TRIES: Final = 40
+_PAUSE_S: Final = 0.25
+
+
+def is_reinstalled(folder: SyncFolder, node: Target, cluster: str | None) -> bool:
+    """Whether a folder was synced with another cluster at the address of ``node``."""
+    known = {note.cluster for _, note in _records(folder) if note.cluster}
+    if not (cluster and known) or cluster in known:
+        return False
+    # A cluster that has merged with another one has a new name.
+    return known.isdisjoint(ask(node, "GET", "/blobs/config").get("formerly", ()))
+
+
+def require_consent(local: Path, node: Target) -> None:
+    """Ask at the terminal whether the new cluster may get the folder; raise unless it may."""
+    text = printable(
+        f"{node.url} is not the node that {local} was synced with; it may have been reinstalled."
+        " Whoever invited you could read and change everything in the folder."
+    )
+    if not (sys.stdin.isatty() and agrees(f"{text} Merge it with the new node's folder?")):
+        raise CommandError(
+            f"{text} Nothing was changed, and the code is used up. To merge the folder with the"
+            " new node's, ask for a new code and run this command again with --yes",
+            Exit.FOLDER_GONE,
+        )
+
+
+def forget_old_cluster(folder: SyncFolder) -> None:
+    """Drop the folder's records for its address, as ``sync forget`` does. No file is changed."""
+    for record, note in _records(folder):
+        if not _forget(record):
+            raise CommandError(
+                f"a process still syncs {folder.local} with the old node. Stop it, then ask for a"
+                " new code and run this command again with --yes",
+                Exit.DATA_LOCKED,
+            )
+        remove_sign(record, note)
+
+
+def _forget(record: FolderRecord) -> bool:
+    with suppress(BusyError), pause.requested(record.folder):
+        for _ in range(_TRIES):
+            with suppress(BusyError):
+                record.forget()
+                return True
+            time.sleep(_PAUSE_S)
+    return False
+
+
+def _records(folder: SyncFolder) -> list[tuple[FolderRecord, Note]]:
+    records = FolderRegistry(home("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
+    return [(record, note) for record, note in records if note.is_at(folder.remote.url)]

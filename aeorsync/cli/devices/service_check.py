@@ -1,0 +1,146 @@
+"""Waits until the installed service has synced a folder.
+
+The service runs in another environment than the command that installs it, so a pass of that
+command proves nothing about it. The evidence is the folder's status note (`sync.folder_status`):
+a watching client that started after the installation has completed a pass.
+"""
+
+import time
+from contextlib import suppress
+from typing import Final
+
+from aeorsync.cli.devices import service
+from aeorsync.cli.devices.service import KEEPER, Stays
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import console, count
+from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
+from aeorsync.config import service_environment
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.settings import Exit
+from aeorsync.config.xdg import home
+from aeorsync.errors import BusyError
+from aeorsync.folder.ledger import pause
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.runtime.clock import SystemClock
+
+_POLL_S: Final = 0.25
+_STALL_S: Final = 120.0
+"""How long the service may show no progress."""
+_RETRY_S: Final = 5.0
+"""How long the service may retry after an error before that is reported."""
+_PAUSE_S: Final = 2.0
+"""Long enough for a watching client to notice a pause."""
+_WATCHERS: Final = {Client.STARTING, Client.WATCHING, Client.WAITING, Client.NOT_RESPONDING}
+_RUN_BY_HAND: Final = "aeorsync sync --all --watch"
+
+
+def record_of(folder: SyncFolder) -> FolderRecord:
+    """Return the record of a listed folder."""
+    registry = FolderRegistry(home("XDG_STATE_HOME"))
+    return registry.place(folder.local, folder.remote.url, folder.remote.path)
+
+
+class ServiceCheck:
+    """Checks one start of the service. Create it just before that start."""
+
+    def __init__(self, folder: SyncFolder) -> None:
+        self._folder = folder
+        self._clock = SystemClock()
+        self._since = self._clock.now_ms()
+        self._note_before = record_of(folder).read()
+
+    def wait(self, stays: Stays) -> None:
+        """Return when the service has completed a pass; else raise `CommandError` with why not."""
+        with console(err=True).status("Waiting for the service to sync") as spinner:
+            if stays is Stays.CRON:
+                self._restart_earlier_watcher()
+            progress, progress_at = None, self._clock.monotonic()
+            while True:
+                status = read_status(record_of(self._folder))
+                if status is not None and self._has_synced(status, stays):
+                    return
+                note = None if status is None else status.note
+                if note is not None and progress != (now := _progress_of(note)):
+                    progress, progress_at = now, self._clock.monotonic()
+                    left = f": {count(note.waiting, 'path')} left" if note.waiting else ""
+                    spinner.update(f"Waiting for the service to sync{left}")
+                is_absent = status is None or status.client is Client.NONE
+                is_stalled = self._clock.monotonic() - progress_at > _STALL_S
+                if is_absent and (is_stalled or service.has_failed(KEEPER, stays)):
+                    raise self._did_not_start(stays)
+                if is_stalled:
+                    raise self._stalled(status)
+                time.sleep(_POLL_S)
+
+    def _restart_earlier_watcher(self) -> None:
+        """Have a process of an earlier installation read the login again; cron restarts none."""
+        record = record_of(self._folder)
+        status = read_status(record)
+        if status is None or status.client not in _WATCHERS:
+            return
+        if status.note.started_at < self._since:
+            with suppress(BusyError), pause.requested(record.folder):
+                time.sleep(_PAUSE_S)
+
+    def _has_synced(self, status: FolderStatus, stays: Stays) -> bool:
+        """Whether the service has completed a pass; raises if it has failed."""
+        note, client = status.note, status.client
+        if note.started_at < self._since:
+            if client in {Client.WATCHING, Client.WAITING} and stays is not Stays.CRON:
+                raise self._other_process(note, stays)
+            # A client that ends with an error leaves no start time.
+            is_new = record_of(self._folder).read() != self._note_before
+            if client is Client.NONE and note.exit_code and is_new:
+                raise self._failed(note.reason, status.exit_code, _to_restart(stays))
+            return False
+        if client is Client.NONE:
+            raise self._failed(note.reason, status.exit_code, _to_restart(stays))
+        if client is Client.WAITING:
+            waited_ms = self._clock.now_ms() - max(note.since, note.started_at)
+            if waited_ms >= _RETRY_S * 1000:
+                raise self._failed(note.reason, status.exit_code, _while_waiting(status, stays))
+        if client is Client.WATCHING and note.url != self._folder.remote.url:
+            raise self._other_process(note, stays)
+        return client is Client.WATCHING
+
+    def _failed(self, reason: str, code: int, advice: str) -> CommandError:
+        text = f"the service is installed, but has not synced {self._folder.local}"
+        return CommandError(f"{text}: {reason.rstrip('.')}. {advice}", code)
+
+    def _other_process(self, note: Note, stays: Stays) -> CommandError:
+        reason = f"another aeorsync process watches it, through {note.url}"
+        return self._failed(reason, Exit.DATA_LOCKED, _to_replace(note, stays))
+
+    def _did_not_start(self, stays: Stays) -> CommandError:
+        reason = service.last_output(KEEPER, stays, self._since) or "it did not start"
+        return self._failed(reason, Exit.FAILED, _to_restart(stays))
+
+    def _stalled(self, status: FolderStatus | None) -> CommandError:
+        advice = "It keeps trying. To check on it, run `aeorsync sync status`."
+        if status is not None and status.client is Client.RUNNING:
+            reason = "another aeorsync process is syncing it, and has to end first"
+            return self._failed(reason, Exit.DATA_LOCKED, advice)
+        reason = f"it has shown no progress for {_STALL_S:.0f} s"
+        return self._failed(reason, Exit.PROBLEMS, advice)
+
+
+def _progress_of(note: Note) -> tuple[int, int, int]:
+    return note.waiting, note.bytes_left, sum(late.done for late in note.late)
+
+
+def _to_restart(stays: Stays) -> str:
+    restart = service.restart_command(KEEPER, stays)
+    return f"To see its output, run `{_RUN_BY_HAND}`. When that works, run `{restart}` instead."
+
+
+def _to_replace(note: Note, stays: Stays) -> str:
+    return f"Run `kill {note.pid}`, then `{service.restart_command(KEEPER, stays)}`."
+
+
+def _while_waiting(status: FolderStatus, stays: Stays) -> str:
+    advice = [status.advice]
+    if service_environment.file().exists():
+        advice.append(f"Its proxy and certificate variables are in {service_environment.file()}.")
+    if stays is Stays.CRON:
+        advice.append(f"If it still uses old settings: {_to_replace(status.note, stays)}")
+    return " ".join(advice)

@@ -1,0 +1,72 @@
+"""Passes proxy and certificate variables from a shell to the sync service.
+
+    $XDG_CONFIG_HOME/aeorsync/service.env     mode 0600, one NAME=value a line, without quotes
+
+A proxy URL may contain a password, so the values appear in no unit, crontab or command line. The
+service only gets the file's path in `FILE_VARIABLE`, and reads the file when it starts.
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from aeorsync.config.xdg import home
+from aeorsync.runtime.disk import durable
+
+FILE_VARIABLE: Final = "AEORSYNC_ENV_FILE"
+_PROXIES: Final = ("http_proxy", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
+_PROXY_EXCEPTIONS: Final = ("no_proxy", "NO_PROXY")
+_CERTIFICATES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR", "AEORSYNC_CLUSTER_CA")
+_HEADER: Final = "# Environment of the aeorsync service."
+"""By this line `core.own_files` recognizes the file, so that it is never uploaded."""
+
+
+def file() -> Path:
+    """Return the path of the file; it exists only if the service needs a variable."""
+    return home("XDG_CONFIG_HOME") / "service.env"
+
+
+def save(
+    *,
+    uses_proxy: bool,
+    uses_certificates: bool,
+    keep_stored: bool,
+    environment: Mapping[str, str] = os.environ,
+) -> None:
+    """Store the variables that this process needs to reach a server.
+
+    With ``keep_stored``, other variables in the file stay: another server may need them.
+    """
+    variables = _read(file()) if keep_stored else {}
+    names = [*_PROXIES] if uses_proxy else []
+    if uses_proxy or variables.keys() & set(_PROXIES):
+        names += _PROXY_EXCEPTIONS
+    variables |= {name: environment[name] for name in names if environment.get(name)}
+    for name in _CERTIFICATES if uses_certificates else ():
+        if value := environment.get(name):  # a service starts in another directory
+            paths = value.split(os.pathsep) if name == "SSL_CERT_DIR" else [value]
+            variables[name] = os.pathsep.join(str(Path(path).absolute()) for path in paths)
+    if not variables:
+        file().unlink(missing_ok=True)
+        return
+    lines = [f"{name}={value}".replace("\n", " ") for name, value in variables.items()]
+    durable.make_folders(file().parent, mode=0o700)
+    durable.write_once(file(), os.fsencode("\n".join([_HEADER, *lines, ""])), mode=0o600)
+
+
+def load() -> None:
+    """Set the variables of the file that `FILE_VARIABLE` names, unless they are set already."""
+    if path := os.environ.get(FILE_VARIABLE):
+        for name, value in _read(Path(path)).items():
+            os.environ.setdefault(name, value)
+
+
+def _read(path: Path) -> dict[str, str]:
+    try:
+        lines = os.fsdecode(path.read_bytes()).replace("\0", "").split("\n")
+    except OSError:  # the service then reports that it cannot reach its server
+        return {}
+    known = {*_PROXIES, *_PROXY_EXCEPTIONS, *_CERTIFICATES}
+    pairs = (line.strip().partition("=") for line in lines)
+    return {name: value for name, _, value in pairs if name in known}

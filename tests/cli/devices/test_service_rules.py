@@ -1,0 +1,162 @@
+"""An installed service is restarted for every cause that can pass, and gets what it needs."""
+
+import re
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from aeorsync.cli.devices import service, service_check
+from aeorsync.cli.devices.service import KEEPER, Stays
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.sync.folder_status import Client, FolderStatus
+from aeorsync.config import service_environment
+from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.settings import Exit
+from aeorsync.core import own_files
+from aeorsync.core.paths import parse
+from aeorsync.folder.ledger.registry import Note
+
+ROOT = Path(__file__).parents[3]
+URL = "https://nas.example"
+RELEASED_UNIT = """[Unit]
+# Five failed starts in a minute are a mistake in the settings, not bad luck.
+StartLimitIntervalSec=60
+StartLimitBurst=5
+
+[Service]
+ExecStart=/old/aeorsync sync --all --watch
+Nice=5
+# Usage, settings, folders in use, certificates, keys that are refused, mass deletions and folders
+# that are gone need a person; see docs/troubles.md.
+RestartPreventExitStatus=2 3 4 5 9 11 32 33
+"""
+
+
+@pytest.fixture(autouse=True)
+def _own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "PATH"):
+        monkeypatch.setenv(name, str(tmp_path))
+
+
+def rules(unit: Path) -> dict[str, str]:
+    return dict(re.findall(r"^(\w+)=(.*)", unit.read_text(), re.MULTILINE))
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "systemd/aeorsync.service",
+        "systemd/aeorsync-sync.service",
+        "aeorsync/cli/devices/aeorsync-node.service",
+    ],
+)
+def test_systemd_never_gives_up_for_a_cause_that_can_pass(name: str) -> None:
+    unit = rules(ROOT / name)
+    assert (unit["Restart"], unit["StartLimitIntervalSec"]) == ("on-failure", "0")
+    final = set(map(int, unit["RestartPreventExitStatus"].split()))
+    assert final.isdisjoint({Exit.JOIN_UNREACHABLE, Exit.DATA_LOCKED, Exit.PORT_IN_USE})
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_the_restart_rules_of_a_released_unit_are_updated_unless_the_user_changed_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_changed: bool
+) -> None:
+    monkeypatch.setattr(service, "_runs", lambda *_: True)
+    unit = tmp_path / "systemd/user/aeorsync-sync.service"
+    unit.parent.mkdir(parents=True)
+    unit.write_text(RELEASED_UNIT.replace("32 33", "32 33 1") if is_changed else RELEASED_UNIT)
+    service.install(KEEPER)
+    found = rules(unit)
+    assert (found["StartLimitIntervalSec"], found["Nice"]) == ("0", "5")
+    wanted = "2 3 4 5 9 11 32 33 1" if is_changed else "2 3 34"
+    assert found["RestartPreventExitStatus"] == wanted
+
+
+def test_launchctl_bootstrap_is_retried_after_bootout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    results = [False, False, True]
+    monkeypatch.setattr(
+        service, "sys", SimpleNamespace(platform="darwin", argv=["x"], executable="p")
+    )
+    monkeypatch.setattr(time, "sleep", lambda _: None)
+    monkeypatch.setattr(
+        service,
+        "_runs",
+        lambda program, verb, *_: (
+            program == "launchctl" and (verb != "bootstrap" or results.pop(0))
+        ),
+    )
+    save({"https_proxy": "http://ada:s3cret@proxy"})
+    assert (service.install(KEEPER), results) == (Stays.LAUNCHD, [])
+    agent = (tmp_path / "Library/LaunchAgents/aeorsync-sync.plist").read_text()
+    assert f"AEORSYNC_ENV_FILE={service_environment.file()}" in agent
+    assert "s3cret" not in agent
+
+
+def save(environment: dict[str, str], *, keep_stored: bool = False) -> None:
+    service_environment.save(
+        uses_proxy="https_proxy" in environment,
+        uses_certificates=False,
+        keep_stored=keep_stored,
+        environment=environment,
+    )
+
+
+def test_a_stored_proxy_stays_only_while_another_server_may_need_it() -> None:
+    save({"https_proxy": "http://proxy"})
+    save({"no_proxy": "nas"}, keep_stored=True)
+    lines = service_environment.file().read_text().splitlines()
+    assert lines[1:] == ["https_proxy=http://proxy", "no_proxy=nas"]
+    save({})
+    assert not service_environment.file().exists()
+
+
+def test_the_file_with_the_proxy_password_is_never_uploaded() -> None:
+    save({"https_proxy": "http://ada:s3cret@proxy"})
+    file = service_environment.file()
+    assert own_files.of_file(file.name, lambda _: file.read_bytes()) is own_files.Own.LOGIN
+    assert own_files.of_file(file.name, lambda _: b"MINE=1\n") is None
+
+
+def test_a_cron_line_with_variables_replaces_the_one_without(tmp_path: Path) -> None:
+    table, program = tmp_path / "table", tmp_path / "crontab"
+    table.write_text("@reboot mine > /dev/null 2>&1\n")
+    program.write_text(
+        f'#!/bin/sh\nif [ "$1" = -l ]; then /bin/cat {table}; else /bin/cat > {table}; fi\n'
+    )
+    program.chmod(0o755)
+    for environment in ({}, {"https_proxy": "http://proxy"}):
+        save(environment)
+        assert service.install(KEEPER, start=False) is Stays.CRON
+    mine, ours = table.read_text().splitlines()
+    assert (mine.split()[1], "AEORSYNC_ENV_FILE" in ours) == ("mine", True)
+
+
+@pytest.mark.parametrize("makes_progress", [False, True])
+def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, makes_progress: bool
+) -> None:
+    minutes = [0]
+
+    def sleep(_: float) -> None:
+        minutes[0] += 1
+
+    def status(_: object) -> FolderStatus:
+        left = 60 - minutes[0] * makes_progress
+        note = Note(local=str(tmp_path), url=URL, path="/notes", started_at=1, waiting=left)
+        return FolderStatus(note, Client.STARTING if left else Client.WATCHING)
+
+    clock = SimpleNamespace(now_ms=lambda: 1, monotonic=lambda: minutes[0] * 60)
+    monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
+    monkeypatch.setattr(service_check, "read_status", status)
+    monkeypatch.setattr(service_check, "time", SimpleNamespace(sleep=sleep))
+    check = service_check.ServiceCheck(SyncFolder(tmp_path, Remote(URL, parse("/notes"))))
+    if makes_progress:
+        check.wait(Stays.SYSTEMD)
+    else:
+        with pytest.raises(CommandError, match="no progress for 120 s"):
+            check.wait(Stays.SYSTEMD)
+    assert minutes == [60 if makes_progress else 3]
