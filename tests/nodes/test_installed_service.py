@@ -119,6 +119,29 @@ def test_accept_reports_the_reason_of_a_service_that_cannot_sync(
     assert "stays in sync" not in said
 
 
+def test_invite_gives_a_service_that_cannot_reach_its_server_the_proxy_it_lacks(
+    machine: Make, tmp_path: Path
+) -> None:
+    laptop = machine("laptop", systemctl=SYSTEMCTL)
+    company = Authority(laptop.home, "company")
+    with (
+        NodeProcess(tmp_path / "node", *company.issue("nas.invalid")) as node,
+        ForwardProxy({"nas.invalid": "127.0.0.1"}) as proxy,
+    ):
+        laptop.environment |= {"https_proxy": proxy.address, "SSL_CERT_FILE": str(company.file)}
+        laptop.run("login", f"https://nas.invalid:{node.port}", "--key", node.key or "")
+        laptop.with_notes()
+        laptop.ask("invite", "~/notes")
+        # As an older version left it.
+        (laptop.home / ".config/aeorsync/service.env").unlink()
+        restart = ["bash", "-c", "systemctl --user restart aeorsync-sync"]
+        subprocess.run(restart, env=laptop.environment, check=True)
+        wait_until(lambda: b'"offline"' in status(laptop))
+        (laptop.home / "notes/one.txt").write_text("changed")
+        laptop.ask("invite", "~/notes")
+        assert laptop.run("cat", "/notes/one.txt") == "changed"
+
+
 def test_invite_shows_the_log_of_a_service_that_does_not_start_and_no_code(
     machine: Make, nas: NodeProcess
 ) -> None:

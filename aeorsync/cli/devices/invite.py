@@ -182,12 +182,12 @@ def _means_here(text: str) -> bool:
 
 
 def _taken_up(local: Path, *, has_service: bool, quiet: bool) -> None:
-    """Go on with a listed folder that nobody keeps: an earlier command may have been stopped."""
-    from aeorsync.cli.devices.keeping import go_on, is_running, listed  # noqa: PLC0415
+    """Finish the set-up of a listed folder, unless a process is syncing it already."""
+    from aeorsync.cli.devices.keeping import go_on, is_syncing, listed  # noqa: PLC0415
     from aeorsync.cli.devices.service import KEEPER, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in listed() if one.local == local):
-        if not is_running(folder):
+        if not is_syncing(folder):
             _warn_of_limits(local, go_on(folder, has_service=has_service, quiet=quiet))
         elif has_service:
             update_restart_rules(KEEPER)

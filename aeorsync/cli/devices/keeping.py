@@ -29,6 +29,7 @@ from aeorsync.cli.node_call import CommandError, ask
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import keeper
+from aeorsync.cli.sync.folder_status import Client, read_status
 from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import Remote, SyncFolder
@@ -137,11 +138,14 @@ def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool 
     except KeyboardInterrupt:  # before the pass had taken over the signal
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
-        check = ServiceCheck(folder)
+        was_running, check = is_running(folder), ServiceCheck(folder)
         stays = install(KEEPER) if has_service else Stays.NO
-    is_held = code == Exit.DATA_LOCKED and is_running(folder)
-    may_retry = code == Exit.NODE_UNREACHABLE and stays is not Stays.NO
-    if not (code in _PASS_COMPLETED or is_held or may_retry):
+    is_held = code == Exit.DATA_LOCKED and was_running
+    if stays is Stays.NO:
+        can_succeed = is_held and is_syncing(folder)
+    else:
+        can_succeed = is_held or code == Exit.NODE_UNREACHABLE
+    if not (code in _PASS_COMPLETED or can_succeed):
         raise _unfinished(folder, stays, code)
     if is_held and is_moved and stays in {Stays.CRON, Stays.NO}:  # these end no process
         text = f"a process syncs {folder.local} by the old address; stop it, then run: {AGAIN}"
@@ -156,7 +160,7 @@ def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool 
 
 def without_service(local: Path) -> str:
     """Return what happens to a listed folder for which no service was set up."""
-    if any(one.local == local and is_running(one) for one in listed()):
+    if any(one.local == local and is_syncing(one) for one in listed()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
 
@@ -194,6 +198,13 @@ def is_running(folder: SyncFolder) -> bool:
     """Whether a process of this user keeps a folder now."""
     records = FolderRegistry(home("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
     return any(record.is_running for record, _ in records)
+
+
+def is_syncing(folder: SyncFolder) -> bool:
+    """Whether a process has a folder open, and is neither blocked nor hung."""
+    status = read_status(record_of(folder))
+    is_stuck = status is not None and status.client in {Client.WAITING, Client.NOT_RESPONDING}
+    return is_running(folder) and not is_stuck
 
 
 @contextmanager
