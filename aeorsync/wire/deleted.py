@@ -43,7 +43,8 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
         path: As in the request.
         kept_at: Where its versions are: another path if a directory above was renamed since.
         is_directory: Whether a directory was there last.
-        is_purged: Whether it was purged, so that no version is known.
+        is_purged: Whether it was purged, so that no version is known. A path that exists is
+            listed only if it, or its history, was purged.
         versions: The latest 100 versions that are kept, the latest first.
     """
 
@@ -55,7 +56,7 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class DeletedReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What is kept at deleted paths. Paths that exist, are unknown or are hidden are left out.
+    """What is kept at deleted paths. Unknown and hidden paths are left out.
 
     Attributes:
         items: The deleted ones among ``paths``.

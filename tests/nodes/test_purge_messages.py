@@ -97,6 +97,18 @@ def test_the_notice_of_a_returning_purged_file_says_how_to_remove_it(run, sync, 
     assert not Path("home/notes").exists()
 
 
+def test_a_purged_old_version_does_not_return_as_a_conflict_without_notice(run, sync, client, top):
+    client.put(f"{top}/notes", b"newer")
+    run("purge", f"{top}/notes", "--old-versions", "--yes")
+    run("sync", "forget", "home")
+    said = sync(code=Exit.CONFLICTS)
+    assert "note notes: it was purged" in said
+    run("conflicts", "resolve", f"{top}/notes", "--pick", "winner")
+    run(*recommended(said, "purge"), "--yes")
+    assert client.read(f"{top}/notes") == b"newer"
+    assert client.purge(top, old_versions=True, dry_run=True)["contents"] == 0
+
+
 @pytest.mark.usefixtures("sync")
 @pytest.mark.parametrize("is_parent_renamed", [False, True])
 def test_the_notice_of_a_stale_copy_says_how_to_restore_it(

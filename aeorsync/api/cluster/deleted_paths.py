@@ -83,13 +83,15 @@ class _DeletedPaths:
     def __init__(self, repository: Repository, view: View, access: rules.Access) -> None:
         self._view = view
         self._access = access
-        self._purged = {one.path for one in read_purges(repository, view) if one.current is None}
+        purges = read_purges(repository, view)
+        self._purged = {one.path for one in purges if one.current is None}
+        self._history_purged = {one.path for one in purges}
         # By directory: its earlier paths, each with the time of the move away from it.
         self._earlier: dict[TreePath, dict[TreePath, int]] = {ROOT: {}}
         self._has_tombstones: dict[TreePath, bool] = {}
 
     def find(self, text: str) -> _Deleted | None:
-        """Return what is kept of a path; None if it exists, is unknown or is hidden."""
+        """Return what is kept of a path; None if it is hidden, or was not deleted or purged."""
         path = _readable(text, self._access)
         if path is None or path == ROOT:
             return None
@@ -99,13 +101,14 @@ class _DeletedPaths:
             kept = () if last.kind == Kind.DIRECTORY else past_versions(self._view, at)
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
             item = DeletedPath(text, at, is_directory, last.is_purge)
-            found = _Deleted(item, [one.version for one in latest])
-        elif self._purged and not self._purged.isdisjoint((path, *paths.ancestors(path))):
-            # The record of a purge outlasts its tombstones.
-            found = _Deleted(DeletedPath(text, path, is_purged=True), [])
-        else:
+            if self._view.live_entry(path) is None:
+                return _Deleted(item, [one.version for one in latest])
+        # The record of a purge outlasts its tombstones.
+        ways = (path, *paths.ancestors(path)) if self._history_purged else ()
+        if self._history_purged.isdisjoint(ways):
             return None
-        return found if self._view.live_entry(path) is None else None
+        is_purged = not self._purged.isdisjoint(ways) or self._view.live_entry(path) is not None
+        return _Deleted(DeletedPath(text, path, is_purged=True), []) if is_purged else None
 
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
         """Yield the deletions at a path, and at the paths that it would have had earlier."""

@@ -68,6 +68,11 @@ _PURGED: Final = (
     "{what} purged on the server, and this folder uploads its copy again. To remove {which} for"
     " good, also from this folder: {command}"
 )
+_PURGED_CONFLICT: Final = (
+    "{what} purged on the server, or only old versions were. This folder uploads its different"
+    " copy as a conflict. If {which} has the purged content, resolve the conflict and then run:"
+    " {command}"
+)
 
 
 class StaleCopies:
@@ -101,7 +106,7 @@ class StaleCopies:
             for path, found in self._founds.items()
             if self._rows.get(path) == b"" and found.was and _is_leaf(found)
         ]
-        deleted = await self._look_up([*new, *edited])
+        deleted = await self._look_up([*new, *edited, *(self._differing() if is_fresh else ())])
         stale = await self._prove({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
             await bridge.run(self._apply, stale)
@@ -138,6 +143,16 @@ class StaleCopies:
             earlier,
             [path for path, one in self._founds.items() if is_candidate(path, one)],
         )
+
+    def _differing(self) -> list[str]:
+        """Return the new files that will be in conflict with a file on the server."""
+        return [
+            path
+            for path, found in self._founds.items()
+            if found.was is None and found.copy is None and found.content and found.content.size
+            if (there := remote.decode(self._rows.get(path, b"")))
+            and found.content.hash not in {there.content, *(x.content for x in there.losers)}
+        ]
 
     def _postpone_git_records(self) -> None:
         """Leave the records of a repository whose deletion waits to the pass that plans it."""
@@ -317,9 +332,14 @@ class StaleCopies:
         return options.max_delete.is_none or files <= options.agreed or is_released
 
     def _report_purged(self, paths: list[str]) -> None:
-        if files := [path for path in paths if _is_leaf(self._founds.get(path))]:
-            command = "aeorsync", "purge", self._work.scope.absolute(files[0])
-            self._work.report(_notice(_PURGED, files, command))
+        files = [path for path in paths if _is_leaf(self._founds.get(path))]
+        for text, flags, some in (
+            (_PURGED, (), [path for path in files if not self._rows.get(path)]),
+            (_PURGED_CONFLICT, ("--old-versions",), list(filter(self._rows.get, files))),
+        ):
+            if some:
+                command = "aeorsync", "purge", self._work.scope.absolute(some[0]), *flags
+                self._work.report(_notice(text, some, command))
 
 
 def report_removed(work: PassContext) -> None:
