@@ -1,4 +1,4 @@
-"""Prints the command that undoes a change, ready to be copied."""
+"""Builds the commands that messages recommend, such as an undo, ready to be copied."""
 
 import shlex
 from collections.abc import Iterable
@@ -13,13 +13,13 @@ from aeorsync.runtime.redact import printable
 
 def undo_command(node: Target, path: str, version: str) -> str:
     """Return the command that brings back a version that was given up on a server."""
-    return _command(node, "restore", path, "--version", version)
+    return node_command(node, "restore", path, "--version", version)
 
 
 def path_command(name: str, where: ServerPath, *options: str) -> str:
     """Return a command about a path, named as the user did: on this disk, or on its server."""
     if where.local is None:
-        return _command(where.node, name, where.path, *options)
+        return node_command(where.node, name, where.path, *options)
     return printable(shlex.join(("aeorsync", name, str(where.local), *options)))
 
 
@@ -31,10 +31,11 @@ def exact_time(ms: int) -> str:
 def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:
     """Return the command that brings settled conflicts back."""
     which = () if version is None else ("--version", version)
-    return _command(node, "conflicts", "undo", *paths, *which)
+    return node_command(node, "conflicts", "undo", *paths, *which)
 
 
-def _command(node: Target, *words: str) -> str:
+def node_command(node: Target, *words: str) -> str:
+    """Return a command that goes to this node, also if another one is the default."""
     where = () if _is_usual(node) else ("--url", node.url)
     return printable(shlex.join(("aeorsync", *words, *where)))
 

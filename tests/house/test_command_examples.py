@@ -16,7 +16,8 @@ SHOWN = re.compile(r"(?:`|^    (?:\S*\$ )?)aeorsync ([a-z][^`#|\n]*)", re.MULTIL
 def unknown(line: str) -> list[str]:
     """Return the words of a command line that the program would refuse."""
     words = line.split()
-    name = next((one for one in (" ".join(words[:2]), words[0]) if one in COMMANDS), None)
+    names = (" ".join(words[:length]) for length in (3, 2, 1))
+    name = next((one for one in names if one in COMMANDS), None)
     if name is None:
         is_group = any(one.startswith(f"{line.strip()} ") for one in COMMANDS)
         return [] if is_group else words[:2]

@@ -16,12 +16,14 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, shown, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import user_id
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply, ask
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import say, table
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit, Target
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -115,7 +117,8 @@ def create(
     warn_of_unmatched_denials(node, stated)
     if _is_root_key(made) and not (root or is_asked):
         text = "warning: a root key was made, as no rule was given; say --root if meant"
-        say(Text(f"{text}. To take it back: aeorsync keys revoke {made['key_id']}"), err=True)
+        undo = node_command(node, "keys", "revoke", made["key_id"])
+        say(Text(f"{text}. To take it back: {undo}"), err=True)
 
 
 @keys.command("revoke", epilog=EPILOG)
@@ -140,6 +143,7 @@ def revoke(
     query = urlencode({"with_made": str(with_made).lower()})
     reply = caller.ask("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _draw_revoked)
+    warn_of_disconnected_peers(caller.node)
 
 
 @keys.command("rename", epilog=EPILOG)

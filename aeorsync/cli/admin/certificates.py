@@ -7,6 +7,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find
 from aeorsync.cli.commands import Caller, Commands, Server
 from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, refused
@@ -67,6 +68,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     confirm_at_terminal(f"Shut out node {node_id} from the cluster?", is_agreed=yes)
     reply = caller.ask("DELETE", f"/sync/certificates/{node_id}")
     caller.show(reply, lambda _: [Text(f"{node} is shut out of the cluster")])
+    warn_of_disconnected_peers(caller.node)
 
 
 def _drawn(reply: Reply) -> list[RenderableType]:

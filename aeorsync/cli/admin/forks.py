@@ -8,9 +8,10 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import on
-from aeorsync.cli.node_call import Reply
+from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import count, left_private, table, when
+from aeorsync.cli.output.text import count, joined, left_private, table, when
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.runtime.redact import printable
 
 EPILOG: Final = """\
@@ -72,10 +73,13 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
     done = on(caller.node, lambda client: client.promote(fork))
     text = f"{count(done.changed, 'path')} changed"
     if done.conflicts:
-        text += f", {count(done.conflicts, 'conflict')}: aeorsync conflicts list"
+        command = node_command(caller.node, "conflicts", "list")
+        text += f", {count(done.conflicts, 'conflict')}: {command}"
     if done.private:
         text += "; the fork stays, with what it changed in private folders"
     caller.show(_plain(done), lambda _: [Text(text), *left_private(done.private)])
+    if done.private:
+        raise CommandError(f"changes not applied: {joined(done.private)}", is_told=True)
 
 
 @fork.command("abandon")

@@ -8,6 +8,7 @@ keys apart.
 """
 
 import json
+import shlex
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -37,7 +38,7 @@ It is cluster {new} now, alone, with {has}.
 Start it without --join; or with --join URL --merge, to be in a cluster again
 with its files, as a new node. Keys and users are valid here as before; to have
 a new root key, and only that:
-    aeorsync emergency-reset -D {data}
+    aeorsync emergency-reset -D {quoted}
 Folders that are synced with this node stop, and say so; to go on with it:
     aeorsync sync forget FOLDER
 The others keep what they have. So that they do not wait for this node, tell one:
@@ -195,7 +196,10 @@ def leave(
         new = go_alone(folder, repository).fingerprint
         has, now = contents_of_cluster(repository), repository.head.node
     facts = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
-    text = _LEFT.format(data=data, old=old, new=new, has=str(has) or "no files", node=node)
+    quoted = shlex.quote(str(data))
+    text = _LEFT.format(
+        data=data, quoted=quoted, old=old, new=new, has=str(has) or "no files", node=node
+    )
     if not had_key:
         text += (
             "\nIf it has an identity file, start it without --auth: that key is the old cluster's."

@@ -4,7 +4,6 @@ The user names a peer by its node id, its label, its name or its address. If thi
 several, the command fails and changes nothing.
 """
 
-import shlex
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 from urllib.parse import urlencode, urlsplit
@@ -19,11 +18,11 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, missed, peers_table
 from aeorsync.cli.output.text import count
-from aeorsync.config.settings import Exit
+from aeorsync.cli.undo_commands import node_command
+from aeorsync.config.settings import Exit, Target
 from aeorsync.core.addresses import complete
 from aeorsync.core.globs import read_globs
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.redact import printable
 
 EPILOG: Final = """\
 Examples:
@@ -175,7 +174,7 @@ def remove(peer: NodeArgument, *, caller: Caller) -> None:
     """Unlink a node from a peer; the files of both stay."""
     was = find(caller.node, peer)
     reply = caller.ask("DELETE", f"/sync/peers/{was['node_id']}")
-    caller.show(reply, lambda answer: _draw_removal(answer, was))
+    caller.show(reply, lambda answer: _draw_removal(answer, _again(caller.node, was)))
 
 
 @peers.command("decide")
@@ -192,7 +191,7 @@ def decide(
     if choice not in {"delete", "keep"}:
         raise CommandError("say delete or keep; nothing was changed", Exit.USAGE)
     reply = caller.ask("POST", "/sync/absence", {"files": choice}, deadline_s=_CYCLE_S)
-    text = "they come back on all nodes"
+    text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
         text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore brings one back"
     caller.show(reply, lambda _: [Text(text)])
@@ -240,21 +239,22 @@ def _globs(flag: str, given: list[str] | None) -> list[str] | None:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 
 
-def _draw_removal(reply: Reply, was: Reply) -> list[RenderableType]:
+def _draw_removal(reply: Reply, again: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
         reason = reply.get("reason") or "it does not answer"
         lines.append(Text(f"it was not told ({reason}); remove this node there, too", "yellow"))
-    return [*lines, Text("to link it again as it was:"), Text(f"    {_again(was)}", "cyan")]
+    return [*lines, Text("to link it again as it was:"), Text(f"    {again}", "cyan")]
 
 
-def _again(peer: Reply) -> str:
+def _again(node: Target, peer: Reply) -> str:
     """Return the command that creates a removed link again, with the same filters and options."""
-    words = ["aeorsync", "peers", "add", str(peer["address"])]
+    words = [str(peer["address"])]
     for flag, field in _FLAGS.items():
         value = peer.get(field)
         if value is None or field in peer.get("inherited", ()):
             continue
         for one in value if isinstance(value, list) else [value]:
             words += [flag, str(one)]
-    return printable(shlex.join([*words, *([] if peer.get("enabled", True) else ["--disable"])]))
+    words += [] if peer.get("enabled", True) else ["--disable"]
+    return node_command(node, "peers", "add", *words)

@@ -145,7 +145,7 @@ def _names(text: str, advice: str) -> list[str] | None:
 
 def _drawn_diverged(reply: Reply) -> Iterable[RenderableType]:
     if not reply["items"]:
-        return [Text("Nothing: all that was changed on this node is on the others, too.")]
+        return [Text("No policy keeps any change on this node.")]
     rows = [(when(one["updated_at"]), one["deleted"], one["path"]) for one in reply["items"]]
     lines = [Text(f"{at}  {path}{' (deleted here)' * gone}") for at, gone, path in rows]
     return [*lines, Text(f"{count(reply['count'], 'path')} only on this node", "dim")]

@@ -11,11 +11,13 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, shown, warn_of_unmatched_denials
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply, ask
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import table
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit, Target
 
 EPILOG: Final = """\
@@ -79,8 +81,14 @@ def add(
     reply = caller.ask("POST", "/system/users", body)
     if with_key is not None:
         asked = {"label": with_key, "user_id": reply["user_id"]}
-        reply["key"] = caller.ask("POST", "/auth/keys", asked)
-    caller.show(reply, _draw_added)
+        try:
+            reply["key"] = caller.ask("POST", "/auth/keys", asked)
+        except CommandError as error:
+            text = f"user {name} was created, but without a key: {error.message}. To make one:"
+            raise CommandError(
+                f"{text} {_key_command(caller.node, name)}", error.exit_code
+            ) from error
+    caller.show(reply, lambda answer: _draw_added(answer, caller.node))
     warn_of_unmatched_denials(caller.node, rules.stated())
 
 
@@ -114,6 +122,8 @@ def change(
     reply = caller.ask("PATCH", f"/system/users/{user_id(node, user)}", body)
     caller.show(reply, lambda answer: [_table([answer])])
     warn_of_unmatched_denials(node, stated)
+    if enable is False or stated:
+        warn_of_disconnected_peers(node)
 
 
 @users.command("remove", epilog=EPILOG)
@@ -123,6 +133,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> Non
     confirm(f"Delete the user {user} and revoke all their keys for ever?", is_agreed=yes)
     reply = caller.ask("DELETE", f"/system/users/{found}")
     caller.show(reply, lambda _: [Text(f"user {user} is gone, with all keys")])
+    warn_of_disconnected_peers(caller.node)
 
 
 def user_id(node: Target, name: str) -> str:
@@ -150,18 +161,22 @@ def _terms(notes: Notes, rules: list[dict[str, str]] | None) -> dict[str, Any]:
     return terms
 
 
-def _draw_added(reply: Reply) -> list[RenderableType]:
+def _key_command(node: Target, user: str) -> str:
+    return node_command(node, "keys", "create", "LABEL", "--user", user)
+
+
+def _draw_added(reply: Reply, node: Target) -> list[RenderableType]:
     parts: list[RenderableType] = [_table([reply])]
     made = reply.get("key")
     if made is None:
         if not reply["rules"]:
             text = "nothing is granted yet: keys without rules of their own can do nothing"
             parts.append(Text(text, "yellow"))
-        text = f"make a key: aeorsync keys create LABEL --user {reply['username']}"
+        text = f"make a key: {_key_command(node, reply['username'])}"
         return [*parts, Text(text, "dim")]
     if not reply["rules"]:
-        text = f"but nothing is granted yet: aeorsync users set {reply['username']} --write PATH"
-        parts.append(Text(text, "yellow"))
+        grant = node_command(node, "users", "set", reply["username"], "--write", "PATH")
+        parts.append(Text(f"but nothing is granted yet: {grant}", "yellow"))
     return [*parts, Text(str(made["key"]), "bold"), Text("shown only now: keep it safe")]
 
 

@@ -1,6 +1,5 @@
 """Does the work of the commands in `cli.conflicts.command`."""
 
-import shlex
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
@@ -16,7 +15,7 @@ from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.text import author_name, count, listed, name, say, say_json, size, when
 from aeorsync.cli.private.opening import as_private, on_paths
-from aeorsync.cli.undo_commands import undo_command, undo_resolving_command
+from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
 from aeorsync.client.private.roots import Roots
@@ -68,9 +67,9 @@ async def _conflicts(client: AsyncClient, where: ServerPath) -> tuple[list[Confl
     top = TreePath(where.path.partition("*")[0].rstrip("/") or "/")
     named = [root for root in shut if is_inside(TreePath(root), top)]
     for root in named:
-        command = shlex.join(["aeorsync", "conflicts", "list", root])
+        command = node_command(where.node, "conflicts", "list", root)
         text = f"{count(shut[root], 'conflict')} in a private folder: {command}"
-        say(Text(f"note: {printable(text)}", "yellow"), err=True)
+        say(Text(f"note: {text}", "yellow"), err=True)
     return found, bool(named)
 
 
@@ -264,7 +263,8 @@ def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Te
             yield Text(f"  given up: {named}; to bring it back:")
             yield Text(f"    {commands[version.id]}", "cyan")
         elif version.deleted:
-            yield Text(f"  given up: {named}; to delete it after all: aeorsync rm")
+            yield Text(f"  given up: {named}; to delete it after all:")
+            yield Text(f"    {node_command(node, 'rm', conflict.path)}", "cyan")
         else:
             yield Text(f"  given up: {named}, which this server does not keep", "yellow")
 

@@ -100,15 +100,15 @@ def mv(
 ) -> None:
     """Move files, links and whole folders; no content travels."""
     *sources, to = _several(paths, caller)
+    moved: list[dict[str, str | int]] = []
 
-    async def move(client: "AsyncClient") -> list[dict[str, str | int]]:
+    async def move(client: "AsyncClient") -> None:
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
 
         into = await _is_into(client, sources, to)
         goals = [join(to.path, name(source.path)) if into else to.path for source in sources]
         if replace:
             await _require_files(client, goals)
-        moved: list[dict[str, str | int]] = []
         for source, goal in zip(sources, goals, strict=True):
             if await wholes.is_whole(client, source.path):
                 links = await wholes.move(client, source.path, goal)
@@ -118,9 +118,14 @@ def mv(
                     links = await client.move(source.path, goal, replace=replace)
             told: dict[str, str | int] = {"public_links": links} if links else {}
             moved.append({"from": source.path, "to": goal, **told})
-        return moved
 
-    moved = on_paths(sources, move, Look.ABOVE, goal=to)
+    try:
+        on_paths(sources, move, Look.ABOVE, goal=to)
+    except CommandError as error:
+        if not moved:
+            raise
+        text = f"{error.message}; already moved: {joined(str(one['from']) for one in moved)}"
+        raise CommandError(text, error.exit_code) from error
     say_pending([to, *sources])
     if caller.as_json:
         say_json({"items": moved})

@@ -21,6 +21,7 @@ from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.sync.private import show_recovery, store_key
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.private.conversion import STAGING, Conversion, Purge
 from aeorsync.client.private.roots import Roots
@@ -193,14 +194,14 @@ def _remaining_plaintext(where: ServerPath, purges: list[Reply]) -> Iterator[str
         yield f"{where.path} has {files} again; run the same command again"
     copies = dict.fromkeys(copy for one in purges for copy in one["copies"])
     for copy in on(where.node, lambda client: _without_marker_files(client, copies)):
-        command = shlex.join(["aeorsync", "purge", copy])
+        command = node_command(where.node, "purge", copy)
         yield f"{copy} has or had the content of one of the files: {command}"
     if any(len(one["copies"]) >= _MAX_COPIES for one in purges):
         yield f"there may be more than these {_MAX_COPIES} paths; check the folders they are in"
     earlier = {old["path"]: old for one in purges for old in one.get("earlier_paths", ())}
     for path, old in earlier.items():
         if path not in copies:
-            command = shlex.join(["aeorsync", "purge", path])
+            command = node_command(where.node, "purge", path)
             warning = "  # also removes what is there now" if old["is_in_use"] else ""
             yield f"{path} has versions from before a move: {command}{warning}"
 
@@ -223,8 +224,9 @@ def _report(
         verdict = "Plaintext remains:" if remaining else "No node has unencrypted files there."
         say_wrapped(f"{root} is private now, with {count(files, 'file')}. {verdict}")
         say(*(Text(printable(f"  {line}"), "yellow") for line in remaining))
-        command = ["sync", str(local), f"{where.node.url}{root}", "--private"]
-        say_wrapped(f"{_OUT_OF_REACH} To sync it, here and on other machines:", command)
+        command = ["aeorsync", "sync", str(local), f"{where.node.url}{root}", "--private"]
+        text = f"{_OUT_OF_REACH} To sync it, here and on other machines:"
+        say_wrapped(text, printable(shlex.join(command)))
     if remaining:
         text = f"{root} is private, but plaintext remains on a node"
         raise CommandError(printable(text), Exit.PROBLEMS, is_told=as_json)

@@ -1,5 +1,6 @@
 """Finds the private folder that the paths of a command are in, and its key; see `opening`."""
 
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -93,7 +94,7 @@ async def root_of(roots: Roots, where: ServerPath, look: Look) -> str | None:
                 return kept.root
             raise OtherFolderError(
                 f"{kept.root} is private, and the node shows no private folder there. Nothing was"
-                f" sent. If it is gone for good: aeorsync sync forget {note.local}"
+                f" sent. If it is gone for good: aeorsync sync forget {shlex.quote(note.local)}"
             )
     root = await roots.above(path, is_folder=is_folder)
     if root is not None or look is Look.ABOVE or path == "/":

@@ -16,6 +16,7 @@ from aeorsync.cli.output.text import count, joined, listed, say, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.private.routing import root_of
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.private import renewal, vault
 from aeorsync.client.private.roots import Roots
@@ -107,7 +108,7 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
         f"The passphrase of {name} opens {where.path} no more. They keep what they have, and the"
         " key of the folder: revoke their API key (aeorsync keys revoke). If they may get at a"
         " node or its disks:",
-        ["private", "renew", where.path],
+        node_command(where.node, "private", "renew", where.path),
     )
 
 
@@ -136,7 +137,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
         f'The passphrase "{name}" of {where.path} is the new one. Who has the old one, and an old'
         " copy of the keys, as nodes keep it among deleted files, can still open the folder."
         " Against that:",
-        ["private", "renew", where.path],
+        node_command(where.node, "private", "renew", where.path),
     )
 
 
@@ -186,13 +187,13 @@ def _tell_renewed(where: ServerPath, done: renewal.Renewed) -> None:
     )
 
 
-def say_wrapped(text: str, command: list[str] | None = None) -> None:
+def say_wrapped(text: str, command: str | None = None) -> None:
     """Print a paragraph that fits the terminal, and below it a command to copy."""
     width = min(shutil.get_terminal_size().columns, 80) - 1
     lines = textwrap.wrap(printable(text), width, break_long_words=False, break_on_hyphens=False)
     say(*map(Text, lines))
     if command is not None:
-        say(Text(f"    {printable(shlex.join(['aeorsync', *command]))}", "cyan"))
+        say(Text(f"    {command}", "cyan"))
 
 
 def _glob(path: str) -> str:

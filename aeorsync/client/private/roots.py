@@ -4,6 +4,7 @@ It asks about each folder on the way, from the top down, and stops at the first 
 pay for that with a request for each folder above them, and load nothing of the ciphers.
 """
 
+import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -49,8 +50,8 @@ class Roots:
             if entry is None and await self.was_root(way):
                 raise OtherFolderError(
                     f"the private folder {way} was deleted or moved away. Nothing was changed."
-                    f" To bring it back: aeorsync restore {way}. To use its name for plain files:"
-                    f" aeorsync mkdir {way}"
+                    f" To bring it back: aeorsync restore {shlex.quote(way)}. To use its name"
+                    f" for plain files: aeorsync mkdir {shlex.quote(way)}"
                 )
             if entry is not None and not entry.is_folder:
                 break

@@ -243,9 +243,9 @@ async def mend_sign(calls: SyncCalls, root: str) -> str:
     if any(folder.path == root for folder in there.directories_added):
         raise OtherFolderError(
             f"{root} is private, and the node shows a plain folder there. Nothing was changed."
-            f" Move that away (aeorsync mv {root} {root}.plain); then the sign is put back. To"
-            f" finish an interrupted conversion: aeorsync private convert FOLDER"
-            f" {shlex.quote(root)}"
+            f" Move that away (aeorsync mv {shlex.quote(root)} {shlex.quote(root + '.plain')});"
+            " then the sign is put back. To finish an interrupted conversion:"
+            f" aeorsync private convert FOLDER {shlex.quote(root)}"
         )
     entries: list[FileAdded | LinkAdded] = [*there.files_added, *there.symlinks_added]
     if not any(one.path == ignore_file for one in entries):
@@ -262,7 +262,7 @@ async def mend_sign(calls: SyncCalls, root: str) -> str:
         return f"the sign {root} was deleted, and is back"
     return (
         f"somebody put a plain file over the sign {root}. The sign is back; nodes can read that"
-        f" file among its past versions until: aeorsync purge {root}"
+        f" file among its past versions until: aeorsync purge {shlex.quote(root)}"
     )
 
 

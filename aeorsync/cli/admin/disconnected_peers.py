@@ -1,0 +1,24 @@
+"""Warns when access was withdrawn on one node, and some of its peers cannot learn of it yet."""
+
+from contextlib import suppress
+
+from rich.text import Text
+
+from aeorsync.cli.node_call import CommandError, ask
+from aeorsync.cli.output.tables import peer_name
+from aeorsync.cli.output.text import joined, say
+from aeorsync.config.settings import Target
+
+
+def warn_of_disconnected_peers(node: Target) -> None:
+    """Name the peers that are disconnected or paused, if the caller may list them."""
+    # The change itself has succeeded, so a failed check must not fail the command.
+    with suppress(CommandError):
+        peers = ask(node, "GET", "/sync/peers")["items"]
+        away = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
+        if away:
+            text = (
+                f"warning: this node is not connected to {joined(map(peer_name, away))}. The"
+                " change takes effect there only after the nodes have synced"
+            )
+            say(Text(text, "yellow"), err=True)

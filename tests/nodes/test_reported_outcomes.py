@@ -1,0 +1,80 @@
+"""The message and the exit code of a command follow from what it achieved."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from aeorsync import Client
+from aeorsync.config.settings import Exit
+from tests.nodes.conftest import Run, told
+from tests.support.nodes import NodeProcess, await_links, pause, settle
+from tests.support.stretching import quick_stretch
+
+__all__ = ["quick_stretch"]
+
+
+@pytest.fixture(scope="module")
+def peer(node: NodeProcess, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    with node.admit(tmp_path_factory.mktemp("peer") / "data", "--name", "attic") as made:
+        await_links(node, made)
+        yield made
+
+
+@pytest.fixture
+def linked(node: NodeProcess, peer: NodeProcess) -> Iterator[NodeProcess]:
+    """The other node; its links run again after the test."""
+    yield peer
+    pause(node, peer, is_paused=False)
+    await_links(node, peer)
+
+
+def test_a_move_that_fails_halfway_names_what_was_moved(run: Run, node: NodeProcess) -> None:
+    for path in ("/from/a", "/from/b", "/to/b"):
+        node.put(path)
+    done = run("mv", "/from/a", "/from/b", "/to/", code=Exit.FAILED)
+    assert node.read("/from/a") is None
+    assert b"already moved: /from/a" in done.stderr
+
+
+def test_a_user_whose_key_was_refused_is_reported_as_created(run: Run) -> None:
+    done = run("users", "add", "ada", "--with-key", "x" * 5000, code=Exit.FAILED)
+    assert "ada" in [one["username"] for one in told(run("users", "list", "--json"))["items"]]
+    assert b"user ada was created, but without a key" in done.stderr
+
+
+def test_a_fork_that_was_only_partly_promoted_is_a_failure(run: Run, node: NodeProcess) -> None:
+    with Client(node.url, node.key) as client:
+        client.make_private("/diary", passphrase="sesame")
+    run("fork", "create", "trial")
+    node.told("DELETE", "/files/diary?fork=trial")
+    done = run("fork", "promote", "trial", "--json", code=Exit.FAILED)
+    assert told(done)["private"] == ["/diary"]
+    assert b"not applied: /diary" in done.stderr
+
+
+@pytest.mark.parametrize(
+    "withdrawal",
+    ["keys revoke {}", "users remove {} --yes", "users set {} --disable"],
+    ids=["revoke", "remove", "disable"],
+)
+def test_withdrawing_access_names_the_nodes_that_still_grant_it(
+    run: Run, node: NodeProcess, linked: NodeProcess, withdrawal: str, tmp_path: Path
+) -> None:
+    first, second = f"{tmp_path.name}-1", f"{tmp_path.name}-2"
+    for name in (first, second):
+        added = told(run("users", "add", name, "--read", "/", "--with-key", name, "--json"))
+    settle(node, linked)
+    assert run(*withdrawal.format(first).split()).stderr == b""
+    pause(node, linked, is_paused=True)
+    done = run(*withdrawal.format(second).split())
+    assert linked.ask("GET", "/files/", added["key"]["key"]).is_success
+    assert b"not connected to attic" in done.stderr
+
+
+def test_no_diverged_paths_does_not_claim_that_other_nodes_have_everything(
+    run: Run, node: NodeProcess, linked: NodeProcess
+) -> None:
+    pause(node, linked, is_paused=True)
+    node.put("/only-here")
+    assert run("policies", "diverged").stdout == b"No policy keeps any change on this node.\n"
