@@ -15,7 +15,7 @@ from aeorsync.runtime.redact import printable
 
 commands = Commands()
 _MOST_SHOWN: Final = 10
-_TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk")
+_TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_versions")
 
 
 @commands.command("status")

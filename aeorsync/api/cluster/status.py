@@ -12,6 +12,7 @@ from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.runtime import bridge
 from aeorsync.search.search import SearchState
+from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.records.exposed_keys import ExposedKey
 
 routes = Routes()
@@ -46,6 +47,8 @@ class StatusReply(msgspec.Struct, frozen=True):
         lost_packs: What it lacks since it was started without some of its packs,
             and what to do; null for nothing.
         full_disk: How full the disk of its data folder is, in words; null up to 90 %.
+        old_versions: Which old versions it evicted for lack of space in the last week, or keeps
+            although uploads are refused, in words; null for none.
     """
 
     node_id: int
@@ -66,6 +69,7 @@ class StatusReply(msgspec.Struct, frozen=True):
     held_back: str | None
     lost_packs: str | None
     full_disk: str | None
+    old_versions: str | None
 
 
 @routes.add("GET", "/sync/status")
@@ -97,6 +101,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             held_back=node.repository.store.held_back,
             lost_packs=_lost(member.keeper.moves) if has_lost else None,
             full_disk=disk_warning(await bridge.run(disk_use, node.folder)),
+            old_versions=await bridge.run(eviction.describe, node.repository, node.wall.now_ms()),
         )
     )
 

@@ -240,7 +240,7 @@ class PastKeeper:
     comes first: this begins when all of that is here, and ends when any is missing. Then it looks
     every few minutes, and at once when it has changed which nodes keep what.
 
-    What this node let go to make room does not come back (`storage.maintenance.thinning`).
+    What this node let go to make room does not come back (`storage.maintenance.eviction`).
     """
 
     def __init__(self, repository: Repository, source: Source) -> None:

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
 from aeorsync.core.versions import Content, Kind, Version, decode_entry, references
 from aeorsync.errors import CorruptError
+from aeorsync.storage.maintenance.eviction import kept_since
 from aeorsync.storage.maintenance.released import mark_of
-from aeorsync.storage.maintenance.thinning import kept_since
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
@@ -75,6 +75,25 @@ def all_files(
             ]
             held = _held(repository, [one.content for one in files])
             yield [one for one in dict.fromkeys(files) if _is_begun(repository, one.content, held)]
+
+
+def past_files(repository: Repository) -> Generator[list[Spare], None, None]:
+    """Yield the deleted files and old versions that are complete here, of paths on all nodes.
+
+    Close the iterator, as above.
+    """
+    placement = repository.placement
+    with repository.view() as view:
+        for entries in _steps(repository, [view.head.root, view.head.graves]):
+            files = [
+                Spare(key_of_path(key), version.content, is_past=True)
+                for key, data in entries
+                if not (is_system_key(key_of_path(key)) or placement.is_limited_at(key))
+                for version in _files(data)
+                if version.deleted
+            ]
+            held = _held(repository, [one.content for one in files])
+            yield [one for one in dict.fromkeys(files) if _is_whole(repository, one.content, held)]
 
 
 def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None, None]:

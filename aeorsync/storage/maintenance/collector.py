@@ -8,7 +8,7 @@ These are in use:
 - chunks that were touched less than `GRACE_MS` ago. On a full disk it is `SHORT_MS`: as long as a
   client may need to commit an upload.
 
-Bytes of replaced versions go if they take too much of the disk (`storage.maintenance.thinning`).
+Bytes of replaced versions go if they take too much of the disk (`storage.maintenance.eviction`).
 
 Where folders limit their copies, files go that other nodes have confirmed to keep
 (`storage.maintenance.released`).
@@ -41,9 +41,16 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.commit.tree_retention import COMPLETE
+from aeorsync.storage.maintenance.eviction import (
+    NO_EVICTION,
+    EvictionPlan,
+    KeptSince,
+    note_kept,
+    plan_eviction,
+    record_eviction,
+)
 from aeorsync.storage.maintenance.marking import Marking
 from aeorsync.storage.maintenance.released import NOTHING, Released
-from aeorsync.storage.maintenance.thinning import KeptSince, note_kept, replaced_since
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import (
@@ -156,15 +163,20 @@ class Collector:
                 since = now_ms - DAY_MS
             if at_once:
                 before, garbage = before if is_limited else NEVER_MS, 0.0
-            replaced = replaced_since(self._repository, check, garbage)
-            terms = _Terms(before, garbage, since, replaced, released, backup_days)
+            plan = NO_EVICTION
+            if since != NEVER_MS:
+                plan = plan_eviction(self._repository, now_ms, check, garbage)
+            terms = _Terms(before, garbage, since, plan, released, backup_days)
             run = _Run(self._repository, terms, self._is_stopped, progress, check, self._give_up)
             if dry_run:
                 return run.look()
-            kept = KeptSince(min(since, now_ms), min(max(since, replaced), now_ms))
+            kept = KeptSince(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
             note_kept(self._repository, kept)
             room.is_pressed = False
-            found = run.collect()
+            try:
+                found = run.collect()
+            finally:
+                record_eviction(self._repository, plan, now_ms)
             _COLLECTED.write(self._repository, self._wall.now_ms())
             return found
         finally:
@@ -180,7 +192,7 @@ class _Terms:
     # any.
     garbage: float
     deleted_since: int  # the chunks of files that were deleted before this time are garbage
-    replaced_since: int  # those of versions that were replaced before this time, too
+    eviction: EvictionPlan  # the replaced versions whose chunks are garbage, too
     released: Released
     backup_days: int  # see `Store.compact`
 
@@ -207,7 +219,8 @@ class _Run:
             randomness.bits(64),
             self._check_stop,
             deleted_since=self.terms.deleted_since,
-            replaced_since=self.terms.replaced_since,
+            replaced_since=self.terms.eviction.replaced_since,
+            protected=self.terms.eviction.protected,
             placement=self.repository.placement,
             released=self.terms.released,
             is_fine=not self.terms.garbage,

@@ -10,7 +10,7 @@ other nodes. It marks those, unless a file is released (`storage.maintenance.rel
 """
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final
 
 from blake3 import blake3
@@ -36,7 +36,7 @@ _sixteen = struct.Struct(">16Q").unpack
 class Marking:
     """The nodes and chunks marked so far. One thread at a time may use it."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         store: Store,
         salt: int,
@@ -44,6 +44,7 @@ class Marking:
         *,
         deleted_since: int = 0,
         replaced_since: int = 0,
+        protected: Container[bytes] = (),
         placement: Keeping = ALL,
         released: Released = NOTHING,
         is_fine: bool = False,
@@ -51,13 +52,14 @@ class Marking:
         """Start without marks.
 
         The chunks of files that were deleted before ``deleted_since`` (milliseconds since the Unix
-        epoch) are not marked, nor those of versions that were replaced before ``replaced_since``.
-        ``check`` is called regularly; an error that it raises ends the marking. For ``is_fine``
-        see `BloomFilter`.
+        epoch) are not marked, nor those of versions that were replaced before ``replaced_since``,
+        unless their keys are ``protected``. ``check`` is called regularly; an error that it raises
+        ends the marking. For ``is_fine`` see `BloomFilter`.
         """
         self._check = check
         self._deleted_since = deleted_since
         self._replaced_since = max(deleted_since, replaced_since)
+        self._protected = protected
         self._placement = placement if placement.is_limited else None
         self._files = released
         self._store = store
@@ -117,8 +119,8 @@ class Marking:
 
     def _add_entry(self, key: bytes, data: bytes) -> None:
         is_elsewhere = self._placement is not None and not self._placement.keeps(key)
-        is_replaced = key.startswith(REPLACED)
-        since = self._replaced_since if is_replaced else self._deleted_since
+        is_evictable = key.startswith(REPLACED) and key not in self._protected
+        since = self._replaced_since if is_evictable else self._deleted_since
         for version in decode_entry(data).versions:
             self.versions += 1
             if version.deleted and version.updated < since:

@@ -35,6 +35,10 @@ _DOUBT_S: Final = 5.0
 _MAX_DOUBT_S: Final = 600.0
 """Seconds for which a suspected quota is believed, at first and at most; see `note_refusal`."""
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
+_ADVICE: Final = (
+    "the node keeps its files and their last good versions, and accepts uploads again once an"
+    " administrator frees space (see aeorsync status and docs/troubles.md)"
+)
 _log = get_logger(__name__)
 SIZE: Final = 16 << 20
 SHARE: Final = 32
@@ -74,7 +78,7 @@ class Room:
     def _compare(self, size: int, spare: int) -> None:
         if size > spare:
             self.is_pressed = True
-            raise FullError(f"{no_room(size, spare)}; nothing was changed")
+            raise FullError(f"{no_room(size, spare)}; {_ADVICE}; nothing was changed")
 
     def lend(self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.

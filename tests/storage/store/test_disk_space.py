@@ -44,7 +44,7 @@ def size_of_packs(folder: Path) -> int:
 def test_a_file_that_does_not_fit_is_refused_and_leaves_what_the_database_needs(
     node: Repository, small: Path
 ) -> None:
-    with pytest.raises(FullError, match="free for files; nothing was changed"):
+    with pytest.raises(FullError, match=r"free for files; .*frees space.*; nothing was changed"):
         put_large(node, "/big", noise(34 * MIB))
     assert Disk.of(small).free > 500_000
     put(node, "/record", b"r")

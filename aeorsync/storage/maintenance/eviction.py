@@ -1,0 +1,260 @@
+"""Chooses the replaced versions whose bytes a garbage collection evicts, and reports the result.
+
+Replaced versions may take a quarter of the disk. On a full disk they are evicted until a twentieth
+of it is free, those first that were replaced longest ago. Garbage counts as free space, even if it
+is too new to be swept yet, so no version is evicted for a failed upload.
+
+These are never evicted; a full node refuses uploads instead:
+
+- versions that were replaced in the last hour;
+- the *last good version* of each file: the one before its latest series of changes. A series ends
+  with a pause of `SERIES_GAP_MS`, and a restore starts none. So ransomware cannot displace it by
+  writing a file repeatedly. A version that is larger than a quarter of all of these together is
+  not protected, so that one large file that is rewritten often does not block all uploads.
+
+Only bytes are evicted: the list of versions stays, and another node that still has the bytes gives
+them back (`api.snapshots.restores`). The node records what it has evicted, so that it does not
+fetch that again by itself (`cluster.placement.keeper`).
+"""
+
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+import msgspec
+
+from aeorsync.core.thinning import DAY_MS, HOUR_MS
+from aeorsync.runtime import randomness
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.chunk_access import chunks_of
+from aeorsync.storage.maintenance.marking import Marking
+from aeorsync.storage.maintenance.thinning import BATCH, Replaced, replaced_by_path
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.snapshots import kept_roots
+from aeorsync.storage.store.base import CARE
+from aeorsync.storage.store.disk_space import shown
+from aeorsync.storage.store.notes import DECIMAL, Note, as_json
+from aeorsync.storage.tree.views import View
+
+PART: Final = 4
+"""Unprotected versions take at most the size of the disk divided by this."""
+SERIES_GAP_MS: Final = 12 * HOUR_MS
+"""Shortest pause between two series of changes of a file."""
+_FREE_PART: Final = 20
+"""On a full disk, eviction frees the size of the disk divided by this."""
+_OUTLIER_PART: Final = 4
+"""A last good version is protected up to the size of all of them divided by this."""
+_REPORT_MS: Final = 7 * DAY_MS
+"""Time for which the status reports an eviction."""
+_DELETED: Final = Note(CARE, "deleted since", DECIMAL)
+_REPLACED: Final = Note(CARE, "replaced since", DECIMAL)
+_log = get_logger(__name__)
+
+
+class KeptSince(NamedTuple):
+    """Since when something has to be in the past for a node to keep its bytes.
+
+    In milliseconds since the Unix epoch; 0 if all of it stays.
+    """
+
+    deleted: int  # since when a file has to be deleted
+    replaced: int  # since when a version has to be replaced
+
+
+def kept_since(repository: Repository) -> KeptSince:
+    """Return what the garbage collections up to now have left."""
+    return KeptSince(_DELETED.read(repository) or 0, _REPLACED.read(repository) or 0)
+
+
+def note_kept(repository: Repository, now: KeptSince) -> None:
+    """Note what a garbage collection leaves, before it removes the rest."""
+    before = kept_since(repository)
+    if now.deleted > before.deleted:
+        _DELETED.write(repository, now.deleted)
+    if now.replaced > before.replaced:
+        _REPLACED.write(repository, now.replaced)
+
+
+class _StoredVersion(NamedTuple):
+    """A replaced version with bytes that nothing more important needs."""
+
+    replaced_ms: int
+    size: int  # stored size of those bytes
+    chunk: bytes  # id of one of their chunks
+
+
+@dataclass(frozen=True, slots=True)
+class EvictionPlan:
+    """The replaced versions that one garbage collection evicts."""
+
+    replaced_since: int = 0  # versions that were replaced before this time are evicted
+    protected: frozenset[bytes] = frozenset()  # except those with these tree keys
+    evicted: Sequence[_StoredVersion] = ()
+    # The protected versions that take space, if the disk stays short of it.
+    blocking: Sequence[_StoredVersion] = ()
+
+
+NO_EVICTION: Final = EvictionPlan()
+
+
+def plan_eviction(
+    repository: Repository, now_ms: int, check: Callable[[], None], pack_garbage: float
+) -> EvictionPlan:
+    """Choose the versions to evict. Blocking; reads all tree nodes, but only if space is short.
+
+    ``pack_garbage`` is what the collection will pass to `Store.compact`.
+
+    Raises `CorruptError` if the current tree is damaged.
+    """
+    room = repository.store.room
+    total, held = room.total(), repository.store.sizes().chunk_bytes
+    lacking = total // _FREE_PART - room.spare() if room.is_short else 0
+    if held <= total // PART and lacking <= 0:
+        return NO_EVICTION
+    # Trees of snapshots list replaced versions, too, but need none of their bytes.
+    marks = Marking(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
+    with repository.view() as view:
+        marks.add_head_tree(view.head.root)
+        for root, name in kept_roots(repository).items():
+            marks.add_kept(root, name)
+        protected, others = _classify(view, check)
+        last_good = _measure(repository, view, protected, marks, check)
+        versions = _measure(repository, view, others, marks, check)
+    if lacking > 0:
+        swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
+        lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
+    since = _cutoff(versions, min(total // PART, sum(one.size for one in versions) - lacking))
+    since = min(since, now_ms - HOUR_MS)
+    evicted = [one for one in versions if one.replaced_ms < since]
+    is_short = sum(one.size for one in evicted) < lacking
+    return EvictionPlan(since, frozenset(protected), evicted, last_good if is_short else ())
+
+
+def _classify(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[bytes]]:
+    """Return the keys of the protected versions, and those of the others, the latest first."""
+    sizes: dict[bytes, int] = {}
+    times: dict[bytes, int] = {}
+    for _, versions in replaced_by_path(view):
+        check()
+        times.update((one.key, one.past.until) for one in versions)
+        if (good := _last_good(versions)) is not None:
+            sizes[good.key] = good.past.version.content.size
+    largest = sum(sizes.values()) // _OUTLIER_PART
+    protected = [key for key, size in sizes.items() if size <= largest]
+    for key in protected:
+        del times[key]
+    return protected, sorted(times, key=times.__getitem__, reverse=True)
+
+
+def _last_good(versions: Sequence[Replaced]) -> Replaced | None:
+    """Return the version that a file had before its latest series of changes."""
+    good, previous_ms = None, 0
+    for one in sorted(versions, key=lambda one: one.past.until):
+        if one.past.version.content.size and not one.is_replaced_by_restore:
+            if good is None or one.past.until - previous_ms >= SERIES_GAP_MS:
+                good = one
+            previous_ms = one.past.until
+    return good
+
+
+def _measure(
+    repository: Repository,
+    view: View,
+    keys: Sequence[bytes],
+    marks: Marking,
+    check: Callable[[], None],
+) -> list[_StoredVersion]:
+    """Mark the chunks of replaced versions; return those versions that had unmarked ones."""
+    stored = []
+    for key in keys:
+        check()
+        entry = view.entry(key)
+        for version in () if entry is None else entry.versions:
+            names = chunks_of(repository, version.content)
+            sizes = repository.store.chunk_sizes([one for one in names if one not in marks.chunks])
+            for name in sizes:
+                marks.chunks.add(name)
+            if sizes:
+                stored.append(_StoredVersion(version.updated, sum(sizes.values()), min(sizes)))
+    return stored
+
+
+def _cutoff(versions: Sequence[_StoredVersion], budget: int) -> int:
+    """Return the hour from which on the versions, the latest first, fit into ``budget`` bytes."""
+    for one in versions:
+        budget -= one.size
+        if budget < 0:
+            return (one.replaced_ms // HOUR_MS + 1) * HOUR_MS
+    return 0
+
+
+def _unused_bytes(repository: Repository, marks: Marking, check: Callable[[], None]) -> int:
+    """Return the stored bytes of chunks that nothing refers to; only the trash is not marked."""
+    repository.store.flush()
+    with repository.view() as view:
+        marks.add_head_tree(view.head.graves)
+    after, unused = b"", 0
+    while rows := repository.store.chunk_rows(after, BATCH):
+        check()
+        after = rows[-1].id
+        unused += sum(row.stored for row in rows if row.id not in marks.chunks)
+    return unused
+
+
+class _Report(msgspec.Struct, frozen=True):
+    """The results of recent garbage collections; times are milliseconds since the Unix epoch."""
+
+    evicted: int = 0  # versions, counted until `_REPORT_MS` pass without an eviction
+    evicted_bytes: int = 0
+    evicted_at: int = 0
+    blocking: int = 0  # see `EvictionPlan`; as of the last collection
+    blocking_bytes: int = 0
+    blocking_at: int = 0
+
+
+_REPORT: Final = Note(CARE, "eviction", as_json(_Report))
+
+
+def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> None:
+    """Log and store what a collection has really evicted, and what it protected. Blocking."""
+    missing = repository.missing([one.chunk for one in plan.evicted])
+    sizes = [one.size for one in plan.evicted if one.chunk in missing]
+    report = before = _REPORT.read(repository) or _Report()
+    if sizes:
+        _log.warning("old versions evicted to free space", versions=len(sizes), bytes=sum(sizes))
+        recent = before if now_ms - before.evicted_at < _REPORT_MS else _Report()
+        report = _Report(recent.evicted + len(sizes), recent.evicted_bytes + sum(sizes), now_ms)
+    files, size = len(plan.blocking), sum(one.size for one in plan.blocking)
+    if files:
+        _log.warning("the disk is full; last good versions are kept", files=files, bytes=size)
+    report = msgspec.structs.replace(
+        report, blocking=files, blocking_bytes=size, blocking_at=now_ms if files else 0
+    )
+    if report != before:
+        _REPORT.write(repository, report)
+
+
+def describe(repository: Repository, now_ms: int) -> str | None:
+    """Return what a lack of space has done to old versions lately; None for nothing. Blocking."""
+    report, sentences = _REPORT.read(repository) or _Report(), []
+    if report.blocking and now_ms - report.blocking_at < _REPORT_MS:
+        sentences.append(
+            "The disk is too full for some uploads. It keeps the last good version of"
+            f" {_count(report.blocking, 'file')} ({shown(report.blocking_bytes)}). If files were"
+            " damaged, restore them first: aeorsync history FOLDER. To free space, see"
+            ' "The disk is full" in docs/troubles.md.'
+        )
+    if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
+        day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()
+        sentences.append(
+            f"To free space, this node evicted {_count(report.evicted, 'old version')}"
+            f" ({shown(report.evicted_bytes)}), most recently on {day}. Only a node that still"
+            " has an evicted version can restore it."
+        )
+    return " ".join(sentences) or None
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"

@@ -1,0 +1,145 @@
+"""A full disk refuses uploads before it evicts the last good version of many files."""
+
+from random import Random
+
+import pytest
+
+from aeorsync.core.auth.access import EVERYTHING
+from aeorsync.core.hashing import chunk_id
+from aeorsync.core.paths import parse
+from aeorsync.core.thinning import DAY_MS, HOUR_MS
+from aeorsync.storage.commit.past import past_versions
+from aeorsync.storage.maintenance import eviction
+from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
+from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.moment import restore_moment
+from aeorsync.storage.snapshots.restore import restore_version
+from tests.storage.maintenance.test_thinning import SIZE, Disk
+from tests.storage.shortcuts import alone, held, winner
+from tests.support.clock import FakeClock
+from tests.support.repositories import do, put
+
+PATHS = [f"/photos/{number}" for number in range(6)]
+MINUTE_MS = 60_000
+
+
+def rewrite(node: Repository, seed: str, paths: list[str], size: int = SIZE) -> set[bytes]:
+    """Write new content to each path; return the ids of its chunks."""
+    before = held(node)
+    for path in paths:
+        put(node, path, Random(seed + path).randbytes(size))
+    return held(node) - before
+
+
+def fill_disk(node: Repository) -> None:
+    """Make the disk so large and full that every version that may be evicted is evicted."""
+    node.store.room = Disk(size=10_000 * SIZE, free=0)  # type: ignore[misc]
+
+
+@pytest.mark.parametrize("rounds", [1, 3])
+@pytest.mark.parametrize("is_full", [True, False], ids=["full disk", "over a quarter"])
+def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
+    node: Repository, clock: FakeClock, rounds: int, *, is_full: bool
+) -> None:
+    outdated = rewrite(node, "outdated", PATHS)
+    clock.now += DAY_MS
+    good = rewrite(node, "good", PATHS)
+    clock.now += DAY_MS
+    for number in range(rounds):
+        rewrite(node, f"bad {number}", PATHS)
+        clock.now += 2 * HOUR_MS
+    clock.now += 9 * DAY_MS
+    node.store.room = Disk(size=SIZE, free=SIZE)  # type: ignore[misc]
+    if is_full:
+        fill_disk(node)
+    Collector(node, clock).run()
+    assert good <= held(node)
+    assert not outdated & held(node)
+    status = eviction.describe(node, clock.now) or ""
+    assert f"{6 * rounds} old versions" in status
+    assert ("last good version of 6 files" in status) == is_full
+    assert eviction.describe(node, clock.now + 8 * DAY_MS) is None
+
+
+def test_no_version_is_evicted_within_an_hour_of_its_replacement(
+    node: Repository, clock: FakeClock
+) -> None:
+    collector = Collector(node, clock)
+    first = rewrite(node, "first", ["/f"])
+    clock.now += GRACE_MS
+    rewrite(node, "second", ["/f"])
+    fill_disk(node)
+    clock.now += 59 * MINUTE_MS
+    collector.run()
+    assert first <= held(node)
+    clock.now += 2 * MINUTE_MS
+    collector.run(dry_run=True)
+    assert "evicted" not in (eviction.describe(node, clock.now) or "")
+    collector.run()
+    assert not first & held(node)
+    assert "1 old version " in (eviction.describe(node, clock.now) or "")
+
+
+def test_one_large_file_that_is_rewritten_often_does_not_block_uploads(
+    node: Repository, clock: FakeClock
+) -> None:
+    good, large = rewrite(node, "good", PATHS, 100), rewrite(node, "first", ["/disk.img"])
+    clock.now += DAY_MS
+    rewrite(node, "edited", PATHS, 100)
+    rewrite(node, "second", ["/disk.img"])
+    clock.now += GRACE_MS
+    fill_disk(node)
+    Collector(node, clock).run()
+    assert not large & held(node)
+    assert good <= held(node)
+
+
+def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protected(
+    node: Repository, clock: FakeClock
+) -> None:
+    good = rewrite(node, "good", PATHS)
+    before_ms = clock.now + HOUR_MS
+    clock.now += DAY_MS
+    rewrite(node, "bad", PATHS[:1])
+    bad = rewrite(node, "bad", PATHS[1:])
+    clock.now += DAY_MS
+    for path in PATHS[1:]:
+        do(node, restore_moment, parse(path), before_ms, EVERYTHING)
+    clock.now += GRACE_MS
+    fill_disk(node)
+    Collector(node, clock).run()
+    assert good <= held(node)
+    assert not bad & held(node)
+
+
+def test_an_administrator_can_remove_protected_versions(
+    node: Repository, clock: FakeClock
+) -> None:
+    good = rewrite(node, "good", PATHS)
+    rewrite(node, "bad", PATHS)
+    clock.now += GRACE_MS
+    fill_disk(node)
+    Collector(node, clock).run()
+    Collector(node, clock).run(deleted=True)
+    assert not good & held(node)
+    assert eviction.describe(node, clock.now) is None
+
+
+def test_a_version_that_a_restore_replaced_is_not_thinned_out(
+    node: Repository, clock: FakeClock
+) -> None:
+    clock.now += DAY_MS - clock.now % DAY_MS
+    put(node, "/f", b"old")
+    old = winner(node, "/f")
+    for body in (b"unsynced edit", b"second edit"):
+        clock.now += 2000
+        put(node, "/f", body)
+        clock.now += 2000
+        alone(node, restore_version, parse("/f"), old)
+    for wait_ms, is_kept in ((2 * HOUR_MS, True), (9 * DAY_MS, True), (30 * DAY_MS, False)):
+        clock.now += wait_ms
+        thin(node)
+        with node.view() as view:
+            kept = {one.version.content.only_chunk for one in past_versions(view, parse("/f"))}
+        assert (chunk_id(b"unsynced edit") in kept) == is_kept
