@@ -149,10 +149,10 @@ class Member:
         self.source = Source(repository, self.connections)
         self.holdings = Holdings(repository, links, wall)
         self.keeper = Keeper(self.holdings, self.source, defaults.replace_after_s)
-        self.leaving = Leaving(self._context, self.holdings, self.guarantees)
         whole = Source(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)
+        self.leaving = Leaving(self._context, self.holdings, self.guarantees, self.past)
         self.versionless = versionless
         self.links = LinkRegistry(self._context, self.roster, self.ways, versionless)
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)

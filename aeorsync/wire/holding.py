@@ -1,4 +1,4 @@
-"""The bodies of ``POST /sync/holding``: which files and trees a node keeps."""
+"""The bodies of ``POST /sync/holding`` and ``/sync/fetch-past``: which files a node keeps."""
 
 import msgspec
 
@@ -46,3 +46,23 @@ class HoldingReply(msgspec.Struct, frozen=True):
     whole: list[int] = []
     lost: list[int] | None = None
     cuts: list[list[str]] | None = None
+
+
+class FetchPastRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The request of a leaving node to fetch deleted files and old versions.
+
+    Attributes:
+        files: The versions.
+    """
+
+    files: list[HeldFile]
+
+
+class FetchPastReply(msgspec.Struct, frozen=True):
+    """The result of fetching deleted files and old versions.
+
+    Attributes:
+        problem: Why some of those that the node lists could not be fetched; null if all were.
+    """
+
+    problem: str | None

@@ -290,6 +290,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/sync/offer"): [Row("/sync/offer", ROOT, {}, LET_IN)],
     ("POST", "/sync/offer/chunks"): [Row("/sync/offer/chunks", ROOT, {}, LET_IN)],
     ("POST", "/sync/holding"): [Row("/sync/holding", ROOT, {"files": []})],
+    ("POST", "/sync/fetch-past"): [Row("/sync/fetch-past", ROOT, {"files": []})],
     ("POST", "/sync/repair"): [Row("/sync/repair", ROOT, {}, LET_IN)],
     ("GET", "/sync/peers"): [Row("/sync/peers", ROOT)],
     ("POST", "/sync/peers"): [Row("/sync/peers", ROOT, {}, LET_IN)],

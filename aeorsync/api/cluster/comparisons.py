@@ -8,6 +8,7 @@ what did not fit is neither sent nor missing, and the peer asks for it again.
 
 ``POST /sync/holding`` tells which files this node keeps, to one that is about to drop its own
 copies or to leave. Every file is read and checked first, so the answer may take a while.
+``POST /sync/fetch-past`` has this node fetch the old versions that a leaving node names.
 
 ``POST /sync/repair`` has this node compare its trees with those of its peers now.
 """
@@ -25,6 +26,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
 from aeorsync.cluster.placement.holdings import MAX_ASKED
+from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import (
     BadRequestError,
@@ -37,7 +39,7 @@ from aeorsync.storage.store.base import Head
 from aeorsync.storage.tree.nodes import NodeBodies
 from aeorsync.storage.tree.views import HOLD_S
 from aeorsync.wire import framing, limits
-from aeorsync.wire.holding import HoldingReply, HoldingRequest
+from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HoldingReply, HoldingRequest
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import (
     ANSWER_BYTES,
@@ -164,6 +166,15 @@ async def holding(call: Call) -> Json[HoldingReply]:
     whole = await bridge.run(holdings.whole, request.trees)
     reply = await holdings.confirm(request.files)
     return answer(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
+
+
+@routes.add("POST", "/sync/fetch-past", request=FetchPastRequest)
+async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
+    """Fetch the bytes of deleted files and old versions from other nodes."""
+    request = await call.body(FetchPastRequest, limits.MAX_BLOBS_JSON)
+    if len(request.files) > MAX_ASKED:
+        raise TooLargeError(f"one request names at most {MAX_ASKED} files")
+    return answer(await fetch_past(call.node.repository, call.node.member.source, request.files))
 
 
 @routes.add(

@@ -20,7 +20,7 @@ from aeorsync.cli.file_client import on
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
-from aeorsync.cli.output.text import console, count
+from aeorsync.cli.output.text import console
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, Target, target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, fingerprint_given, join_key
@@ -154,7 +154,8 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     called = printable(name)
     orphans = _orphans_of(node, member["node_id"])
     text = (
-        f"Remove {called} for ever? What only it has stays there; if it runs, let it leave first:"
+        f"Remove {called} for ever? What only it has stays there, including deleted files and old"
+        " versions; if it runs, let it leave first:"
         " aeorsync cluster leave. It can come back as a new node only."
     )
     _confirm_orphans(orphans, text, is_agreed=yes)
@@ -174,8 +175,9 @@ def leave(
 ) -> None:
     """Bring to others what only this running node has, and say when it may be switched off.
 
-    Meanwhile it refuses changes by clients; nothing is deleted on it. To separate a
-    stopped node that goes on alone with its files: aeorsync leave.
+    That includes history; the exit code is 1 if no other node takes it. Meanwhile the
+    node refuses changes by clients; nothing is deleted on it. To separate a stopped
+    node that goes on alone with its files: aeorsync leave.
     """
     node = caller.node
     if stay:
@@ -394,17 +396,23 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
         text = "the node goes on leaving: aeorsync cluster status shows how far it is; to keep it:"
         raise CommandError(f"{text} aeorsync cluster leave --stay", Exit.INTERRUPTED) from None
     node_id = ask(node, "GET", "/sync/status")["node_id"]
-    if removes and not state["removed"]:
+    if removes and not state["removed"] and not state["deleted"]:
         ask(node, "DELETE", f"{MEMBERS}/{node_id}")
         state = ask(node, "GET", LEAVING)
     show({"node_id": node_id, **state}, _draw_left, as_json=as_json)
+    if state["deleted"] and not state["removed"]:
+        raise CommandError(
+            "the history is not handed over, so this node was not removed. The other nodes need"
+            " free space, a current release, and a --keep-versions as long as this node's. Then"
+            " run this command again. To give those versions up, run on another node:"
+            f" aeorsync cluster remove {node_id}"
+        )
 
 
 def _draw_left(state: Reply) -> list[Text]:
-    lines = [Text("other nodes have everything: this one may be switched off")]
     if state["deleted"]:
-        text = f"{count(state['deleted'], 'deleted file')} can be restored only while it is there"
-        lines.append(Text(text, "yellow"))
+        return [Text(printable(words(state)), "yellow")]
+    lines = [Text("other nodes have everything: this one may be switched off")]
     if state["removed"]:
         lines.append(Text("it is removed from the cluster, and can come back as a new node only"))
     else:

@@ -61,6 +61,7 @@ def collected(node: Target) -> Reply:
         "shut_out": status.get("shut_out"),
         "lost_packs": status.get("lost_packs"),
         "full_disk": status.get("full_disk"),
+        "old_versions": status.get("old_versions"),
         "held_back": status.get("held_back"),
         "consistency": _levels(status, policies),
         "unwritten": unwritten(members, policies),
@@ -208,6 +209,10 @@ def _work(node: Reply) -> Iterator[str]:
 
 def words(state: Reply) -> str:
     """Return in a few words how far a node is that is leaving."""
+    if state["done"] and state.get("deleted"):
+        reason = f" ({state['problem']})" if state["problem"] else ""
+        versions = count(state["deleted"], "old or deleted version")
+        return f"other nodes have all current files, but lack {versions}{reason}"
     if state["done"]:
         return "may be switched off"
     if state["problem"]:
@@ -243,8 +248,8 @@ def _advice(reply: Reply) -> Iterator[str]:
     for trouble in ("lost_packs", "held_back"):
         if reply.get(trouble):
             yield printable(reply[trouble])
-    if reply.get("full_disk"):
-        yield f"{called(reply['nodes'][0])}: {printable(reply['full_disk'])}"
+    for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
+        yield f"{called(reply['nodes'][0])}: {printable(text)}"
     for folder in reply.get("unwritten", ()):
         names = ", ".join(map(printable, folder["writers"]))
         yield (

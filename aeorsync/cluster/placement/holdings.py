@@ -239,7 +239,9 @@ class Holdings:
             for at in ours:
                 key, whole = wanted[at]
                 entry = view.entry(key)
-                for content in _find(view, key, whole, [entry, *map(decode_entry, then[key])]):
+                for content in find_contents(
+                    view, key, whole, [entry, *map(decode_entry, then[key])]
+                ):
                     if not _is_live(entry, content):
                         # It may be back where somebody asks, and would go before that is heard.
                         self.repository.touch([content])
@@ -268,7 +270,9 @@ def _node_if_here(view: View, name: bytes) -> Node:
         return EMPTY_NODE
 
 
-def _find(view: View, key: bytes, whole: bytes, entries: Iterable[Entry | None]) -> set[Content]:
+def find_contents(
+    view: View, key: bytes, whole: bytes, entries: Iterable[Entry | None]
+) -> set[Content]:
     """Return the contents with a hash that a path has in any of its entries, or had."""
     versions = (version for entry in entries if entry for version in entry.versions)
     kept = (one.version for one in past_versions(view, from_key(key)))

@@ -6,6 +6,8 @@
     rest     one other node has everything that is on all nodes: it has taken all changes up to the
              present one, or has the same tree, and has all trees of snapshots and forks. If it is
              the only one, or any folder limits its copies, it reads all files first
+    past     that node gets the bytes of deleted files and old versions (`past_handover`). Nobody
+             waits for those that it cannot take; they are counted
     done     the node may be switched off
 
 Nothing is dropped here, and the record is all that is stored. So after a restart it is all found
@@ -26,7 +28,9 @@ from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import active_nodes
 from aeorsync.cluster.placement.holdings import MAX_ASKED, Holdings
+from aeorsync.cluster.placement.past_handover import PastHandover
 from aeorsync.cluster.placement.survey import Spare, all_files, survey
+from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
 from aeorsync.core.write_rights import EVERYTHING
@@ -62,7 +66,7 @@ class LeavingState(msgspec.Struct, frozen=True):
 
     Attributes:
         leaving: Whether it is leaving.
-        done: Whether it may be switched off: other nodes have everything.
+        done: Whether it may be switched off: other nodes have everything but ``deleted``.
         files: Files that wait until those nodes confirm them that keep them from now on, as far as
             they are counted.
         bytes: Their size.
@@ -70,7 +74,8 @@ class LeavingState(msgspec.Struct, frozen=True):
             as far as known.
         kept_by: Id of another node that has everything that is on all nodes; null if none has yet.
         removed: Whether it has been removed from the cluster since then.
-        problem: What it waits for, if somebody may have to help.
+        problem: What it waits for, if somebody may have to help; once it is done, why ``deleted``
+            were refused.
     """
 
     leaving: bool = False
@@ -89,13 +94,23 @@ STAYS: Final = LeavingState()
 class Leaving:
     """Whether this node is leaving, and how far it is. Belongs to one event loop."""
 
-    def __init__(self, context: LinkContext, holdings: Holdings, guarantees: Guarantees) -> None:
+    def __init__(
+        self,
+        context: LinkContext,
+        holdings: Holdings,
+        guarantees: Guarantees,
+        trees: SnapshotTrees,
+    ) -> None:
         self._repository, self._placement = context.repository, context.repository.placement
         self._node_id, self._rights, self._dial = context.node_id, context.rights, context.dial
         self._holdings = holdings
         self._guarantees = guarantees
+        self._trees = trees
+        self._checked_roots: Collection[bytes] = ()
         self._files = Handover(context.repository, holdings)
         self._proof = Proof(context.repository, holdings)
+        self._history = PastHandover(context.repository, holdings)
+        self._must_retry = False
         self._now = LeavingState(leaving=self._placement.roles.own.leaving)
         self._moved = asyncio.Event()
         self._moved.set()
@@ -105,7 +120,7 @@ class Leaving:
         """How far this node is."""
         files = self._files
         if not self._now.leaving or self._now.done:
-            return msgspec.structs.replace(self._now, deleted=files.deleted)
+            return self._now
         return msgspec.structs.replace(
             self._now,
             files=files.files,
@@ -115,11 +130,16 @@ class Leaving:
         )
 
     async def begin(self, by: Intent = OURS) -> None:
-        """Say that this node is leaving; durable on return. Saying it again changes nothing.
+        """Say that this node is leaving; durable on return.
+
+        Saying it again retries the deleted files and old versions that no other node took.
 
         ConflictError if the others are too few; nothing is changed then.
         """
         if await bridge.run(self._is_leaving):
+            if self._now.deleted and not self._now.removed:
+                self._now, self._must_retry = LeavingState(leaving=True), True
+                self._moved.set()
             return
         if not await self._others():
             raise ConflictError(
@@ -158,7 +178,7 @@ class Leaving:
         await bridge.await_result(
             self._placement.roles.change(self._node_id, {"leaving": leaving}, by)
         )
-        self._now = LeavingState(leaving=bool(leaving))
+        self._now, self._must_retry = LeavingState(leaving=bool(leaving)), True
         self._moved.set()
 
     def _is_leaving(self) -> bool:
@@ -194,17 +214,23 @@ class Leaving:
 
         Takes and returns the placement for which they have confirmed their files; None for none.
         """
+        if self._must_retry:
+            self._must_retry, confirmed = False, None
         digest = await bridge.run(lambda: self._placement.digest)
         try:
             if digest != confirmed:
                 self._now = LeavingState(leaving=True)
+                self._history.forget()
                 if not await self._files.complete(digest):
                     return None
+            await self._check_new_trees()
             keepers = await self._keepers()
             is_proven = True
             if keepers and (len(keepers) == 1 or digest):
                 past = await bridge.run(self._past)
                 is_proven = await self._proof.is_given(keepers[0], past)
+            if keepers and is_proven:
+                await self._hand_over_history(keepers)
         except AeorError as error:
             self._tell(None, error.message)
             return confirmed
@@ -219,13 +245,33 @@ class Leaving:
         self._tell(keeper, problem)
         return digest
 
+    async def _check_new_trees(self) -> None:
+        """Find out whether new snapshots are complete here; until then `_past` omits them."""
+        roots = {*await bridge.run(kept_roots, self._repository)}
+        if not roots.issubset(self._checked_roots):
+            await self._trees.complete()
+            self._checked_roots = roots
+
+    async def _hand_over_history(self, keepers: list[int]) -> None:
+        """Hand over deleted files and old versions, unless nodes that stay have got them."""
+        receivers = self._history.receivers
+        if not receivers or not receivers <= await self._others():
+            self._tell(None, "handing over deleted files and old versions")
+            await self._history.run(keepers)
+
     def _tell(self, keeper: int | None, problem: str) -> None:
-        if not self._now.removed:
-            self._now = (
-                LeavingState(leaving=True, problem=problem)
-                if keeper is None
-                else LeavingState(leaving=True, done=True, kept_by=keeper)
-            )
+        if self._now.removed or self._must_retry:
+            return
+        if keeper is None:
+            self._now = LeavingState(leaving=True, problem=problem)
+            return
+        self._now = LeavingState(
+            leaving=True,
+            done=True,
+            deleted=self._files.deleted + self._history.left,
+            kept_by=keeper,
+            problem=self._history.problem,
+        )
 
     @property
     def _is_writer(self) -> bool:

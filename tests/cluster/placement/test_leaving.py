@@ -100,7 +100,7 @@ async def test_a_node_that_leaves_meanwhile_is_not_relied_on(
 ) -> None:
     site = SimpleNamespace(repository=ours, node_id=1, rights=WRITES_ALL, dial=lambda _: None)
     ours.placement.roles = Roles(ours)
-    node = Leaving(site, None, None)
+    node = Leaving(site, None, None, None)
     node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
     node._taken, node._has = AsyncMock(return_value=frozenset([2])), AsyncMock(return_value=True)
     assert await node._keepers() == staying

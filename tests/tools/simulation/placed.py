@@ -25,6 +25,7 @@ from aeorsync.cluster.placement import keeper as keeper_module
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.keeper import Keeper
 from aeorsync.cluster.placement.leaving import Leaving
+from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.cluster.source import Source
@@ -165,10 +166,14 @@ class PlacedWire(Wire):
 
     async def call(self, method: str, path: str, body: bytes, *, deadline_s: float) -> bytes:
         del deadline_s
-        assert (method, path) == ("POST", "/sync/holding")
+        assert method == "POST"
+        assert path in {"/sync/holding", "/sync/fetch-past"}
         request = msgspec.json.decode(body, type=HoldingRequest)
 
         async def answer() -> bytes:
+            if path == "/sync/fetch-past":
+                fetched = await fetch_past(self._to.repository, self._to.source, request.files)
+                return msgspec.json.encode(fetched)
             whole = self._to.holdings.whole(request.trees)
             reply = await self._to.holdings.confirm(request.files)
             return msgspec.json.encode(HoldingReply(reply.held, whole, reply.lost, reply.cuts))

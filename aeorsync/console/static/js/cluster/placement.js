@@ -49,6 +49,8 @@ function doing(work, isReplaced) {
   if (isReplaced) return [state("bad", t`Away`), small(t`Others keep its copies now.`)];
   if (!work) return [state("off", t`Not heard`)];
   const { moves, leaving } = work;
+  if (leaving.done && leaving.deleted)
+    return [state("bad", t`Leaving`), small(t`Some deleted files or earlier versions are on no other node.`)];
   if (leaving.done) return [state("good", t`May be switched off`)];
   if (leaving.leaving) {
     const left = leaving.files ? t`${some(leaving.files, "file")} (${size(leaving.bytes)}) to hand over.` : "";

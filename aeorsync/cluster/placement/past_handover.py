@@ -1,0 +1,128 @@
+"""Brings the bytes of deleted files and old versions to a node that stays, before this one leaves.
+
+Replication gives every node the list of these versions, but not their bytes: a node has only those
+that it saw while they were current. So the leaving node asks which ones the other node can read,
+has it fetch the rest (`fetch_past`), and asks again.
+
+Folders that limit their copies are not handled here: their nodes fetch the past by themselves
+(`cluster.placement.keeper`).
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from aeorsync.cluster.placement.holdings import MAX_ASKED, Holdings, find_contents
+from aeorsync.cluster.placement.survey import Spare, past_files
+from aeorsync.cluster.pull.fetch import batches
+from aeorsync.cluster.source import Source
+from aeorsync.core.hashing import parse_hash
+from aeorsync.core.paths import from_key, parse, to_key
+from aeorsync.core.versions import Content
+from aeorsync.errors import DeniedError, NotFoundError, UnavailableError
+from aeorsync.remote.peer import STREAM_S
+from aeorsync.runtime import bridge
+from aeorsync.storage.maintenance.thinning import thin
+from aeorsync.storage.repository import Repository
+from aeorsync.wire.holding import FetchPastReply, FetchPastRequest, HeldFile, HoldingRequest
+from aeorsync.wire.limits import MIB
+
+_BATCH_BYTES = 64 * MIB
+
+
+class PastHandover:
+    """The handover of the past of folders that all nodes keep. Belongs to one event loop."""
+
+    def __init__(self, repository: Repository, holdings: Holdings) -> None:
+        self._repository = repository
+        self._holdings = holdings
+        self._refusals: dict[int, str] = {}
+        # The nodes that the last complete handover relies on; empty before there was one.
+        self.receivers: frozenset[int] = frozenset()
+        self.left = 0  # versions that none of them has
+
+    @property
+    def problem(self) -> str | None:
+        """Why versions are left, if a node has said so."""
+        return next(iter(self._refusals.values()), None) if self.left else None
+
+    def forget(self) -> None:
+        """Discard the result of the last handover."""
+        self.receivers, self.left = frozenset(), 0
+        self._refusals.clear()
+
+    async def run(self, nodes: Sequence[int]) -> None:
+        """Bring each version to the first of the nodes that takes it.
+
+        Raises `UnavailableError` if one of them does not respond; call it again then.
+        """
+        self.forget()
+        await bridge.run(thin, self._repository)  # the others may have done so already
+        steps, left = past_files(self._repository), set[bytes]()
+        try:
+            while (files := await bridge.run(next, steps, None)) is not None:
+                for node in nodes:
+                    files = await self._hand_over(node, files)
+                left.update(one.mark for one in files)
+        finally:
+            await bridge.run(steps.close)
+        self.receivers, self.left = frozenset(nodes), len(left)
+
+    async def _hand_over(self, node: int, files: list[Spare]) -> list[Spare]:
+        """Have a node fetch the files that it lacks; return those that it still cannot read."""
+        files = await self._lacking(node, files)
+        for batch in batches(((one, one.content.size) for one in files), _BATCH_BYTES, MAX_ASKED):
+            if problem := await self._request_fetch(node, batch):
+                self._refusals[node] = f"node {node}: {problem}"
+        return await self._lacking(node, files)
+
+    async def _lacking(self, node: int, files: list[Spare]) -> list[Spare]:
+        kept = await self._holdings.kept_by(node, files)
+        lacking = [one for one in files if one not in kept]
+        if lacking and await self._holdings.ask(node, HoldingRequest([])) is None:
+            raise _unreachable(node)
+        return lacking
+
+    async def _request_fetch(self, node: int, files: Sequence[Spare]) -> str | None:
+        """Have a node fetch some files; return why it could not."""
+        link = self._holdings.link_to(node)
+        if link is None or link.remote is None:
+            raise _unreachable(node)
+        named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in files]
+        body = msgspec.json.encode(FetchPastRequest(named))
+        try:
+            reply = await link.remote.connection.call(
+                "POST", "/sync/fetch-past", body, deadline_s=STREAM_S
+            )
+        except (NotFoundError, DeniedError):
+            return "it needs an upgrade to take them"
+        try:
+            return msgspec.json.decode(reply, type=FetchPastReply).problem
+        except msgspec.MsgspecError as error:
+            return f"its response is invalid: {error}"
+
+
+def _unreachable(node: int) -> UnavailableError:
+    return UnavailableError(f"node {node} has to take old versions, and cannot be reached")
+
+
+async def fetch_past(
+    repository: Repository, source: Source, files: Sequence[HeldFile]
+) -> FetchPastReply:
+    """Fetch those of some versions that this node lists, for a node that is leaving."""
+    contents = await bridge.run(_listed_contents, repository, files)
+    left, problem = await source.files(contents, is_own=True)
+    if left and problem is None:
+        problem = "no node that it can reach has them"
+    return FetchPastReply(problem if left else None)
+
+
+def _listed_contents(repository: Repository, files: Sequence[HeldFile]) -> set[Content]:
+    """Return the contents of those versions that belong here. Blocking."""
+    contents: set[Content] = set()
+    with repository.view() as view:
+        for one in files:
+            key, whole = to_key(parse(one.path)), parse_hash(one.content_hash)
+            if repository.placement.keeps(key):
+                contents |= find_contents(view, key, whole, [view.entry(key)])
+    return contents

@@ -1,0 +1,120 @@
+"""History survives a full disk and a node that leaves, or the commands say that it does not."""
+
+import os
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from aeorsync.core.hashing import content_hash
+from tests.nodes.conftest import SOON, Run, told
+from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
+from tests.support.small_disk import empty, fill, tmpfs
+
+OLD = os.urandom(3_000_000)
+DELETED = os.urandom(50_000)
+
+
+def write_history(node: NodeProcess) -> None:
+    node.put("/docs/edited", OLD)
+    node.put("/docs/edited", b"new")
+    node.put("/docs/deleted", DELETED)
+    node.delete("/docs/deleted")
+
+
+def check_history(node: NodeProcess, run: Run) -> None:
+    (kept,) = node.get("/versions/history/docs/edited")["kept"]
+    run("restore", "/docs/edited", "--version", kept["version"], *node.asking)
+    run("restore", "/docs/deleted", *node.asking)
+    assert (node.read("/docs/edited"), node.read("/docs/deleted")) == (OLD, DELETED)
+
+
+@pytest.mark.parametrize("policy", [None, "/docs", "/other"])
+def test_cluster_leave_hands_over_trash_history_and_snapshots(
+    tmp_path: Path, run: Run, policy: str | None
+) -> None:
+    with NodeProcess(tmp_path / "old", *SOON) as old:
+        if policy:
+            old.told("PUT", "/sync/policies", json={"path": policy, "copies": 1})
+        old.put("/docs/saved", b"in a snapshot")
+        run("snapshots", "create", "monday", *old.asking)
+        old.put("/docs/saved", b"later")
+        write_history(old)
+        with old.admit(tmp_path / "new", *SOON) as new:
+            await_links(old, new)
+            left = run("cluster", "leave", "--remove", "--yes", *old.asking)
+            assert b"other nodes have everything" in left.stdout
+            old.kill()
+            new.told("POST", "/system/gc")
+            check_history(new, run)
+            run("snapshots", "restore", "monday", "--path", "docs/saved", *new.asking)
+            assert new.read("/docs/saved") == b"in a snapshot"
+
+
+@pytest.mark.parametrize("gives_up", [False, True], ids=["space is freed", "history is given up"])
+def test_cluster_leave_fails_while_the_other_node_has_no_room_for_the_history(
+    tmp_path: Path, run: Run, *, gives_up: bool
+) -> None:
+    with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(tmp_path / "old", *SOON) as old:
+        write_history(old)
+        with old.admit(disk / "new", *SOON) as new:
+            await_links(old, new)
+            settle(old, new)
+            (disk / "slack").write_bytes(bytes(2_500_000))
+            fill(disk / "other")
+            empty(disk / "slack")
+            leave = ("cluster", "leave", "--remove", "--yes", *old.asking)
+            failed = run(*leave, code=1)
+            assert b"everything" not in failed.stdout
+            assert b"no room on the disk" in b" ".join(failed.stdout.split())
+            assert not old.get("/sync/leaving")["removed"]
+            if gives_up:
+                advice = failed.stderr.decode().split()[-3:]
+                run(*advice, "--yes", *new.asking)
+                assert new.members()[old.node_id]["removed_at"]
+                return
+            empty(disk / "other")
+            assert told(run(*leave, "--json"))["removed"]
+            old.kill()
+            check_history(new, run)
+
+
+def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
+    tmp_path: Path, run: Run
+) -> None:
+    paths = [f"/photos/{number}" for number in range(12)]
+    with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(disk / "node") as node:
+        for path in paths:
+            node.put(path, os.urandom(2_200_000))
+        replies = [node.ask("PUT", f"/files{at}", content=os.urandom(2_200_000)) for at in paths]
+        assert replies[-1].status_code == 507
+        assert "last good versions" in replies[-1].json()["error"]
+        wait_until(lambda: node.ask("POST", "/system/gc").is_success)
+        assert b"last good version of" in b" ".join(run("status", *node.asking).stdout.split())
+
+        node.stop()
+        run("gc", "-D", str(node.data), "--deleted")
+        node.start()
+        node.put(paths[-1], os.urandom(2_200_000))
+        assert node.get("/sync/status")["old_versions"] is None
+
+
+def test_every_acknowledged_version_is_kept_on_every_route_and_node(tmp_path: Path) -> None:
+    with pair(tmp_path, *SOON) as (a, b):
+        bodies = [b"version %d" % number for number in range(7)]
+        a.put("/f", bodies[0])
+        a.put("/f", bodies[1])
+        dav = partial(a.ask, headers={"Destination": f"{a.url}/dav/f"})
+        assert dav("PUT", "/dav/f", content=bodies[2]).is_success
+        for method, body in (("COPY", bodies[3]), ("MOVE", bodies[4])):
+            a.put(f"/{method}", body)
+            assert dav(method, f"/dav/{method}").is_success
+        a.delete("/f")
+        a.put("/f", bodies[5])
+        settle(a, b)
+        b.put("/f", bodies[6])
+        b.put("/f", b"last")
+        hashes = {content_hash(body).hex() for body in bodies}
+        for node in (a, b):
+            kept = partial(node.get, "/versions/history/f")
+            wait_until(lambda kept=kept: hashes <= {one["content_hash"] for one in kept()["kept"]})
