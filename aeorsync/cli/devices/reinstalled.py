@@ -4,8 +4,8 @@ The address alone proves nothing: another network may have a stranger's node the
 must agree before the folder's records are dropped and its files are merged with the new cluster's.
 """
 
+import asyncio
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -66,7 +66,7 @@ def _forget(record: FolderRecord) -> bool:
             with suppress(BusyError):
                 record.forget()
                 return True
-            time.sleep(_PAUSE_S)
+            asyncio.run(asyncio.sleep(_PAUSE_S))
     return False
 
 

@@ -7,6 +7,7 @@
 The first that works is used. Each step may be repeated.
 """
 
+import asyncio
 import os
 import plistlib
 import re
@@ -14,7 +15,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import time
 from enum import Enum
 from functools import cache
 from getpass import getuser
@@ -253,7 +253,7 @@ def _launchd(service: Service, command: list[str], *, start: bool = True) -> boo
     for seconds in _BOOTSTRAP_PAUSES_S:
         if _runs("launchctl", "bootstrap", domain, str(file)):
             return True
-        time.sleep(seconds)
+        asyncio.run(asyncio.sleep(seconds))
     return _runs("launchctl", "bootstrap", domain, str(file))
 
 

@@ -5,7 +5,7 @@ command proves nothing about it. The evidence is the folder's status note (`sync
 a watching client that started after the installation has completed a pass.
 """
 
-import time
+import asyncio
 from contextlib import suppress
 from typing import Final
 
@@ -70,7 +70,7 @@ class ServiceCheck:
                     raise self._did_not_start(stays)
                 if is_stalled:
                     raise self._stalled(status)
-                time.sleep(_POLL_S)
+                asyncio.run(asyncio.sleep(_POLL_S))
 
     def _restart_earlier_watcher(self) -> None:
         """Have a process of an earlier installation read the login again; cron restarts none."""
@@ -80,7 +80,7 @@ class ServiceCheck:
             return
         if status.note.started_at < self._since:
             with suppress(BusyError), pause.requested(record.folder):
-                time.sleep(_PAUSE_S)
+                asyncio.run(asyncio.sleep(_PAUSE_S))
 
     def _has_synced(self, status: FolderStatus, stays: Stays) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""

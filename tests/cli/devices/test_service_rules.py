@@ -1,7 +1,7 @@
 """An installed service is restarted for every cause that can pass, and gets what it needs."""
 
+import asyncio
 import re
-import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -81,7 +81,7 @@ def test_launchctl_bootstrap_is_retried_after_bootout(
     monkeypatch.setattr(
         service, "sys", SimpleNamespace(platform="darwin", argv=["x"], executable="p")
     )
-    monkeypatch.setattr(time, "sleep", lambda _: None)
+    monkeypatch.setattr(service, "_BOOTSTRAP_PAUSES_S", (0, 0, 0))
     monkeypatch.setattr(
         service,
         "_runs",
@@ -141,7 +141,7 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
 ) -> None:
     minutes = [0]
 
-    def sleep(_: float) -> None:
+    async def sleep(_: float) -> None:
         minutes[0] += 1
 
     def status(_: object) -> FolderStatus:
@@ -152,7 +152,7 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
     clock = SimpleNamespace(now_ms=lambda: 1, monotonic=lambda: minutes[0] * 60)
     monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
     monkeypatch.setattr(service_check, "read_status", status)
-    monkeypatch.setattr(service_check, "time", SimpleNamespace(sleep=sleep))
+    monkeypatch.setattr(asyncio, "sleep", sleep)
     check = service_check.ServiceCheck(SyncFolder(tmp_path, Remote(URL, parse("/notes"))))
     if makes_progress:
         check.wait(Stays.SYSTEMD)
