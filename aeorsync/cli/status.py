@@ -1,6 +1,5 @@
 """``aeorsync status``: shows the peers, conflicts and problems of a running node."""
 
-import shlex
 from collections.abc import Sequence
 from typing import Final
 
@@ -11,6 +10,8 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import when
+from aeorsync.cli.undo_commands import node_command
+from aeorsync.config.settings import Target
 from aeorsync.runtime.redact import printable
 
 commands = Commands()
@@ -28,20 +29,20 @@ def status(*, caller: Caller) -> None:
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
-    caller.show({**reply, **facts}, _draw)
+    caller.show({**reply, **facts}, lambda it: _draw(it, caller.node))
 
 
-def _draw(reply: Reply) -> list[RenderableType]:
+def _draw(reply: Reply, node: Target) -> list[RenderableType]:
     head = Text.assemble(
         ("aeorsync", "bold green"), f" {reply['version']} at ", (reply["url"], "bold")
     )
     lines: list[RenderableType] = [
         head,
         Text(f"  {_named(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"),
-        _draw_conflicts(reply),
-        *_draw_absence(reply.get("absence")),
+        _draw_conflicts(reply, node),
+        *_draw_absence(reply.get("absence"), node),
         *_draw_search(reply.get("search")),
-        *_draw_exposed(reply.get("exposed_keys") or []),
+        *_draw_exposed(reply.get("exposed_keys") or [], node),
         *(Text(f"  {printable(reply[why])}", "red") for why in _TROUBLES if reply.get(why)),
         Text(),
     ]
@@ -55,7 +56,7 @@ def _named(reply: Reply) -> str:
     return f"{printable(reply['name'])} ({node})" if reply.get("name") else node
 
 
-def _draw_absence(absence: Reply | None) -> list[RenderableType]:
+def _draw_absence(absence: Reply | None, node: Target) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
         return []
@@ -66,13 +67,14 @@ def _draw_absence(absence: Reply | None) -> list[RenderableType]:
         return [Text(f"  {text}", "yellow")]
     shown = absence["examples"][:_MOST_SHOWN]
     left = absence["files"] - len(shown)
+    delete, keep = (node_command(node, "peers", "decide", word) for word in ("delete", "keep"))
     return [
         Text(f"  {since}; meanwhile the others deleted what is still here:", "yellow"),
         *(Text(f"    {printable(path)}") for path in shown),
         *([Text(f"    and {left:,} more")] if left else []),
         Text("  Nothing is exchanged until somebody decides:", "yellow"),
-        Text("    aeorsync peers decide delete    delete them here, too", "cyan"),
-        Text("    aeorsync peers decide keep      bring them back on all nodes", "cyan"),
+        Text(f"    {delete}    delete them here, too", "cyan"),
+        Text(f"    {keep}      bring them back on all nodes", "cyan"),
     ]
 
 
@@ -82,14 +84,14 @@ def _draw_search(search: Reply | None) -> list[RenderableType]:
     return [Text(f"  the search does not run: {printable(problem)}", "yellow")] if problem else []
 
 
-def _draw_exposed(keys: Sequence[Reply]) -> list[RenderableType]:
+def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
     """Render where keys lie among the files, and what to do about them, in the right order."""
     if not keys:
         return []
     gone = " (deleted, but it can be restored)"
     lines = [f"    {printable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys]
     places = dict.fromkeys(one["folder"] or one["path"] for one in keys)
-    purges = [f"aeorsync purge {shlex.quote(printable(place))}" for place in places]
+    purges = [node_command(node, "purge", place) for place in places]
     if not any(one["is_valid"] for one in keys):
         return [
             Text("  Keys that open nothing here lie among the files:", "yellow"),
@@ -108,12 +110,11 @@ def _draw_exposed(keys: Sequence[Reply]) -> list[RenderableType]:
     ]
 
 
-def _draw_conflicts(reply: Reply) -> Text:
+def _draw_conflicts(reply: Reply, node: Target) -> Text:
     count = reply["conflict_count"]
     if not count:
         return Text("  no conflicts", "green")
     more = "more than " if reply["more_conflicts"] else ""
     noun = "conflict waits" if count == 1 else "conflicts wait"
-    return Text(
-        f"  {more}{count} {noun} for somebody to decide: aeorsync conflicts list", "yellow"
-    )
+    command = node_command(node, "conflicts", "list")
+    return Text(f"  {more}{count} {noun} for somebody to decide: {command}", "yellow")

@@ -1,5 +1,6 @@
 """Shows all nodes of a cluster at once: who is there, who lags, who has which role."""
 
+import shlex
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
@@ -255,7 +256,7 @@ def _advice(reply: Reply) -> Iterator[str]:
         yield (
             f"{folder['path']}: nodes that came later lack files, which were last on {names}."
             " Nobody else may write there. Name a node that has them: aeorsync policies set"
-            f" {_name(folder['path'])} --writers NODE"
+            f" {shlex.quote(_name(folder['path']))} --writers NODE"
         )
     if found := reply["conflict_count"]:
         shown = f"{found}+ conflicts" if reply["more_conflicts"] else count(found, "conflict")
