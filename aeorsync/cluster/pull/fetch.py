@@ -158,9 +158,8 @@ class SpaceCheck:
                 continue
             found[content] = no_room(need, spare)
             self.awaited = min(self.awaited or need, need)
-            if need < content.size:
-                # Some of its chunks are stored already: garbage, unless another file has them.
-                self._repository.store.room.is_pressed = True
+            # Garbage and old versions may take the space, as when a client's upload is refused.
+            self._repository.store.room.is_pressed = True
         return found
 
     def give_up(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:

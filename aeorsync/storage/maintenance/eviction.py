@@ -239,7 +239,9 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
 def describe(repository: Repository, now_ms: int) -> str | None:
     """Return what a lack of space has done to old versions lately; None for nothing. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
-    if report.blocking and now_ms - report.blocking_at < _REPORT_MS:
+    room = repository.store.room
+    is_full = room.spare() < room.total() // _FREE_PART
+    if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of"
             f" {_count(report.blocking, 'file')} ({shown(report.blocking_bytes)}). If files were"

@@ -143,6 +143,15 @@ def test_of_an_edited_file_only_the_difference_needs_room(
     assert files(ours) == {"/big": b"edited" + OLD}
 
 
+def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
+    ours: Repository, theirs: Repository, peer: FakePeer
+) -> None:
+    put(theirs, "/file", noise(20_000))
+    ours.store.room = SmallRoom(10_000)
+    assert cycle(ours, peer).awaited > 0
+    assert ours.store.room.is_pressed
+
+
 def test_what_came_of_a_file_is_let_go_when_others_take_the_room(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:

@@ -60,6 +60,8 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
     assert f"{6 * rounds} old versions" in status
     assert ("last good version of 6 files" in status) == is_full
     assert eviction.describe(node, clock.now + 8 * DAY_MS) is None
+    node.store.room = Disk(size=SIZE, free=SIZE)  # type: ignore[misc]
+    assert "too full" not in (eviction.describe(node, clock.now) or "")
 
 
 def test_no_version_is_evicted_within_an_hour_of_its_replacement(
