@@ -89,8 +89,8 @@ async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
     if any(one.startswith(inside) and not one.startswith(f"{inside}.") for one in paths):
         raise ConflictError(
             f"{root} has conflicts, of which a restore would bring back only one side. Nothing was"
-            f" changed. Settle them first: aeorsync conflicts list {root}. To delete it all the"
-            f" same: aeorsync rm -r {root}{SUFFIX} {root}"
+            f" changed. Settle them first: aeorsync conflicts list {shlex.quote(root)}. To delete"
+            f" it all the same: aeorsync rm -r {shlex.join([root + SUFFIX, root])}"
         )
     await _require_all_of_it(client, root, "deleted", ["rm", "-r", root + SUFFIX, root])
     with suppress(NotFoundError):

@@ -103,7 +103,7 @@ class Conversion:
         except PassphraseError as error:
             raise PassphraseError(
                 f"an interrupted conversion of {self._root} used another passphrase. Give that"
-                f" one, or discard its copy: aeorsync rm -r {self._staging}"
+                f" one, or discard its copy: aeorsync rm -r {shlex.quote(self._staging)}"
             ) from error
 
     async def stage(self, key: FolderKey) -> None:
@@ -184,7 +184,7 @@ class Conversion:
             elif losers:
                 raise ConflictError(
                     f"{root} was not converted: {one.path} has a conflict. Resolve all conflicts"
-                    f" first: aeorsync conflicts list {root}"
+                    f" first: aeorsync conflicts list {shlex.quote(root)}"
                 )
         return {one.path[len(root) :]: one for one in entries if one.path != root}
 

@@ -15,6 +15,7 @@ Doing it again begins at 1 as long as 4 was not done, else at 5. Nothing is dele
 it is in the new store. A write of step 5 that meets another version becomes a conflict.
 """
 
+import shlex
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -140,7 +141,7 @@ async def _require_successor(aside: Store, root: str) -> None:
     raise ConflictError(
         f"{aside.root} is left from an interrupted renewal, and {root} is not its copy. Nothing"
         " was changed. The passphrase of before opens it. Give it a name of its own:"
-        f" aeorsync mv {aside.root} {root}.before"
+        f" aeorsync mv {shlex.join([aside.root, root + '.before'])}"
     )
 
 
