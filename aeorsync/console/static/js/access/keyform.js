@@ -128,7 +128,7 @@ export function changeKey({ key_id: id, label, expires_at: end, rules, public_li
         ...limit?.change(),
       };
       await call("PATCH", `/auth/keys/${isRoot ? "admin/" : ""}${id}`, { json });
-      note(t`Saved. It holds from the next request on, on all nodes.`);
+      note(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
       await changed();
     },
     { wide: isRoot },

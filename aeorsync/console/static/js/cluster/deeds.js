@@ -31,11 +31,10 @@ export async function compareAll(peer) {
   const { results, skipped } = await call("POST", `/sync/repair?peer=${peer.node_id}`);
   if (skipped.length || !results[0]?.ok)
     throw new Error(t`${peerName(peer)} could not be compared: ${skipped[0]?.reason ?? results[0]?.error}.`);
-  note(
-    results[0].keys_repaired
-      ? t`${some(results[0].keys_repaired, "difference")} repaired.`
-      : t`${peerName(peer)} has exactly what is here.`,
-  );
+  const [{ keys_repaired: repaired, equal }] = results;
+  if (repaired) note(t`${some(repaired, "difference")} repaired.`);
+  else if (equal) note(t`${peerName(peer)} has exactly what is here.`);
+  else note(t`Nothing had to be fetched from ${peerName(peer)}, but the two nodes still differ.`);
 }
 
 /** Stops what runs now; what has arrived stays. @param {Peer} peer */
@@ -75,6 +74,6 @@ export async function remove(node) {
   });
   if (!isSure) return;
   await call("DELETE", `/sync/members/${node.node_id}`);
-  note(t`${name} is removed.`);
+  note(t`${name} is removed. Other nodes refuse it once they have synced.`);
   changed();
 }

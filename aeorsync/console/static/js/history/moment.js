@@ -134,6 +134,7 @@ export async function undo(path, before) {
     location.hash = momentLink(path, before);
     return note(t`Somebody has changed something here since. Look at what would change.`);
   }
-  await restore(path, { at: before });
+  const { stays, unknown } = await restore(path, { at: before });
+  if (stays) throw new Error(t`Only partly undone. Could not restore ${named(unknown, stays)}.`);
   note(t`${nameOf(path) || t`All files`}: everything is as it was before.`);
 }

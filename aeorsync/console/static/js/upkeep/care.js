@@ -55,7 +55,9 @@ async function compare() {
   if (failed.length)
     throw new Error(t`${some(failed.length, "node")} could not be compared. The page Cluster tells why.`);
   if (!results.length) return note(skipped.length ? t`No other node can be reached.` : t`There is no other node.`);
-  const found = mended ? t`${some(mended, "file")} came that this one lacked.` : t`This one lacks nothing.`;
+  const fetched = mended ? t`${some(mended, "file")} came that this one lacked.` : "";
+  const unasked = skipped.length ? t`${some(skipped.length, "node")} could not be asked.` : "";
+  const found = [fetched, unasked].filter(Boolean).join(" ") || t`This one lacks nothing.`;
   note(t`Compared with ${some(results.length, "node")}. ${found}`);
 }
 

@@ -1,12 +1,15 @@
 /** How the node is: a sentence, its reasons, what can be done about them, and how full the disk is. */
+import { visible } from "../files/names.js";
 import { state } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
-import { count, long, size, some } from "../parts/words.js";
+import { count, list, long, size, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Stats} Stats @typedef {import("../shapes.js").Task} Task */
 /** @typedef {{text: string, href?: string, label?: string}} Reason */
+
+const MAX_NAMED = 5;
 
 /** @param {Stats} stats @param {Task[]} tasks */
 export function health(stats, tasks) {
@@ -54,10 +57,17 @@ function reasonsOf({ sizes, health: { status, unhealthy_peers: away, laggy_peers
   if (late) reasons.push({ text: t`Changes of ${some(late, "node")} come late.`, ...cluster });
   const check = tasks.find((task) => task.task_type === "verify" && task.result);
   const lost = Number(check?.result?.damaged_chunks ?? 0) - Number(check?.result?.recovered_chunks ?? 0);
-  if (lost)
-    reasons.push({
-      text: t`${some(lost, "piece")} of files were damaged, and no other node had them. “aeorsync verify” names the files.`,
-    });
+  const files = /** @type {string[]} */ (check?.result?.unreadable_files ?? []);
+  const verify = t`For details, stop the node and run “aeorsync verify -D DATA”.`;
+  if (lost) {
+    const damaged = t`${some(lost, "piece")} of files were damaged, and no other node had them.`;
+    const shown = files.slice(0, MAX_NAMED).map(visible);
+    const more = files.length > MAX_NAMED ? [t`${count(files.length - MAX_NAMED)} more`] : [];
+    const unreadable = files.length ? t`Unreadable: ${list([...shown, ...more])}.` : "";
+    reasons.push({ text: [damaged, unreadable, verify].filter(Boolean).join(" ") });
+  }
+  const records = Number(check?.result?.damaged_nodes ?? 0);
+  if (records) reasons.push({ text: `${t`The database has damaged records (${records})`}. ${verify}` });
   return reasons;
 }
 

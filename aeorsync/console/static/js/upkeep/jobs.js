@@ -24,6 +24,7 @@ export function outcome(result) {
   if ("damaged_chunks" in result) {
     const left = figure("damaged_chunks") - figure("recovered_chunks");
     if (left) return t`${some(left, "damaged piece")} that no other node had`;
+    if (figure("damaged_nodes")) return t`The database has damaged records (${figure("damaged_nodes")})`;
     return figure("damaged_chunks")
       ? t`${some(figure("damaged_chunks"), "damaged piece")} mended`
       : t`Everything is sound`;

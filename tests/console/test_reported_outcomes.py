@@ -1,0 +1,107 @@
+"""A notice of success follows from the node's response: a partial result is shown as one."""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from typing import Any
+
+import httpx
+import pytest
+from playwright.sync_api import Browser, Page, Route, expect
+
+from tests.console.conftest import act, arrive, press, put, says
+from tests.support.browser import Window, go
+from tests.support.nodes import NodeProcess, pair, wait_until
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    with pair(tmp_path_factory.mktemp("outcomes")) as (first, _):
+        yield first
+
+
+@pytest.fixture(scope="module")
+def window(browser: Browser, node: NodeProcess) -> Iterator[Window]:
+    with closing(Window(browser, node)) as window:
+        yield window
+
+
+def alter_responses(page: Page, url: str, alter: Callable[[Any], object]) -> None:
+    """Let a function change the JSON body of the node's responses."""
+
+    def respond(route: Route) -> None:
+        response = route.fetch()
+        body = response.json()
+        alter(body)
+        route.fulfill(response=response, json=body)
+
+    page.route(url, respond)
+
+
+def test_a_comparison_reports_the_nodes_that_it_skipped(page: Page) -> None:
+    alter_responses(page, "**/sync/repair", lambda body: body["skipped"].append({"node_id": 7}))
+    arrive(page, "upkeep")
+    press(page, "Compare: Compare with the other nodes")
+    says(page, "1 node could not be asked.")
+    expect(page.get_by_text("This one lacks nothing.")).to_have_count(0)
+
+
+def test_a_peer_with_another_tree_is_not_reported_as_identical(page: Page) -> None:
+    alter_responses(page, "**/sync/repair?*", lambda body: body["results"][0].update(equal=False))
+    arrive(page, "cluster")
+    page.get_by_role("button", name="More for").first.click()
+    page.get_by_role("menuitem", name="Compare everything").click()
+    says(page, "but the two nodes still differ")
+
+
+@pytest.mark.parametrize(
+    ("damage", "text"),
+    [
+        ({"damaged_nodes": 2}, "The database has damaged records (2)"),
+        ({"damaged_chunks": 1, "unreadable_files": ["/tax.pdf"]}, "Unreadable: /tax.pdf"),
+    ],
+)
+def test_a_check_reports_all_damage_that_it_found(
+    page: Page, client: httpx.Client, damage: dict[str, object], text: str
+) -> None:
+    def add_damage(body: Any) -> None:
+        for task in body["items"]:
+            (task["result"] or {}).update(damage)
+
+    client.post("/system/tasks/verify").raise_for_status()
+    wait_until(lambda: all(one["result"] for one in client.get("/system/tasks").json()["items"]))
+    alter_responses(page, "**/system/tasks*", add_damage)
+    arrive(page, "upkeep")
+    expect(page.get_by_text(text).first).to_be_visible()
+    expect(page.get_by_text("Everything is sound")).to_have_count(0)
+    expect(page.get_by_text("All is well")).to_have_count(0)
+
+
+def test_undoing_a_deletion_reports_files_that_did_not_come_back(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/inner/a", b"a")
+    alter_responses(page, "**/files/restore", lambda body: body.update(missing=["/inner/b"]))
+    arrive(page, f"files{folder}")
+    act(page, "inner", "Delete")
+    press(page, "Undo")
+    says(page, "inner is back, without 1 file that no node in reach has.")
+
+
+def test_undoing_a_restore_reports_files_that_did_not_come_back(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    def leave_one_out(body: Any) -> None:
+        if body["restored"]:
+            body.update(stays=1, unknown=[f"{folder}/lost.txt"])
+
+    put(client, f"{folder}/plan", b"first")
+    then = time.time_ns() // 10**6 + 2
+    wait_until(lambda: time.time_ns() // 10**6 > then + 2)
+    put(client, f"{folder}/plan", b"second")
+    go(page, f"history{folder}?at={then}")
+    press(page, "Make it so again")
+    expect(page.get_by_role("heading", name="Nothing would change")).to_be_visible()
+    alter_responses(page, "**/versions/restore/**", leave_one_out)
+    press(page, "Undo")
+    says(page, "Could not restore lost.txt.")
