@@ -169,6 +169,9 @@ class NoMember:
     async def bring(self, chunks: Collection[bytes], *_: object) -> bool:
         return not chunks
 
+    async def files(self, contents: Collection[object], **_: object) -> tuple[list[object], None]:
+        return [*contents], None
+
 
 @dataclass
 class Running:
