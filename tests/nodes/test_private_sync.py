@@ -165,9 +165,8 @@ def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
             ("restore", "/", "--at", moment),
             ("fork", "promote", "trial"),
         ):
-            is_restore = "restore" in words
-            done = command(*words, code=int(is_restore))
-            assert ("not restored" in done.stderr) if is_restore else done.stderr == ""
+            done = command(*words, code=1)
+            assert ("not restored" if "restore" in words else "not applied") in done.stderr
             assert f"/{tmp_path.name} is private, and stays as it is" in " ".join(
                 done.stdout.split()
             )
