@@ -95,6 +95,12 @@ def require_path(text: str, server: Server | None = None) -> str:
     """
     if not text:
         raise CommandError("a path is empty; say / for everything", Exit.USAGE)
+    if starts_with_dot(text):
+        raise CommandError(
+            f"{text!r} is a local path, and this command takes a path on the server, like"
+            " /docs/plan.txt. Nothing was sent",
+            Exit.USAGE,
+        )
     if not text.startswith(("http://", "https://")):
         require_no_private_names(text, lambda name: server is None or name in _top_names(server))
     return text
@@ -120,7 +126,8 @@ def place(text: str, server: Server) -> ServerPath:
     if text.strip("/") and not text.startswith(("http://", "https://")) and _has_synced_folders():
         from aeorsync.cli.local_paths import resolve_local  # noqa: PLC0415  # loads the registry
 
-        if text.isprintable() and (found := resolve_local(text, server)) is not None:
+        is_name = not values.NOT_IN_NAMES.search(text)
+        if is_name and (found := resolve_local(text, server)) is not None:
             return found
     if starts_with_dot(text):
         named = "" if server.url is None and server.profile is None else " with that server"
@@ -157,6 +164,8 @@ def explaining_unsynced(where: ServerPath) -> Iterator[None]:
         if error.exit_code != Exit.NOT_FOUND or not is_here:
             raise
         text = f"If {where.local} is new, it has to be synced first; see aeorsync sync status"
+        if error.message.endswith(text):  # an inner block has added it
+            raise
         raise CommandError(f"{error.message.rstrip('.')}. {text}", Exit.NOT_FOUND) from error
 
 

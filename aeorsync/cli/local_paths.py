@@ -9,7 +9,8 @@ With ``~/docs`` synced to ``/team/docs``, and ``~/docs`` as the working director
     /home/ada/docs/a.txt        /team/docs/a.txt, unless the server has /home/ada/docs
 
 The exceptions keep scripts working that mean a path on the server. For the same reason, only the
-first form is local if ``--url`` is given, and in ``aeorsync shell``.
+first form is local if ``--url`` is given, and in ``aeorsync shell``. A script is told whenever the
+second form is taken as local.
 """
 
 import os
@@ -67,8 +68,17 @@ def find_synced(text: str) -> list[SyncedPath]:
         local = Path(os.path.normpath(parse_path(Given(text, "PATH")).absolute()))
     except FileNotFoundError:  # the working directory was deleted
         return []
+    found = _in_folders(local)
+    # A symlink in a synced folder means the link, as it does for ``rm`` and ``mv`` on a disk.
+    if not found and os.path.islink(local):  # noqa: PTH114  # does not raise
+        return [one for one in _in_folders(Path(os.path.realpath(local))) if not one.inside.parts]
+    return found
+
+
+def _in_folders(local: Path) -> list[SyncedPath]:
     # A sync that is not private skips a private folder, and its node must not receive the names.
-    is_private = enclosing_private_folder(local) is not None
+    is_link = os.path.islink(local)  # noqa: PTH114  # does not raise
+    is_private = enclosing_private_folder(local.parent if is_link else local) is not None
     found = [
         SyncedPath(record, note, inside)
         for record, note in FolderRegistry(home("XDG_STATE_HOME")).all()
@@ -83,8 +93,6 @@ def _relative(local: Path, folder: Path) -> Path | None:
     if local.is_relative_to(folder):
         return local.relative_to(folder)
     real_folder = Path(os.path.realpath(folder))
-    if Path(os.path.realpath(local)) == real_folder:
-        return Path()
     real = Path(os.path.realpath(local.parent), local.name)
     return real.relative_to(real_folder) if real.is_relative_to(real_folder) else None
 
@@ -121,6 +129,9 @@ def resolve_local(text: str, server: Server) -> ServerPath | None:
         if is_on_server:
             say(Text(printable(f"Reading {text} as a path on the server. {advice}")), err=True)
             return None
+        if not (os.isatty(0) or text.startswith(("/", "~")) or f"/{text}".rstrip("/") == path):
+            notice = f"Reading {text} as {path}, since it is in a synced folder"
+            say(Text(printable(f"{notice}. For the server's root, write /{text}")), err=True)
     return ServerPath(node, path, text.endswith("/"), synced.local)
 
 
@@ -140,8 +151,11 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     """Whether an argument that lies in a synced folder names something else on the server."""
     names = Path(text).parts[text.startswith("/") :]
     is_same_path = "/" + "/".join(names) == synced.path
-    if text.startswith("~") or target.names_no_node() or (is_same_path and server.node == node):
+    is_only_local = text.startswith("~") or ".." in names
+    if is_only_local or target.names_no_node() or (is_same_path and server.node == node):
         return False
+    if not text.startswith("/") and _has_key_of_other(node, synced.note, server):
+        return True
     is_private = synced.note.is_private
     if (above := len(names) - len(synced.inside.parts)) > 0:  # it names the folder itself
         return _has_path(server.node, names[:above], is_secret=False)
@@ -151,6 +165,12 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
         return True
     first = synced.path.rsplit("/", len(names) - 1)[0]
     return not on(node, lambda client: _is_known(client, first))
+
+
+def _has_key_of_other(node: Target, note: Note, server: Server) -> bool:
+    """Whether a folder's node would get a key that may have been given for the usual server."""
+    is_same_key = node.key is not None and node.key == server.node.key
+    return is_same_key and not (note.is_at(server.node.url) or target.is_stored(node))
 
 
 def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:

@@ -34,6 +34,7 @@ OWN = {
     "cli.admin.trusting:parse_code": "hands it to `Code.parse`",
     "cli.amounts:parse_moment": "what who calls the command types",
     "cli.amounts:parse_size": "what who calls the command types",
+    "cli.file_client:parse_server_path": "what who calls the command types",
     "config.folders:_write": "a file that was just loaded, and what we made of it",
     "config.settings:_parse_place": "what who starts the program says",
     "config.settings:parse_shared": "what who starts the program says",

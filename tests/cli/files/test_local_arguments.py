@@ -1,11 +1,15 @@
 """File commands accept a path in a synced folder, and ``ls`` shows an earlier time."""
 
 import json
+import socket
 import time
 
 import pytest
 
 from aeorsync import Client
+from aeorsync.cli import local_paths
+from aeorsync.cli.commands import Server
+from aeorsync.cli.file_client import place
 from aeorsync.cli.undo_commands import exact_time
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import folder_target
@@ -160,3 +164,60 @@ def test_ls_at_shows_the_folder_as_it_was(run, client, docs, root):
     run("ls", "./later", "--at", then, code=Exit.NOT_FOUND)
     assert listing(".", "--at", "now") == listing(".")
     assert (docs / "sub").exists()
+
+
+def test_removing_a_symlink_to_another_synced_folder_removes_only_the_link(
+    run, node, client, docs, root
+):
+    other = docs.parent / "other"
+    other.mkdir()
+    (other / "c.txt").write_text("c")
+    run("sync", str(other), f"{node.url}{root}-other")
+    (docs / "link").symlink_to(other)
+    client.link(f"{root}/link", "../other")
+    assert run("cat", "./link/c.txt").stdout == b"c"
+    run("rm", "-r", "--yes", "./link")
+    assert client.exists(f"{root}-other/c.txt")
+    assert not client.exists(f"{root}/link")
+
+
+@pytest.mark.usefixtures("docs")
+def test_a_local_name_may_contain_unusual_spaces(run, client, root):
+    name = "Screenshot 9.41\u202fAM.png"
+    client.put(f"{root}/{name}", b"picture")
+    assert run("cat", name).stdout == run("cat", f"./{name}").stdout == b"picture"
+
+
+@pytest.mark.usefixtures("docs")
+def test_a_script_is_told_that_a_relative_path_no_longer_means_the_root(run, root):
+    assert f"as {root}/reports" in output(run("mkdir", "reports"))
+    assert not run("cat", "./a.txt").stderr
+
+
+@pytest.mark.usefixtures("docs")
+def test_a_path_with_dots_is_not_looked_up_on_the_server(monkeypatch, node, root):
+    monkeypatch.setenv("AEORSYNC_URL", node.url)
+    monkeypatch.setattr(local_paths, "on", lambda *_: pytest.fail("a name was sent"))
+    assert place("sub/../a.txt", Server()).path == f"{root}/a.txt"
+
+
+@pytest.mark.usefixtures("docs")
+def test_a_relative_path_does_not_take_a_given_key_to_another_server(monkeypatch):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        usual = f"http://127.0.0.1:{unused.getsockname()[1]}"
+        monkeypatch.setenv("AEORSYNC_URL", usual)
+        assert place("a.txt", Server(key="aeor_k_1")).node.url == usual
+
+
+@pytest.mark.usefixtures("docs")
+@pytest.mark.parametrize(
+    "words", [("snapshots", "restore", "monday", "--path"), ("policies", "set", "--copies", "1")]
+)
+def test_commands_that_take_only_server_paths_refuse_a_local_one(run, words):
+    assert "is a local path" in output(run(*words, "./sub", code=Exit.USAGE))
+
+
+def test_advice_to_sync_a_new_file_is_given_once(run, docs):
+    (docs / "new.txt").write_text("new")
+    assert output(run("history", "./new.txt", code=Exit.NOT_FOUND)).count("synced first") == 1

@@ -74,6 +74,7 @@ from aeorsync.core.tree.check import TreePosition
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.model import remote
+from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
@@ -1542,6 +1543,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         parse_sign,
         lines('{"user":1000,"inode":7,"places":["00"],"direction":"both"}'),
         ("cli.sync.overlaps:parse_sign",),
+    ),
+    Parser(
+        "git index",
+        parse_index,
+        [b"DIRC\0\0\0\2\0\0\0\1" + bytes(60) + b"\0\1a\0" + b"TREE" + bytes(24)],
+        ("folder.plan.git_checkouts:parse_index",),
     ),
     Parser(
         "given fingerprint",
