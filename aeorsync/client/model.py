@@ -294,6 +294,8 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
             ``changes`` still exists. Nodes up to 0.1.1907 cannot.
         earliest: After a dry run, if the path had never had a file by that moment, so that all its
             files would be deleted: the earliest useful moment.
+        unversioned: After a dry run: the path itself, or folders in it, if they keep replaced
+            versions for less than an hour. Nodes up to 0.1.1907 do not say.
     """
 
     changed: int
@@ -309,6 +311,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     private: list[str] = []
     content_checked: bool = False
     earliest: int | None = None
+    unversioned: list[str] = []
 
     @property
     def is_complete(self) -> bool:

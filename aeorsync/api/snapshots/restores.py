@@ -18,7 +18,8 @@ from aeorsync.api.request.paging import key_of
 from aeorsync.api.web.endpoint import Call, Json, answer
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import Op
-from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.paths import TreePath, is_inside, to_key
+from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
@@ -91,6 +92,8 @@ class MomentReply(msgspec.Struct, frozen=True):
         content_checked: True after a dry run with ``check_content``; else absent.
         earliest: Only if the path had never had a file by then, so that all its files would be
             deleted: the earliest time at which the first of them had all arrived.
+        unversioned: After a dry run: the path itself, or folders in it, if they keep replaced
+            versions for less than an hour. What is replaced there cannot be brought back.
     """
 
     restored: bool
@@ -105,6 +108,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     private: list[str] | UnsetType = UNSET
     content_checked: bool | UnsetType = UNSET
     earliest: int | UnsetType = UNSET
+    unversioned: list[str] | UnsetType = UNSET
 
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
@@ -209,7 +213,8 @@ async def restore_at(
                 earliest = earliest_time(view, path, when_ms, found, access)
             reply = tell(listed, rest, None, limit or _MOST)
             facts = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
-            return msgspec.structs.replace(reply, **facts)
+            unversioned = _unversioned(call, path) or UNSET
+            return msgspec.structs.replace(reply, **facts, unversioned=unversioned)
 
         return answer(await call.in_turn(preview))
     if is_hopeless:
@@ -228,6 +233,19 @@ async def restore_at(
 
     ready = await call.in_turn(partial(node.repository.run_apart, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
+
+
+def _unversioned(call: Call, path: TreePath) -> list[str]:
+    """Return a path, or else the folders in it, if replaced versions are dropped there soon."""
+    repository, access = call.node.repository, call.caller.access
+
+    def is_unversioned(one: TreePath) -> bool:
+        return 1000 * repository.keeps_versions_s(one) < HOUR_MS
+
+    if is_unversioned(path):
+        return [path]
+    inside = (one for one in repository.policies.table.stated if is_inside(one, path))
+    return [one for one in inside if is_unversioned(one) and access.may(one, Op.READ)]
 
 
 def _in_order(found: Sequence[Then]) -> list[Then]:

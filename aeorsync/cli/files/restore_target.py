@@ -13,6 +13,8 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder
 from aeorsync.cli.undo_commands import path_command
+from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.folder.model.events import Act
 
 if TYPE_CHECKING:
     from aeorsync.folder.model.events import Outcome
@@ -58,10 +60,25 @@ class RestoreTarget:
         """Return a context in which no other process syncs the folder."""
         return nullcontext() if self.folder is None else self.folder.locked()
 
-    def save(self) -> None:
-        """Upload local changes, before the server is restored."""
+    def changes_in(self, folders: Sequence[str]) -> set[str]:
+        """Return the local changes in some folders of the server that a sync would upload."""
+        return {
+            path
+            for path, one in self.before.planned.items()
+            if one.act in {Act.UPLOAD, Act.CONFLICT}
+            and any(is_inside(TreePath(path), TreePath(folder)) for folder in folders)
+        }
+
+    def save(self, unversioned: Sequence[str] = ()) -> None:
+        """Upload local changes, before the server is restored.
+
+        Those in the ``unversioned`` folders stay on the disk only. There an upload would destroy
+        the server's version, and the restore would then destroy the uploaded one.
+        """
         if self.folder is not None:
-            self.folder.save()
+            if unversioned:  # the user may have worked on while the question was open
+                self.before = self.folder.compare()
+            self.folder.save(self.changes_in(unversioned))
 
     def apply(self, shortfall: Shortfall, undo: Sequence[Text]) -> None:
         """Make the disk equal to the server, and add what still differs to ``shortfall``.

@@ -23,18 +23,18 @@ from aeorsync.cli.files.restore_report import (
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, say, say_json
+from aeorsync.cli.output.text import count, joined, say, say_json
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.undo_commands import exact_time, path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import MomentChange, Restored, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.model.events import Act, Why
+from aeorsync.folder.model.events import Why
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT: Final = "it was changed again meanwhile, or something that stays is in its way"
-_UPLOADS: Final = frozenset({Act.UPLOAD, Act.CONFLICT})
+_NO_VERSIONS: Final = "it was changed here, and the server would not keep that change as a version"
 
 
 def restore_to_time(
@@ -56,7 +56,7 @@ def restore_to_time(
     if plan.changed and not is_agreed:
         _ask(target, moment, plan, expected)
     with target.locked():
-        target.save()
+        target.save(on_server.unversioned)
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
             done, after = on_paths([where], lambda client: _restore(client, where.path, moment))
@@ -130,8 +130,8 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
         return plan, shortfall
     options, changes = folder.folder, {one.path: one for one in plan.changes}
     here: dict[str, str] = {}
-    stays: dict[str, str] = {}
-    for path in target.before.planned:
+    stays = dict.fromkeys(target.changes_in(plan.unversioned), _NO_VERSIONS)
+    for path in target.before.planned.keys() - stays.keys():
         here[path] = "gone" if path in target.before.new else "older"
     for path, problem in target.before.problems.items():
         if problem.why is Why.LOCAL_CHANGE and not folder.has(path):
@@ -160,7 +160,10 @@ def _preview_lines(
         yield from preview_lines(target.where, moment, plan)
     elif not expected:
         yield Text(f"{name_of(target.where)} is as it was {name_moment(moment)}")
-    if unsaved := sum(one.act in _UPLOADS for one in target.before.planned.values()):
+    if plan.changed and plan.unversioned:
+        text = f"Old versions are not kept in {joined(plan.unversioned)}: changes there are final."
+        yield Text(text, "yellow")
+    if unsaved := len(target.changes_in(["/"]) - target.changes_in(plan.unversioned)):
         yield Text(f"Uploaded first, so that nothing is lost: {count(unsaved, 'local change')}")
     yield from expected.lines("cannot be restored")
 

@@ -211,9 +211,9 @@ class LocalFolder:
             held.enter_context(self._record.running())
             yield
 
-    def save(self) -> Outcome:
-        """Upload new and edited files, so that a restore cannot lose them."""
-        return self._run(RestoreStep.SAVE)
+    def save(self, spared: Iterable[str]) -> Outcome:
+        """Upload new and edited files, except ``spared``, so that a restore cannot lose them."""
+        return self._run(RestoreStep.SAVE, spared)
 
     def apply(self, spared: Iterable[str]) -> Outcome:
         """Make the disk equal to the server, except at paths that the server could not restore."""

@@ -272,6 +272,7 @@ class PrivatePast(PrivateWrites):
             before=before,
             content_checked=reply.content_checked and preview is not None,
             earliest=earliest,
+            unversioned=[path] if reply.unversioned else [],
         )
 
     async def _sides(self, change: MomentChange) -> list[_Source]:

@@ -505,3 +505,23 @@ def test_auto_pre_restore_names_the_snapshot_of_the_latest_restore(laptop: Make)
     assert ada.files()["f0.txt"] == "two"
     ada.run("restore", ".", "--snapshot", "auto-pre-restore")
     assert ada.files() == FILES
+
+
+@pytest.mark.parametrize(
+    ("laptop", "folder"), [("plain", ""), ("plain", "/tax"), ("private", "")], indirect=["laptop"]
+)
+def test_restore_leaves_local_changes_alone_where_the_server_keeps_no_versions(
+    laptop: Make, folder: str
+) -> None:
+    ada = laptop(files=FILES)
+    ada.run("policies", "set", f"/{ada.url.rpartition('/')[2]}{folder}", "--keep-versions", "0")
+    good = now()
+    changes = {"tax/f1.txt": "bad", "tax/new/a.txt": "the only copy"}
+    ada.write(changes | ({"f0.txt": "bad"} if folder else {}))
+    preview = ada.run("restore", ".", "--at", good, "--dry-run").out
+    assert "tax/new/a.txt" in preview.partition("cannot be restored")[2]
+    ada.run("restore", ".", "--at", good, code=Exit.FAILED)
+    assert (ada.files(), laptop().files()) == (FILES | changes, FILES)
+    ada.delete("tax")
+    ada.run("restore", ".", "--at", good)
+    assert ada.files() == FILES
