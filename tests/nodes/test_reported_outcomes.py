@@ -8,7 +8,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Run, told
-from tests.support.nodes import NodeProcess, await_links, pause, settle
+from tests.support.nodes import NodeProcess, await_links, pair, pause, settle
 from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
@@ -78,3 +78,13 @@ def test_no_diverged_paths_does_not_claim_that_other_nodes_have_everything(
     pause(node, linked, is_paused=True)
     node.put("/only-here")
     assert run("policies", "diverged").stdout == b"No policy keeps any change on this node.\n"
+
+
+def test_revoking_a_certificate_does_not_warn_of_the_node_that_it_shuts_out(
+    run: Run, tmp_path: Path
+) -> None:
+    with pair(tmp_path) as (a, b):
+        lost = str(a.peers()[0]["node_id"])
+        pause(a, b, is_paused=True)
+        done = run("certificates", "revoke", lost, "--url", a.url, "--key", a.key or "")
+        assert done.stderr == b""

@@ -68,7 +68,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     confirm_at_terminal(f"Shut out node {node_id} from the cluster?", is_agreed=yes)
     reply = caller.ask("DELETE", f"/sync/certificates/{node_id}")
     caller.show(reply, lambda _: [Text(f"{node} is shut out of the cluster")])
-    warn_of_disconnected_peers(caller.node)
+    warn_of_disconnected_peers(caller.node, besides=node_id)
 
 
 def _drawn(reply: Reply) -> list[RenderableType]:

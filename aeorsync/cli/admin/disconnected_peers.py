@@ -10,11 +10,15 @@ from aeorsync.cli.output.text import joined, say
 from aeorsync.config.settings import Target
 
 
-def warn_of_disconnected_peers(node: Target) -> None:
-    """Name the peers that are disconnected or paused, if the caller may list them."""
+def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> None:
+    """Name the peers that are disconnected or paused, if the caller may list them.
+
+    ``besides`` is the id of a node that the change shuts out.
+    """
     # The change itself has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):
-        peers = ask(node, "GET", "/sync/peers")["items"]
+        links = ask(node, "GET", "/sync/peers")["items"]
+        peers = (one for one in links if one["node_id"] != besides)
         away = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
         if away:
             text = (
