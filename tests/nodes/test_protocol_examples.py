@@ -49,14 +49,14 @@ class Shell:
         self.variables = {**os.environ, **variables}
         self.names: dict[str, str] = {}
 
-    def check(self, command: str, shown: str) -> str:
-        """Return the output of a command if it is not the one shown; repeat reads for a while."""
+    def check(self, command: str, shown: str) -> str | None:
+        """Return the output of a command, or None if it is the one shown; reads are retried."""
         typed = re.sub(NAME, lambda found: self.names.get(found[0], found[0]), command)
         end = time.monotonic() + PATIENCE
         while True:
             printed = joined(self.run(typed))
             if self.matches(joined(shown), printed):
-                return ""
+                return None
             if re.search(r" -(d|T|X|-data-binary) ", typed) or time.monotonic() > end:
                 return printed
             time.sleep(0.1)
@@ -93,6 +93,12 @@ def joined(text: str) -> str:
     return re.sub(r"\r?\n", "", text)
 
 
+def test_empty_output_does_not_match_an_example_that_shows_some(tmp_path: Path) -> None:
+    shell = Shell(tmp_path, {})
+    assert shell.check("true -X POST", "{}") == ""
+    assert shell.check("true -X POST", "") is None
+
+
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 def test_examples_do_what_the_page_shows(page: Path, tmp_path: Path) -> None:
     text = page.read_text()
@@ -108,6 +114,6 @@ def test_examples_do_what_the_page_shows(page: Path, tmp_path: Path) -> None:
         shell = Shell(tmp_path / "here", here)
         for command, shown in examples(text):
             printed = shell.check(command, shown)
-            if printed:
+            if printed is not None:
                 wrong.append(f"$ {command}\n{printed}\n")
     assert not wrong, "\n".join(wrong)
