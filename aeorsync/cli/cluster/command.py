@@ -12,6 +12,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin import peers
+from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import words
@@ -161,6 +162,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     _confirm_orphans(orphans, text, is_agreed=yes)
     reply = caller.ask("DELETE", f"{MEMBERS}/{member['node_id']}")
     caller.show(reply, lambda _: [Text(f"{called} is removed from the cluster")])
+    warn_of_disconnected_peers(node, besides=member["node_id"])
 
 
 @cluster.command("leave")
