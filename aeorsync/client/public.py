@@ -85,7 +85,7 @@ from aeorsync.wire.blobs import (
     Committed,
     ConfigReply,
 )
-from aeorsync.wire.deleted import DeletedPath, DeletedReply, DeletedRequest, DeletedVersion
+from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import (
@@ -133,8 +133,6 @@ __all__ = [
     "Copied",
     "CorruptError",
     "DeletedPath",
-    "DeletedReply",
-    "DeletedRequest",
     "DeletedVersion",
     "Delta",
     "DeniedError",
@@ -191,6 +189,8 @@ __all__ = [
     "TimelineEntry",
     "TooDeepError",
     "TooLargeError",
+    "TrashReply",
+    "TrashRequest",
     "Trashed",
     "Unanswered",
     "UnauthorizedError",

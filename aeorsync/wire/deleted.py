@@ -8,7 +8,7 @@ MAX_PATHS: Final = 2_000
 """Paths in one request, of both kinds together."""
 
 
-class DeletedRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+class TrashRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """Paths at which the caller has something, and the server lists nothing.
 
     Attributes:
@@ -55,7 +55,7 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
     versions: list[DeletedVersion] = []
 
 
-class DeletedReply(msgspec.Struct, frozen=True, omit_defaults=True):
+class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """What is kept at deleted paths. Unknown and hidden paths are left out.
 
     Attributes:
@@ -68,3 +68,7 @@ class DeletedReply(msgspec.Struct, frozen=True, omit_defaults=True):
     items: list[DeletedPath]
     restorable: list[str] = []
     remaining: list[str] = []
+
+
+DeletedRequest = TrashRequest
+DeletedReply = TrashReply

@@ -14,7 +14,7 @@ from aeorsync.folder.model.events import Act, Noted, Planned, Why
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.wire.deleted import DeletedReply, DeletedRequest
+from aeorsync.wire.deleted import TrashReply, TrashRequest
 from tests.folder.stories import (
     ANY,
     PULL,
@@ -181,7 +181,7 @@ def lose_bytes(monkeypatch: pytest.MonkeyPatch):
     """Returns a function after whose call the server can restore nothing."""
     deleted = SyncCalls.deleted
 
-    async def without_bytes(self: SyncCalls, request: DeletedRequest) -> DeletedReply:
+    async def without_bytes(self: SyncCalls, request: TrashRequest) -> TrashReply:
         return replace(await deleted(self, request), restorable=[])
 
     return lambda: monkeypatch.setattr(SyncCalls, "deleted", without_bytes)

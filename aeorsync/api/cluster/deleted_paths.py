@@ -41,9 +41,9 @@ from aeorsync.wire import limits
 from aeorsync.wire.deleted import (
     MAX_PATHS,
     DeletedPath,
-    DeletedReply,
-    DeletedRequest,
     DeletedVersion,
+    TrashReply,
+    TrashRequest,
 )
 
 _VERSIONS_PER_PATH: Final = 100
@@ -60,13 +60,13 @@ class _Deleted(NamedTuple):
 
 
 @routes.add(
-    "POST", "/sync/trash", access=Access.SYNC, request=DeletedRequest, sees=Revisions.PRESENT
+    "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, sees=Revisions.PRESENT
 )
-async def deleted_paths(call: Call) -> Json[DeletedReply]:
+async def deleted_paths(call: Call) -> Json[TrashReply]:
     """Tell which paths were deleted, and which of their versions can be restored."""
     permissions.require_login(call)
     await require_not_away(call)
-    request = await call.body(DeletedRequest, limits.MAX_BLOBS_JSON)
+    request = await call.body(TrashRequest, limits.MAX_BLOBS_JSON)
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"one request asks about at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access
@@ -198,11 +198,11 @@ def _reply(
     found: Sequence[_Deleted],
     wanted: Mapping[str, Version],
     remaining: list[str],
-) -> DeletedReply:
+) -> TrashReply:
     for item, versions in found:
         item.versions.extend(_described(repository, one) for one in versions)
     restorable = [path for path, one in wanted.items() if _has_bytes(repository, one)]
-    return DeletedReply([one.item for one in found], restorable, remaining)
+    return TrashReply([one.item for one in found], restorable, remaining)
 
 
 def _described(repository: Repository, version: Version) -> DeletedVersion:

@@ -16,7 +16,7 @@ from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.errors import ForgedError, TooDeepError
 from aeorsync.runtime import bridge
-from aeorsync.wire.deleted import DeletedPath, DeletedReply, DeletedRequest, DeletedVersion
+from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 
 
 class PrivateDeletions:
@@ -36,18 +36,18 @@ class PrivateDeletions:
         self._notes = notes
         self._hide = hide
 
-    async def ask(self, request: DeletedRequest) -> DeletedReply:
+    async def ask(self, request: TrashRequest) -> TrashReply:
         """Return what `SyncCalls.deleted` would for an unencrypted folder."""
         paths = await bridge.run(self._by_encrypted_path, request.paths)
         wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
         versions = {hidden: request.versions[path] for hidden, path in wanted.items()}
-        reply = await self._calls.deleted(DeletedRequest(list(paths), versions))
+        reply = await self._calls.deleted(TrashRequest(list(paths), versions))
         # What was deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
             await self._notes.read()
         opened = await bridge.run(lambda: [self._opened(paths[one.path], one) for one in items])
-        return DeletedReply(opened, [wanted[one] for one in reply.restorable if one in wanted])
+        return TrashReply(opened, [wanted[one] for one in reply.restorable if one in wanted])
 
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
         found = {}

@@ -45,7 +45,7 @@ from aeorsync.folder.plan import withheld
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.scan import program_files
 from aeorsync.runtime import bridge
-from aeorsync.wire.deleted import DeletedPath, DeletedRequest
+from aeorsync.wire.deleted import DeletedPath, TrashRequest
 from aeorsync.wire.headers import NS_PER_MS
 
 Waiting = list[tuple[str, bytes]]
@@ -166,14 +166,14 @@ class StaleCopies:
 
     async def _look_up(self, paths: Collection[str]) -> dict[str, DeletedPath]:
         asked = {self._work.scope.absolute(path): path for path in paths}
-        reply = await self._work.server.deleted(DeletedRequest(list(asked))) if asked else None
+        reply = await self._work.server.deleted(TrashRequest(list(asked))) if asked else None
         return {asked[one.path]: one for one in reply.items if one.path in asked} if reply else {}
 
     async def _restorable(self, kept: Mapping[str, Kept]) -> dict[str, Kept]:
         if not kept:
             return {}
         versions = dict(kept.values())
-        reply = await self._work.server.deleted(DeletedRequest(versions=versions))
+        reply = await self._work.server.deleted(TrashRequest(versions=versions))
         confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
         return {path: one for path, one in kept.items() if one in confirmed}
 
