@@ -133,8 +133,7 @@ def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool 
     try:
         if has_service:
             install(KEEPER, start=False)
-        with _signals_kept(), redirect_stdout(sys.stderr if quiet else sys.stdout):
-            code = keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
+        code = _first_pass(folder, quiet=quiet)
     except KeyboardInterrupt:  # before the pass had taken over the signal
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
@@ -156,6 +155,13 @@ def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool 
         except KeyboardInterrupt:
             raise _unfinished(folder, stays, Exit.INTERRUPTED) from None
     return stays
+
+
+def _first_pass(folder: SyncFolder, *, quiet: bool) -> int:
+    if record_of(folder).is_running:  # the pass would only print an error
+        return Exit.DATA_LOCKED
+    with _signals_kept(), redirect_stdout(sys.stderr if quiet else sys.stdout):
+        return keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
 
 
 def without_service(local: Path) -> str:

@@ -300,11 +300,11 @@ def _cron(_: Service, command: list[str], *, start: bool = True) -> bool:
 
 
 def _is_earlier_line(line: str, command: list[str]) -> bool:
-    """Whether a crontab line runs the same command, apart from the service's environment file."""
+    """Whether a crontab line runs the same service with the same settings, by whatever program."""
 
-    def plain(words: list[str]) -> list[str]:
-        added = ("/usr/bin/env", f"{service_environment.FILE_VARIABLE}=")
-        return [word for word in words if not word.startswith(added)]
+    def plain(words: list[str]) -> tuple[list[str], str]:
+        places = [word for word in words if word.startswith(("AEORSYNC_CONFIG=", "XDG_"))]
+        return places, _choices(_line(words))
 
     found = _CRON_LINE.fullmatch(line.replace("\\%", "%"))
     try:

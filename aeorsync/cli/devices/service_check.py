@@ -30,7 +30,8 @@ _RETRY_S: Final = 5.0
 """How long the service may retry after an error before that is reported."""
 _PAUSE_S: Final = 2.0
 """Long enough for a watching client to notice a pause."""
-_WATCHERS: Final = {Client.STARTING, Client.WATCHING, Client.WAITING, Client.NOT_RESPONDING}
+_RESUME_S: Final = 10.0
+"""How long a watching client gets to resume, before it is paused again."""
 _RUN_BY_HAND: Final = "aeorsync sync --all --watch"
 
 
@@ -47,18 +48,19 @@ class ServiceCheck:
         self._folder = folder
         self._clock = SystemClock()
         self._since = self._clock.now_ms()
+        self._may_pause_at = 0.0
         self._note_before = record_of(folder).read()
 
     def wait(self, stays: Stays) -> None:
         """Return when the service has completed a pass; else raise `CommandError` with why not."""
         with console(err=True).status("Waiting for the service to sync") as spinner:
-            if stays is Stays.CRON:
-                self._restart_earlier_watcher()
             progress, progress_at = None, self._clock.monotonic()
             while True:
                 status = read_status(record_of(self._folder))
                 if status is not None and self._has_synced(status, stays):
                     return
+                if status is not None and stays is Stays.CRON:
+                    self._restart_earlier_watcher(status)
                 note = None if status is None else status.note
                 if note is not None and progress != (now := _progress_of(note)):
                     progress, progress_at = now, self._clock.monotonic()
@@ -72,15 +74,17 @@ class ServiceCheck:
                     raise self._stalled(status)
                 asyncio.run(asyncio.sleep(_POLL_S))
 
-    def _restart_earlier_watcher(self) -> None:
-        """Have a process of an earlier installation read the login again; cron restarts none."""
-        record = record_of(self._folder)
-        status = read_status(record)
-        if status is None or status.client not in _WATCHERS:
-            return
-        if status.note.started_at < self._since:
-            with suppress(BusyError), pause.requested(record.folder):
+    def _restart_earlier_watcher(self, status: FolderStatus) -> None:
+        """Have a process of an earlier installation read the login again; cron restarts none.
+
+        Such a process may take the folder at any time, even after the new one has started.
+        """
+        is_watched = status.client in {Client.WATCHING, Client.WAITING}
+        is_earlier = is_watched and status.note.started_at < self._since
+        if is_earlier and self._clock.monotonic() >= self._may_pause_at:
+            with suppress(BusyError), pause.requested(record_of(self._folder).folder):
                 asyncio.run(asyncio.sleep(_PAUSE_S))
+            self._may_pause_at = self._clock.monotonic() + _RESUME_S
 
     def _has_synced(self, status: FolderStatus, stays: Stays) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""
@@ -116,12 +120,13 @@ class ServiceCheck:
         return self._failed(reason, Exit.FAILED, _to_restart(stays))
 
     def _stalled(self, status: FolderStatus | None) -> CommandError:
-        advice = "It keeps trying. To check on it, run `aeorsync sync status`."
+        check = "To check on it, run `aeorsync sync status`."
         if status is not None and status.client is Client.RUNNING:
-            reason = "another aeorsync process is syncing it, and has to end first"
+            reason = "a single run or an older version of aeorsync is syncing it"
+            advice = f"End that process, and the service takes over. {check}"
             return self._failed(reason, Exit.DATA_LOCKED, advice)
         reason = f"it has shown no progress for {_STALL_S:.0f} s"
-        return self._failed(reason, Exit.PROBLEMS, advice)
+        return self._failed(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
 
 
 def _progress_of(note: Note) -> tuple[int, int, int]:

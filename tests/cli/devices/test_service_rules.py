@@ -16,6 +16,7 @@ from aeorsync.config.folders import Remote, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.core import own_files
 from aeorsync.core.paths import parse
+from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import Note
 
 ROOT = Path(__file__).parents[3]
@@ -121,9 +122,11 @@ def test_the_file_with_the_proxy_password_is_never_uploaded() -> None:
     assert own_files.of_file(file.name, lambda _: b"MINE=1\n") is None
 
 
-def test_a_cron_line_with_variables_replaces_the_one_without(tmp_path: Path) -> None:
+def test_a_new_cron_line_replaces_earlier_ones_of_the_service(tmp_path: Path) -> None:
     table, program = tmp_path / "table", tmp_path / "crontab"
-    table.write_text("@reboot mine > /dev/null 2>&1\n")
+    places = f"/usr/bin/env XDG_CONFIG_HOME={tmp_path} XDG_STATE_HOME={tmp_path}"
+    commands = ("mine", f"{places} /old/aeorsync sync --all --watch")
+    table.write_text("".join(f"@reboot {one} > /dev/null 2>&1\n" for one in commands))
     program.write_text(
         f'#!/bin/sh\nif [ "$1" = -l ]; then /bin/cat {table}; else /bin/cat > {table}; fi\n'
     )
@@ -160,3 +163,28 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
         with pytest.raises(CommandError, match="no progress for 120 s"):
             check.wait(Stays.SYSTEMD)
     assert minutes == [60 if makes_progress else 3]
+
+
+def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = SyncFolder(tmp_path, Remote(URL, parse("/notes")))
+    record = service_check.record_of(folder)
+    record.make()
+    seconds, started_at = [0], [1]
+
+    async def sleep(_: float) -> None:
+        seconds[0] += 1
+        if pause.is_requested(record.folder):
+            started_at[0] = 3
+
+    def status(_: object) -> FolderStatus:
+        note = Note(local=str(tmp_path), url=URL, path="/notes", started_at=started_at[0])
+        return FolderStatus(note, Client.WATCHING if seconds[0] > 5 else Client.NONE)
+
+    clock = SimpleNamespace(now_ms=lambda: 2, monotonic=lambda: seconds[0])
+    monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
+    monkeypatch.setattr(service_check, "read_status", status)
+    monkeypatch.setattr(asyncio, "sleep", sleep)
+    service_check.ServiceCheck(folder).wait(Stays.CRON)
+    assert started_at == [3]
