@@ -1,6 +1,5 @@
 """``aeorsync snapshots``: keeps, shows and restores states of all files."""
 
-import shlex
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Final
 from urllib.parse import quote
@@ -14,6 +13,7 @@ from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import joined, left_private, listed, when
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
@@ -92,8 +92,9 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
         reply = caller.ask("POST", place, {"snapshot": snapshot}, deadline_s=_LONG_S)
     caller.show(reply, _draw_restored)
     if private := reply.get("private"):
-        text = f"not restored: {joined(private)}. Restore each by aeorsync restore PATH --snapshot"
-        raise CommandError(f"{text} {shlex.quote(snapshot)}", is_told=True)
+        command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
+        text = f"not restored: {joined(private)}. Restore each by {command}"
+        raise CommandError(text, is_told=True)
 
 
 def latest_pre_restore(names: Sequence[str]) -> str:
