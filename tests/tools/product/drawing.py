@@ -23,6 +23,12 @@ from tests.tools.product.world import World
 _DIRECTORIES: Final = ("a", "b", "c", "a/sub", "b/sub")
 _NAMES: Final = ("plan.txt", "notes.txt", "café.txt")
 """Few names, so that actions collide."""
+_OTHER_OPTIONS: Final = (
+    ("--direction", "pull"),
+    ("--direction", "push"),
+    ("--include", "a/**"),
+    ("--exclude", "b"),
+)
 
 
 def draw_features(source: random.Random) -> frozenset[str]:
@@ -54,6 +60,11 @@ class Drawing:
             (self._unmark, "private", 1),
             (self._convert, "private", 1),
             (self._chmod, "modes", 3),
+            (self._start_afresh, "afresh", 4),
+            (self._roll_back, "restore", 4),
+            (self._read_timeline, "restore", 1),
+            (self._delete_on_both_sides, "guard", 1),
+            (self._delete_most, "bulk", 2),
             (self._delete_many, "guard", 2),
             (self._symlink, "symlinks", 3),
             (self._restore, "restore", 3),
@@ -132,6 +143,10 @@ class Drawing:
     def _save(self, who: str, path: str) -> Step:
         styles = {"webdav": STYLES} | dict.fromkeys(self._world.laptops, ("in-place", "move-over"))
         return ["save", who, path, *([self._source.choice(styles[who])] if who in styles else [])]
+
+    def _age(self) -> str:
+        """Choose a mark: most often the last one."""
+        return str(0 if self._chance(0.6) else self._source.randrange(len(self._world.marks)))
 
     def _maybe_sync(self, who: str, share: float = 0.6) -> Iterator[Step]:
         if who in self._world.laptops and self._chance(share):
@@ -244,6 +259,71 @@ class Drawing:
         yield ["upload", _NAMES[2]] if self._chance(0.5) else next(self._edit())
         yield from self._maybe_sync(laptop)
 
+    def _delete_on_both_sides(self) -> Iterator[Step]:
+        laptop = self._laptop()
+        here, there = self._source.sample(["a", "b", "c"], 2)
+        for directory in (here, there):
+            yield from (["save", "http", f"{directory}/{name}"] for name in _NAMES[:2])
+        yield from (["sync", laptop], ["sleep", laptop], ["delete", laptop, here])
+        yield ["delete", self._route("delete"), there]
+        yield ["release", laptop, self._source.choice(["local", "remote"])]
+
+    def _delete_most(self) -> Iterator[Step]:
+        """Delete more than half of all files. One confirmation must be enough for all laptops."""
+        if "bulk" not in self._tree_of("http").tree:
+            yield ["fill", "http", "bulk"]
+        yield from (["sync", name] for name in self._world.laptops)
+        who = self._actor("delete")
+        yield ["delete", who, "bulk"]
+        yield from self._maybe_sync(who, 1)
+        yield from self._sync()
+
+    def _roll_back(self) -> Iterator[Step]:
+        """Damage a folder, and restore it from a laptop; sometimes twice."""
+        if not self._world.marks:
+            yield ["mark"]
+        if not self._world.marks:
+            return
+        laptop = self._laptop()
+        yield from self._source.choice([self._edit, self._remove, self._rename])()
+        if self._chance(0.5):
+            yield self._save(laptop, self._existing(laptop, "file"))
+        for _ in range(1 + self._chance(0.3)):
+            path = self._existing(laptop, "folder")
+            verb = "list-past" if self._chance(0.2) else "roll-back"
+            yield [verb, laptop, "." if "." in path or self._chance(0.6) else path, self._age()]
+        if self._world.diary:
+            owner = diary_laptop(self._world).name
+            yield ["roll-back-diary", owner, self._source.choice(_NAMES), self._age()]
+
+    def _read_timeline(self) -> Iterator[Step]:
+        """Add files to a new directory, and let someone edit, rename or delete each of them."""
+        directory, reader = f"log{self._world.step_number}", self._laptop()
+        paths = [f"{directory}/{name}" for name in _NAMES]
+        yield from (["heal"], *(["save", "http", path] for path in paths))
+        for verb, path in zip(("save", "rename", "delete"), paths, strict=True):
+            who = self._actor(verb)
+            yield from self._maybe_sync(who, 1)
+            yield [verb, who, path, *[f"{directory}/old.txt"] * (verb == "rename")]
+            yield from self._maybe_sync(who, 1)
+        yield from (["sync", reader], ["timeline", reader, directory])
+
+    def _start_afresh(self) -> Iterator[Step]:
+        """Let a laptop miss a deletion or rename, and then lose what it knew of the server."""
+        laptop = self._laptop()
+        yield ["sleep", laptop]
+        verb = self._source.choice(
+            ["delete", "rename", *["purge"] * ("purge" in self._world.features)]
+        )
+        who = self._route(verb)
+        path = self._existing(laptop, "file", "folder")
+        yield [verb, who, path, *[self._new_name(who, path)] * (verb == "rename")]
+        options = self._source.choice(_OTHER_OPTIONS)
+        yield self._source.choice(
+            [["forget", laptop], ["lose-ledger", laptop], ["sync-with", laptop, *options]]
+        )
+        yield from self._maybe_sync(laptop, 0.8)
+
     def _unmark(self) -> Iterator[Step]:
         who = diary_laptop(self._world).name
         yield from (["diary", who, self._source.choice(_NAMES)], ["copy-diary", who])
@@ -278,16 +358,21 @@ class Drawing:
         yield from self._maybe_sync(who, 0.8)
 
     def _restore(self) -> Iterator[Step]:
-        if self._world.mark is None or self._chance(0.25):
+        if not self._world.marks or self._chance(0.25):
             yield ["mark"]
         else:
             who = self._route("restore")
             path = self._existing(who, "folder")
-            yield ["restore", who, "." if "." in path or self._chance(0.4) else path]
+            yield ["restore", who, "." if "." in path or self._chance(0.4) else path, self._age()]
 
     def _purge(self) -> Iterator[Step]:
         who = self._route("purge")
-        yield ["purge", who, self._existing(who, "file")]
+        yield [
+            "purge",
+            who,
+            self._existing(who, "file"),
+            self._source.choice(["all", "old-versions"]),
+        ]
 
     def _share(self) -> Iterator[Step]:
         if any(link.is_upload for link in self._world.model.links) and self._chance(0.5):

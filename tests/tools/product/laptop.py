@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
 from tests.tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, look
 from tests.tools.product.model import Placed
 from tests.tools.product.scripts import DENIED, SECRET_NAME, TOP, is_within, parent_of
@@ -20,7 +20,9 @@ from tests.tools.product.site import Account
 PRIVATE_NAME: Final = "diary"
 IN_SYNC: Final = {0, 30}
 """Exit codes of ``aeorsync sync`` that say "in sync", without or with conflicts."""
+PROBLEMS: Final = 31
 HELD: Final = 32
+DEFAULT_LIMIT: Final = "50%"
 
 
 @dataclass
@@ -37,6 +39,8 @@ class Laptop:
         private: The paths that belong to private folders, which this sync must not upload.
         released: A withheld file that the next sync must upload.
         confirms: Whether the owner confirms a mass deletion when the guard holds it.
+        was_held: Whether the guard has held deletions since the last complete sync.
+        is_afresh: Whether the client has lost its records since it was last in sync.
         held: The paths that differ from the server while the guard holds deletions.
     """
 
@@ -52,6 +56,8 @@ class Laptop:
     private: set[str] = field(default_factory=lambda: {PRIVATE_NAME})
     released: Placed | None = None
     confirms: bool = True
+    was_held: bool = False
+    is_afresh: bool = False
     held: set[str] = field(default_factory=set)
     watcher: subprocess.Popen | None = None
     is_asleep: bool = False
@@ -60,6 +66,7 @@ class Laptop:
         self.node = self.account.node
         self.folder = self.account.home / "docs"
         self.folder.mkdir()
+        self._log = self.account.home / "sync.log"
 
     @property
     def route(self) -> str:
@@ -111,6 +118,13 @@ class Laptop:
             or (self.is_limited and is_within(path, DENIED))
         )
 
+    def syncable(self, versions: set[Placed]) -> set[Placed]:
+        return {one for one in versions if self.is_meant_to_sync(one[1])}
+
+    def readable(self, versions: set[Placed]) -> set[Placed]:
+        """Return the versions that this laptop's key may read on the server."""
+        return {one for one in versions if not (self.is_limited and is_within(one[1], DENIED))}
+
     def differences(self, server: Seen) -> dict[str, str]:
         """Describe each path that this folder is meant to sync, and that differs on the server."""
         disk = self.tree(server)
@@ -142,14 +156,31 @@ class Laptop:
 
     # The client
 
+    def limit(self, known: int) -> int:
+        """Return how many of that many files a sync may delete without asking."""
+        return max(10, known // 2) if self.max_delete == DEFAULT_LIMIT else int(self.max_delete)
+
     def _command(self, max_delete: str) -> list[str]:
         return ["sync", str(self.folder), self.node.url + TOP, "--max-delete", max_delete]
 
-    def sync_once(self, *, is_confirmed: bool = False) -> subprocess.CompletedProcess:
-        return self.account.run(*self._command("100%" if is_confirmed else self.max_delete))
+    def sync_once(self, *options: str, is_confirmed: bool = False) -> subprocess.CompletedProcess:
+        command = self._command("100%" if is_confirmed else self.max_delete)
+        done = self.account.run(*command, *options)
+        self._log.write_bytes(done.stdout + done.stderr)
+        return done
+
+    def output(self) -> str:
+        """Return what the last single run, or the watching client, has printed."""
+        return self._log.read_text()
+
+    def release_all(self) -> None:
+        """Release the held deletions of each side, or those of a fresh start, which has none."""
+        sides = [[f"--delete-{one['side']}"] for one in self.status()["held"]]
+        for options in sides or [[]]:
+            self.account.run("sync", "release", self.folder, *options)
 
     def start_watching(self) -> None:
-        with (self.account.home / "watch.log").open("wb") as log:
+        with self._log.open("wb") as log:
             self.watcher = subprocess.Popen(
                 [sys.executable, "-m", "aeorsync", *self._command(self.max_delete), "--watch"],
                 stdin=subprocess.DEVNULL,
@@ -175,6 +206,15 @@ class Laptop:
             if self.watcher and not was_asleep:
                 self.set_asleep(is_asleep=False)
 
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """End the watching client, and start a new one afterwards."""
+        was_watching, self.is_asleep = bool(self.watcher), False
+        self.close()
+        yield
+        if was_watching:
+            self.start_watching()
+
     def status(self) -> dict[str, Any]:
         """Return what ``aeorsync sync status --json`` prints for this folder."""
         done = self.account.run("sync", "status", self.folder, "--json")
@@ -182,15 +222,27 @@ class Laptop:
 
     def peek_state(self) -> tuple[str, set[str]]:
         """Return the state and the kinds of problems, more cheaply than `status`, for polling."""
-        for _, note in FolderRegistry(self.account.home / "state/aeorsync").all():
-            if note.local == str(self.folder):
-                return note.state.value, {problem.why for problem in note.problems}
-        return "new", set()
+        record = self.record()
+        note = record and record.read()
+        if note is None:
+            return "new", set()
+        return note.state.value, {problem.why for problem in note.problems}
+
+    def record(self) -> FolderRecord | None:
+        """Return what the client has stored about this folder; None before the first sync."""
+        records = FolderRegistry(self.account.home / "state/aeorsync").all()
+        return next((one for one, note in records if note.local == str(self.folder)), None)
+
+    def delete_ledger(self) -> None:
+        ledger = self.record().ledger
+        for file in ledger.parent.glob(f"{ledger.name}*"):
+            file.unlink()
 
     def close(self) -> None:
         if self.watcher:
             self.watcher.kill()
             self.watcher.wait()
+            self.watcher = None
 
 
 def _brief(entry: tuple[str, str, frozenset[str]] | None) -> str:

@@ -5,7 +5,6 @@ import shutil
 from typing import Final
 
 from tests.tools.folders.trees import digest, original_of, walk
-from tests.tools.product import syncing
 from tests.tools.product.laptop import IN_SYNC, PRIVATE_NAME, Laptop
 from tests.tools.product.model import InvariantError, can_create, hashes_of, kind_at, versions_in
 from tests.tools.product.scripts import DENIED, IGNORE_FILE, SECRET_NAME, is_within
@@ -155,14 +154,10 @@ _STEPS: Final = {
         *(project, secret, release_withheld, diary, copy_diary, unmark, backup),
     )
 }
-_SYNCING: Final = {"sync": syncing.sync, "hold": syncing.hold}
 
 
 def perform(world: World, laptop: Laptop, verb: str, *arguments: str) -> None:
     """Perform a step, and record which versions the laptop's owner has added and removed."""
-    if verb in _SYNCING:
-        _SYNCING[verb](world, laptop)
-        return
     # A watching client must not change the disk between the two listings.
     laptop.released = None  # the step may move it
     with laptop.suspended():

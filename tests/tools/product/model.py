@@ -139,6 +139,9 @@ class Model:
         secrets: Contents that must be on no node, with the reason and the laptops that may
             have them.
         paths_of: All server paths that each content has had.
+        acknowledged: All versions that a server has shown.
+        purged: Those of them that a purge has removed from the history.
+        confirmed: Versions whose deletion someone has confirmed.
         changed_at: The number of the last step that changed each path on a server.
         modes: For each file whose mode was changed, its content and the mode that all its copies
             must have.
@@ -148,12 +151,16 @@ class Model:
     required: set[Placed] = field(default_factory=set)
     secrets: dict[str, tuple[str, set[str]]] = field(default_factory=dict)
     paths_of: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    acknowledged: set[Placed] = field(default_factory=set)
+    purged: set[Placed] = field(default_factory=set)
+    confirmed: set[Placed] = field(default_factory=set)
     changed_at: dict[str, int] = field(default_factory=dict)
     links: list[Link] = field(default_factory=list)
     modes: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     def observe(self, server: Seen) -> None:
         """Record what a server shows."""
+        self.acknowledged |= versions_in(server)
         for content, path in versions_in(server):
             self.paths_of[content].add(path)
         self.modes = {

@@ -5,7 +5,8 @@ been told of success. A refusal raises `RefusedError`.
 """
 
 import json
-from collections.abc import Callable
+import subprocess
+from collections.abc import Callable, Container, Iterable
 from datetime import datetime
 from typing import Any, ClassVar, Final, NamedTuple
 from urllib.parse import quote
@@ -13,7 +14,9 @@ from urllib.parse import quote
 import httpx
 
 from aeorsync import AeorError, Client
+from tests.tools.product.laptop import PROBLEMS, Laptop
 from tests.tools.product.model import InvariantError
+from tests.tools.product.scripts import TOP, is_within
 from tests.tools.product.site import Account, Site
 
 _REFUSALS: Final = {400, 403, 404, 405, 409, 410, 412, 423, 503, 508}
@@ -36,6 +39,10 @@ def accepted(response: httpx.Response) -> httpx.Response:
     raise InvariantError("truth", "an ordinary request failed", text)
 
 
+def typed_time(at_ms: int) -> str:
+    return f"{datetime.fromtimestamp(at_ms // 1000).astimezone():%Y-%m-%d %H:%M:%S}"
+
+
 class Read(NamedTuple):
     """The bytes of a file, its ETag, and whether the response said that it is in conflict."""
 
@@ -51,12 +58,14 @@ class Route:
         verbs: The steps that this route offers.
         sends_base: Whether a save tells which version was edited. Otherwise the person reads the
             file immediately before each save, because the save replaces whatever is there.
+        confirms: Whether a deletion counts as confirmed, so that no laptop asks again.
         opened: For each open file, the ETag and the hashes of all contents that were read there.
     """
 
     name: ClassVar[str]
     verbs: ClassVar[frozenset[str]]
     sends_base: ClassVar[bool] = True
+    confirms: ClassVar[bool] = False
 
     def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
         self.site, self.account, self.is_limited = site, account, is_limited
@@ -112,14 +121,18 @@ class Http(Route):
         made = self.call("POST", "/auth/keys", json=body).json()
         return made["key_id"], made["url"]
 
-    def purge(self, path: str) -> None:
-        self.call("POST", "/system/purges", json={"path": path})
+    def purge(self, path: str, *, is_past_only: bool) -> bool:
+        """Purge a path, or its old versions; return whether all nodes are reported as done."""
+        body = {"path": path} | ({"old_versions": True} if is_past_only else {})
+        self.call("POST", "/system/purges", json=body)
+        return False
 
 
 class Console(Http):
     """The requests that the console's pages send, with a browser's session cookie."""
 
     name = "console"
+    confirms = True
     verbs = _COMMON | _MANAGING
 
     def __init__(self, site: Site, account: Account, *, is_limited: bool) -> None:
@@ -204,14 +217,23 @@ class Commands(Route):
     name = "commands"
     verbs = _COMMON - {"open"} | _MANAGING | {"purge", "fork-save"}
     sends_base = False
+    confirms = True
 
     def run(self, *words: object, stdin: bytes = b"") -> bytes:
-        done = self.account.run(*words, stdin=stdin)
+        return self.complete(*words, stdin=stdin).stdout
+
+    def complete(
+        self, *words: object, stdin: bytes = b"", accepted: Container[int] = (0,)
+    ) -> subprocess.CompletedProcess:
+        done = self.start(words, stdin)
         if b"Traceback" in done.stderr or b"a bug" in done.stderr:
             raise InvariantError("truth", "a command crashed", done.stderr.decode())
-        if done.returncode:
+        if done.returncode not in accepted:
             raise RefusedError(f"exit code {done.returncode}: {done.stdout + done.stderr!r}")
-        return done.stdout
+        return done
+
+    def start(self, words: Iterable[object], stdin: bytes) -> subprocess.CompletedProcess:
+        return self.account.run(*words, stdin=stdin)
 
     def read(self, path: str, fork: str | None = None) -> Read:
         return Read(self.run("cat", path, *(["--fork", fork] if fork else [])))
@@ -233,12 +255,35 @@ class Commands(Route):
         self.run("conflicts", "resolve", path, "--pick", "winner")
 
     def restore(self, path: str, at_ms: int) -> list[str]:
-        when = f"{datetime.fromtimestamp(at_ms // 1000).astimezone():%Y-%m-%d %H:%M:%S}"
-        return json.loads(self.run("restore", path, "--at", when, "--yes", "--json"))["unknown"]
+        when = typed_time(at_ms)
+        words = "restore", path, "--at", when, "--yes", "--json"
+        done = self.complete(*words, accepted={0, 1})
+        if "error" in (reply := json.loads(done.stdout)):
+            raise RefusedError(reply)
+        return [one["path"] for one in reply["not_restored"]] if done.returncode else []
 
     def share(self, path: str, *, is_upload: bool) -> tuple[str, str]:
         made = json.loads(self.run("share", path, "--json", *(["--hand-in"] * is_upload)))
         return made["key_id"], made["url"]
 
-    def purge(self, path: str) -> None:
-        self.run("purge", path, "--yes")
+    def purge(self, path: str, *, is_past_only: bool) -> bool:
+        words = "purge", path, "--yes", *["--old-versions"] * is_past_only
+        return self.complete(*words, accepted={0, PROBLEMS}).returncode == 0
+
+
+class LocalPaths(Commands):
+    """A person at a shell in a laptop's synced folder, who types paths as they are there."""
+
+    name = "local"
+    verbs = Commands.verbs - {"restore"}  # `recovery_steps` has that, as it changes the disk too
+
+    def __init__(self, site: Site, laptop: Laptop) -> None:
+        super().__init__(site, laptop.account, is_limited=laptop.is_limited)
+        self._laptop = laptop
+
+    def start(self, words: Iterable[object], stdin: bytes) -> subprocess.CompletedProcess:
+        if self._laptop.record() is None:
+            raise RefusedError("the folder has not been synced yet")
+        texts = map(str, words)
+        local = [f".{one.removeprefix(TOP)}" if is_within(one, TOP) else one for one in texts]
+        return self.account.run(*local, stdin=stdin, cwd=self._laptop.folder)

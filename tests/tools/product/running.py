@@ -3,6 +3,7 @@
 convergence   A client that reports "in sync" has the server's files on its disk.
 secrecy       Ignored, private, denied, unshared and purged content stays where it belongs.
 no loss       Acknowledged content is current, in a conflict, or replaced by someone who read it.
+              Until it is purged, it can be read from the history, also after nodes have left.
 truth         What a request or command reports as done is so, and nothing else has changed.
 
 `drawing` draws the steps. `syncing` and the modules named `*_steps` perform them and update the
@@ -21,7 +22,14 @@ from pathlib import Path
 from typing import Final
 
 from tests.tools.folders.trees import Seen
-from tests.tools.product import history_steps, laptop_steps, server_steps, syncing
+from tests.tools.product import (
+    afresh_steps,
+    history_steps,
+    laptop_steps,
+    recovery_steps,
+    server_steps,
+    syncing,
+)
 from tests.tools.product.drawing import Drawing, draw_features
 from tests.tools.product.model import InvariantError, versions_in
 from tests.tools.product.scripts import FEATURES, ROUTES, Script, Step
@@ -30,6 +38,7 @@ from tests.tools.product.world import World, changed_paths
 LENGTH: Final = 45
 _FINAL_ROUNDS: Final = 4
 _SITE_STEPS: Final = server_steps.SITE_STEPS | history_steps.SITE_STEPS
+_CLIENT_STEPS: Final = syncing.STEPS | afresh_steps.STEPS | recovery_steps.STEPS
 _ROUTE_STEPS: Final = server_steps.ROUTE_STEPS | history_steps.ROUTE_STEPS
 
 
@@ -92,7 +101,9 @@ def _perform(world: World, step: Step) -> None:
     verb, *arguments = step
     if verb in _SITE_STEPS:
         _SITE_STEPS[verb](world, *arguments)
-    elif laptop := world.laptops.get(arguments[0]):
+    elif (laptop := world.laptops.get(arguments[0])) and verb in _CLIENT_STEPS:
+        _CLIENT_STEPS[verb](world, laptop, *arguments[1:])
+    elif laptop:
         laptop_steps.perform(world, laptop, verb, *arguments[1:])
     elif route := world.routes.get(arguments[0]):
         _ROUTE_STEPS[verb](world, route, *arguments[1:])
@@ -125,9 +136,17 @@ def _finish(world: World) -> None:
             for one in world.differences(laptop).values()
         ]
         if not differences:
-            _require_searchable(world, world.trees[world.site.nodes[0]])
+            _check_the_past(world)
             return
     raise InvariantError("convergence", "the laptops never become equal", "; ".join(differences))
+
+
+def _check_the_past(world: World) -> None:
+    """Every acknowledged version is kept for an hour, even if the nodes that took it leave."""
+    _require_searchable(world, world.trees[world.site.nodes[0]])
+    if "new-node" in world.features:
+        history_steps.replace_nodes(world)
+    world.check_history(world.site.nodes[-1], world.model.acknowledged - world.model.purged)
 
 
 def _require_searchable(world: World, tree: Seen) -> None:

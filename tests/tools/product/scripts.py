@@ -35,6 +35,7 @@ ROUTES: Final = (
     "webdav",
     "console",
     "commands",
+    "local",
     "library",
     "http",
     "link",
@@ -55,9 +56,11 @@ FEATURES: Final = (
     "forks",
     "guard",
     "modes",
+    "afresh",
+    "bulk",
 )
-SETUP: Final = ("watching", "peer")
-"""Routes that cost a process each, and are therefore switched on and off like features."""
+SETUP: Final = ("watching", "peer", "new-node")
+"""Parts of a run that cost a process each, and are therefore switched on and off like features."""
 
 
 @dataclass(frozen=True)

@@ -100,12 +100,24 @@ def delete(world: World, route: Route, path: str) -> None:
         copies = {(content, path) for content in before.copies[path]} if is_one_file else set()
         require_versions(world, "a deleted file is still there", left - copies, set())
         world.deleted_through.add(route.name)
+        if route.confirms:
+            world.model.confirmed |= versions_in(before, path) - versions_in(after, path)
     if is_done or isinstance(route, WebDav):
         world.model.replace(visible_to(route, versions_in(before, path)) - left)
         for link in world.model.links:
             for gone in link.paths & (before.tree.keys() - after.tree.keys()):
                 link.deleted(gone, route.name, is_certain=not world.site.is_cut)
             link.must_work &= not any(is_within(one, path) for one in link.paths)
+
+
+def fill(world: World, route: Route, directory: str) -> None:
+    """Add so many files that deleting them exceeds the default limit of the guard."""
+    for number in range(max(11, len(world.trees[route.node].tree) + 3)):
+        path, body = f"{directory}/{world.step_number}-{number}.txt", world.model.contents.new()
+        with suppress(RefusedError):
+            route.save(f"{TOP}/{path}", body, "")
+            world.model.replace((), [(digest(body), path)])
+    world.history.add(("bulk", directory))
 
 
 def _transfer(world: World, route: Route, verb: str, source: str, target: str) -> bool:
@@ -298,7 +310,7 @@ def heal(world: World) -> None:
 
 ROUTE_STEPS: Final = {"open": open_file, "fork-save": fork_save} | {
     step.__name__: step
-    for step in (save, delete, rename, copy, symlink, resolve, probe, roam, share)
+    for step in (save, delete, fill, rename, copy, symlink, resolve, probe, roam, share)
 }
 SITE_STEPS: Final = {
     step.__name__: step for step in (promote, upload, publish, revoke, restart, cut, heal)

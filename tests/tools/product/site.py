@@ -12,9 +12,10 @@ from urllib.parse import quote
 
 import httpx
 
+from aeorsync import AeorError, Client
 from tests.support import nodes
 from tests.support.nodes import NO_TLS, NodeProcess
-from tests.tools.folders.trees import Seen, look_at_server
+from tests.tools.folders.trees import Seen, digest, look_at_server
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
 
 PASSPHRASE: Final = "correct horse battery staple"
@@ -39,19 +40,21 @@ class Account:
             "AEORSYNC_KEY": key,
         }
 
-    def run(self, *words: object, stdin: bytes = b"", **more: str) -> subprocess.CompletedProcess:
+    def run(
+        self, *words: object, stdin: bytes = b"", cwd: Path | None = None, **more: str
+    ) -> subprocess.CompletedProcess:
         return subprocess.run(
             [sys.executable, "-m", "aeorsync", *map(str, words)],
             input=stdin,
             capture_output=True,
-            cwd=self.home,
+            cwd=cwd or self.home,
             env=self.environment | more,
             timeout=_COMMAND_TIMEOUT_S,
             check=False,
             umask=0o022,
         )
 
-    def require(self, *words: object, **more: str) -> bytes:
+    def require(self, *words: object, **more: Any) -> bytes:
         """Run a command that must succeed, and return its output."""
         done = self.run(*words, **more)
         assert done.returncode == 0, (words, done.stdout, done.stderr)
@@ -79,6 +82,7 @@ class Site:
         self.is_cut = False
         self._trees: dict[tuple[int, str], Seen] = {}
         self._observers = [self.http(node, first.key) for node in self.nodes]
+        self._libraries = [*map(self._library, self.nodes)]
         self.root = Account(base / "root", first, first.key)
         first.post("/files/mkdir", path=TOP)
         if "policies" in features:
@@ -86,6 +90,18 @@ class Site:
         self.is_placed = {"placement", "peer"} <= features
         if self.is_placed:
             self.root.json("policies", "set", TOP, "--copies", "1")
+
+    def _library(self, node: NodeProcess) -> Client:
+        return self.enter(Client(node.url, self.nodes[0].key, patience_s=1))
+
+    def add_node(self) -> list[NodeProcess]:
+        """Let a new node join; return all nodes, with the new one last."""
+        new = self.enter(self.nodes[0].admit(self.base / "new-node"))
+        self.nodes.append(new)
+        self._observers.append(self.http(new, self.nodes[0].key))
+        self._libraries.append(self._library(new))
+        nodes.await_links(*self.nodes)
+        return self.nodes
 
     def account(self, name: str, node: int, *, is_limited: bool) -> Account:
         """Create a key and a home. A limited key may write everything except `DENIED`."""
@@ -134,6 +150,23 @@ class Site:
         listed = self.observer(node).get(quote(f"/files{TOP}/{parent_of(path)}")).json()
         modes = {item["path"]: item["mode"] for item in listed.get("items", ())}
         return modes.get(f"{TOP}/{path}")
+
+    def can_read(self, node: NodeProcess, content: str, path: str) -> bool:
+        """Whether the history of a path lists a content, and the node serves its bytes."""
+        client, full = self._libraries[self.nodes.index(node)], f"{TOP}/{path}"
+        try:
+            return any(
+                digest(client.read(one.path or full, version=one.id)) == content
+                for one in client.history(full, 1000).versions
+                if one.content_hash == content
+            )
+        except AeorError:
+            return False
+
+    def hash_of(self, node: NodeProcess, path: str, version: str) -> str:
+        """Return the content hash of a version in the history of a path."""
+        history = self._libraries[self.nodes.index(node)].history(f"{TOP}/{path}", 1000)
+        return next((one.content_hash for one in history.versions if one.id == version), version)
 
     def await_replication(self) -> None:
         """Wait until the nodes have the same tree, unless the connection between them is cut."""

@@ -1,13 +1,16 @@
-"""Syncs a laptop, and checks convergence and the reports of the mass-deletion guard."""
+"""Syncs a laptop, checks convergence, and tells the model what the sync has uploaded."""
 
-import re
 import time
-from collections.abc import Collection
-from enum import Enum, auto
+from collections.abc import Callable, Collection
+from enum import Enum
 from typing import Final
 
 from tests.tools.folders.trees import Seen, original_of
-from tests.tools.product.laptop import HELD, IN_SYNC, Laptop
+from tests.tools.product import guard
+from tests.tools.product.checks import require_versions
+from tests.tools.product.guard import HERE, THERE
+from tests.tools.product.history_steps import recoverable
+from tests.tools.product.laptop import HELD, IN_SYNC, PROBLEMS, Laptop
 from tests.tools.product.model import (
     InvariantError,
     Placed,
@@ -21,13 +24,15 @@ from tests.tools.product.world import World, changed_paths
 _WATCH_TIMEOUT_S: Final = 60
 _PROBLEMS_LAST_S: Final = 3
 """A watching client that reports problems for this long has finished what it can do."""
-_COUNTED: Final = re.compile(r"(\d+) of \d+ files would be deleted (here|on the server)")
+_PURGED: Final = "purged on the server"
+_REFILLING: Final = "files again that were deleted on the server"
 
 
 class Outcome(Enum):
-    IN_SYNC = auto()
-    HELD = auto()
-    INCOMPLETE = auto()
+    IN_SYNC = "the disk equals the server"
+    INCOMPLETE = "the client reports problems, or waits for another node"
+    HELD = "the guard holds deletions"
+    PARTIAL = "options have left out some changes"
 
 
 def sync(world: World, laptop: Laptop) -> Outcome:
@@ -42,19 +47,66 @@ def hold(world: World, laptop: Laptop) -> Outcome:
     return catch_up(world, laptop)
 
 
+def release(world: World, laptop: Laptop, side: str) -> None:
+    """Release the held deletions of one side, ``local`` or ``remote``. The others must wait."""
+    if hold(world, laptop) is not Outcome.HELD:
+        return
+    before = guard.pending_deletions(world, laptop)
+    known = len(world.trees[laptop.node].tree | laptop.tree().tree)
+    released, other = (HERE, THERE) if side == "local" else (THERE, HERE)
+    world.log_command(laptop.account.run("sync", "release", laptop.folder, f"--delete-{side}"))
+    world.model.confirmed |= before[released]
+    catch_up(world, laptop)
+    after = guard.pending_deletions(world, laptop)
+    limit = laptop.limit(known)
+    if len(before[released]) > limit:
+        require_versions(world, "released deletions still wait", after[released], set())
+    if len(before[other]) > limit:
+        require_versions(world, "a release deleted on the other side", after[other], before[other])
+
+
 def catch_up(world: World, laptop: Laptop) -> Outcome:
-    """Let the client run, and tell the model what it has uploaded."""
+    """Let the client run, and confirm or not as in the last `sync` or `hold`."""
+    return _judge(world, laptop, _await_watcher if laptop.watcher else _run_once)
+
+
+def run_with(world: World, laptop: Laptop, options: Collection[str]) -> None:
+    """Sync once with options that leave out some changes."""
+
+    def run(*_: object) -> Outcome:
+        world.log_command(laptop.sync_once(*options))
+        return Outcome.PARTIAL
+
+    laptop.confirms, laptop.is_afresh = False, True
+    _judge(world, laptop, run)
+    laptop.confirms = True
+    laptop.synced_at = -1  # the client may or may not remember the pending changes
+    world.model.modes.clear()
+
+
+def record_partial_sync(world: World, laptop: Laptop, path: str) -> None:
+    """Record that a command may have synced the pending changes at a path."""
+    _apply_to_links(world, laptop, laptop.tree(), {path})
+    laptop.chmods = {one: mode for one, mode in laptop.chmods.items() if not is_within(one, path)}
+    laptop.synced_at, laptop.released = -1, None
+
+
+def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]) -> Outcome:
+    """Run the client, and tell the model what it has uploaded."""
     model = world.model
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
-    model.uploaded_again({one for one in new if laptop.is_meant_to_sync(one[1])})
+    model.uploaded_again(laptop.syncable(new))
+    touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in laptop.chmods})
     _expect_modes(world, laptop, disk_before)
+    known = len(disk_before.tree | server_before.tree)
+    to_confirm = guard.pending_deletions(world, laptop)[THERE]
 
     laptop.set_asleep(is_asleep=False)
-    outcome = _await_watcher(world, laptop) if laptop.watcher else _run_once(world, laptop)
+    outcome = run(world, laptop)
 
-    is_held = outcome is Outcome.HELD
+    is_partial = outcome in {Outcome.HELD, Outcome.PARTIAL}
     changed = changed_paths(server_before, world.site.tree(laptop.node))
-    _apply_to_links(world, laptop, disk_before, changed if is_held else None)
+    _apply_to_links(world, laptop, disk_before, changed if is_partial else None)
     server, disk = world.observe(laptop.node), laptop.tree()
     on_server, on_disk = versions_in(server), versions_in(disk)
     anywhere = hashes_of(on_server | on_disk)
@@ -63,15 +115,47 @@ def catch_up(world: World, laptop: Laptop) -> Outcome:
     }:
         detail = f"{laptop.name}: {model.contents.describe(lost)}"
         raise InvariantError("no loss", "a sync destroyed a local file", detail)
-    waiting = laptop.removed & on_server if is_held else set[Placed]()
+    touched |= _announced_uploads(world, laptop, on_server - versions_in(server_before))
+    _require_no_return(world, laptop, server_before, touched)
+    if not laptop.was_held:
+        guard.require_within_limit(world, laptop, disk_before, server_before)
+    elif laptop.confirms and len(to_confirm) > laptop.limit(known):
+        model.confirmed |= to_confirm
+    waiting = laptop.removed & on_server if is_partial else set[Placed]()
     model.replace(laptop.removed - waiting, new & on_server)
     laptop.removed, laptop.unsent = waiting, (new - on_server) & on_disk
-    laptop.held = set(laptop.differences(server) if is_held else ())
+    laptop.held = set(laptop.differences(server) if outcome is Outcome.HELD else ())
     laptop.released = None
     if outcome is Outcome.IN_SYNC:
-        laptop.synced_at = world.step_number
+        laptop.synced_at, laptop.is_afresh = world.step_number, False
+    laptop.was_held &= is_partial
     world.cover(laptop.route, changed | changed_paths(disk_before, disk))
     return outcome
+
+
+def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> set[str]:
+    """Return the contents that a client without records has uploaded again, and said so.
+
+    The manual states both cases ("Starting afresh"): purged files, which the server cannot
+    recognize, and ``--direction push`` into a server that has lost most files.
+    """
+    output = laptop.output() if laptop.is_afresh else ""
+    if _REFILLING not in output:
+        created = created - recoverable(world, created) if _PURGED in output else set()
+    world.model.uploaded_again(laptop.syncable(created))
+    return hashes_of(created)
+
+
+def _require_no_return(world: World, laptop: Laptop, before: Seen, touched: set[str]) -> None:
+    """Require that a sync has created no file on the server that the owner has not touched."""
+    created = versions_in(world.trees[laptop.node]) - versions_in(before)
+    if returned := {
+        (content, path)
+        for content, path in created
+        if content not in touched and path not in before.tree and laptop.is_meant_to_sync(path)
+    }:
+        detail = f"{laptop.name}: {world.model.contents.describe(returned)}"
+        raise InvariantError("truth", "a sync brought back what others deleted", detail)
 
 
 def _expect_modes(world: World, laptop: Laptop, disk: Seen) -> None:
@@ -97,7 +181,7 @@ def _expect_modes(world: World, laptop: Laptop, disk: Seen) -> None:
 def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] | None) -> None:
     """Let the model's links follow the renames and deletions that a sync has uploaded.
 
-    If the guard has held the sync, ``partly`` has the paths that it changed on the server.
+    If the sync has left out some changes, ``partly`` has the paths that it changed on the server.
     """
     pending = [
         change
@@ -126,20 +210,18 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
 def _run_once(world: World, laptop: Laptop) -> Outcome:
     done = laptop.sync_once()
     if done.returncode == HELD:
-        message = " ".join((done.stdout + done.stderr).decode().split())
-        world.log.append(f"  held: {message}")
-        _cover_guard(world, laptop)
+        message = world.log_command(done)
+        guard.record_hold(world, laptop)
         disk, server = laptop.tree(), world.site.tree(laptop.node)
-        _require_kept(message, {"here": (disk, server), "on the server": (server, disk)})
+        guard.require_kept(message, {HERE: (disk, server), THERE: (server, disk)})
         if not laptop.confirms:
             return Outcome.HELD
         done = laptop.sync_once(is_confirmed=True)
         if done.returncode in IN_SYNC:
             after = laptop.tree(), world.site.tree(laptop.node)
-            _require_kept(message, {"here": (disk, after[0]), "on the server": (server, after[1])})
-    output = (done.stdout + done.stderr).decode()
-    world.log.append(f"  exit code {done.returncode}: {' | '.join(output.splitlines())}")
-    if done.returncode not in {*IN_SYNC, 31}:
+            guard.require_kept(message, {HERE: (disk, after[0]), THERE: (server, after[1])})
+    output = world.log_command(done)
+    if done.returncode not in {*IN_SYNC, PROBLEMS}:
         if not (world.site.is_placed and world.site.is_cut):
             raise InvariantError("convergence", "a sync stopped", output)
         return Outcome.INCOMPLETE
@@ -149,33 +231,15 @@ def _run_once(world: World, laptop: Laptop) -> Outcome:
     return _require_equal(world, laptop, [*paths, *map(original_of, paths)])
 
 
-def _require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
-    """Require that a side still has as many files as the guard counted there.
-
-    ``sides`` has each side's tree while the guard holds, and a tree that lacks the counted files:
-    that of the other side, or that of the same side after the confirmation.
-    """
-    counted = _COUNTED.findall(message)
-    if not counted:
-        raise InvariantError("truth", "the guard does not say what it holds", message)
-    for count, side in counted:
-        held, without = sides[side]
-        files = {path: leaf.kind for path, leaf in held.tree.items() if leaf.kind != "folder"}
-        kept = [path for path, kind in files.items() if kind_at(without, path) != kind]
-        if len(kept) < int(count):
-            detail = f"only {sorted(kept)}: {message}"
-            raise InvariantError("truth", "the guard did not keep the files it counted", detail)
-
-
 def _await_watcher(world: World, laptop: Laptop) -> Outcome:
     began = calm_since = time.monotonic()
     while (now := time.monotonic()) - began < _WATCH_TIMEOUT_S and laptop.watcher.poll() is None:
         state, problems = laptop.peek_state()
         is_held = "held" in problems
         if is_held:
-            _cover_guard(world, laptop)
+            guard.record_hold(world, laptop)
         if is_held and laptop.confirms:
-            laptop.account.run("sync", "release", laptop.folder)
+            laptop.release_all()
         if state != "problems" or (is_held and laptop.confirms):
             calm_since = now
         if not world.differences(laptop) and state in {"in-sync", "conflicts", "problems"}:
@@ -192,12 +256,6 @@ def _await_watcher(world: World, laptop: Laptop) -> Outcome:
     raise InvariantError("convergence", "a watching client never catches up", str(status))
 
 
-def _cover_guard(world: World, laptop: Laptop) -> None:
-    world.cover(laptop.route, (), "guard")
-    routes = [*world.deleted_through, *["peer"] * (len(world.site.nodes) > 1)]
-    world.covered |= {(route, "guard") for route in routes}
-
-
 def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ()) -> Outcome:
     """Require equality except where the client reports problems."""
     differences = world.differences(laptop)
@@ -210,3 +268,6 @@ def _require_equal(world: World, laptop: Laptop, problems: Collection[str] = ())
         detail = f"{laptop.name}: {'; '.join(unreported)}"
         raise InvariantError("convergence", '"in sync", but different', detail)
     return Outcome.INCOMPLETE if differences else Outcome.IN_SYNC
+
+
+STEPS: Final = {"sync": sync, "hold": hold, "release": release}

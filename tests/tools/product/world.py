@@ -1,6 +1,7 @@
 """One run of the whole-product test: its actors, and the checks that follow every step."""
 
 import io
+import subprocess
 import zipfile
 from collections.abc import Iterable
 from contextlib import ExitStack, closing
@@ -12,9 +13,17 @@ import httpx
 
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest
-from tests.tools.product.laptop import Laptop
+from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import InvariantError, Link, Model, Placed, hashes_of, versions_in
-from tests.tools.product.routes import Commands, Console, Http, Library, Route
+from tests.tools.product.routes import (
+    Commands,
+    Console,
+    Http,
+    Library,
+    LocalPaths,
+    Route,
+    typed_time,
+)
 from tests.tools.product.scripts import (
     DENIED,
     IGNORE_FILE,
@@ -38,12 +47,27 @@ class Fork:
     written: set[Placed] = field(default_factory=set)
 
 
+@dataclass(frozen=True)
+class Mark:
+    """A time in milliseconds, with the tree and the pages of the private folder at that time."""
+
+    at_ms: int
+    tree: Seen
+    diary: dict[str, bytes]
+
+    @property
+    def text(self) -> str:
+        """The time as someone types it after ``--at``."""
+        return typed_time(self.at_ms)
+
+
 class World:
     """Real nodes, laptops and routes, beside the model of what they must contain.
 
     Attributes:
         trees: What each node showed when it was last observed.
-        mark: A recorded time in milliseconds, and the tree at that time.
+        past_trees: Everything that the first node has shown, in order.
+        marks: The moments that were recorded for restores, the latest last.
         diary: The files that the private folder must have, by name.
         converted: The versions that ``private convert`` has encrypted, which laptops must delete.
         covered: The pairs of route and feature that the steps have exercised.
@@ -57,7 +81,7 @@ class World:
         self.model = Model()
         self.step_number = 0
         self.log: list[str] = []
-        self.mark: tuple[int, Seen] | None = None
+        self.marks: list[Mark] = []
         self.fork: Fork | None = None
         self.diary: dict[str, bytes] | None = None
         self.converted: set[Placed] = set()
@@ -66,12 +90,12 @@ class World:
         self.deleted_through: set[str] = set()
 
         has_rules = "key-rules" in features
-        limit = "1" if "guard" in features else "100%"
         self.laptops: dict[str, Laptop] = {}
         for number, name in enumerate(["ada", "bob", *["cy"] * ("watching" in features)]):
             is_limited = has_rules and name == "bob"
             account = site.account(name, number, is_limited=is_limited)
-            laptop = Laptop(name, account, is_limited, limit)
+            is_strict = "guard" in features and (name == "ada" or "bulk" not in features)
+            laptop = Laptop(name, account, is_limited, "1" if is_strict else DEFAULT_LIMIT)
             self.laptops[name] = stack.enter_context(closing(laptop))
         self.routes: dict[str, Route] = {}
         for number, route in enumerate((Http, WebDav, Console, Library, Commands)):
@@ -79,9 +103,11 @@ class World:
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
             self.routes[route.name] = route(site, account, is_limited=is_limited)
+        self.routes[LocalPaths.name] = LocalPaths(site, self.laptops["ada"])
         self._visitors = [site.http(node, None) for node in site.nodes]
         site.await_replication()
         self.trees = {node: site.tree(node) for node in site.nodes}
+        self.past_trees = [self.trees[site.nodes[0]]]
         if "watching" in features:
             self.laptops["cy"].start_watching()
 
@@ -89,9 +115,19 @@ class World:
         """Read a node's tree again, and record in the model what has changed."""
         before, after = self.trees[node], self.site.tree(node)
         self.trees[node] = after
+        if node is self.site.nodes[0] and after is not before:
+            self.past_trees.append(after)
         self.model.changed_at |= dict.fromkeys(changed_paths(before, after), self.step_number)
         self.model.observe(after)
         return after
+
+    def log_command(self, done: subprocess.CompletedProcess) -> str:
+        """Log the result of a command, and return its output as one line."""
+        output = (done.stdout + done.stderr).decode()
+        self.log.append(f"  exit code {done.returncode}: {' | '.join(output.splitlines())}")
+        if "Traceback" in output:
+            raise InvariantError("truth", "a command crashed", output)
+        return " ".join(output.split())
 
     # Convergence
 
@@ -148,6 +184,12 @@ class World:
                 detail = self.model.contents.describe(lost)
                 raise InvariantError("no loss", "an acknowledged content is gone", detail)
         self.model.follow_renames(tree)
+
+    def check_history(self, node: NodeProcess, versions: Iterable[Placed]) -> None:
+        """Each of these versions, which a node has acknowledged, can still be read through it."""
+        if lost := {one for one in versions if not self.site.can_read(node, *one)}:
+            detail = self.model.contents.describe(lost)
+            raise InvariantError("no loss", "a version is not in the history", detail)
 
     def is_overruled(self, node: NodeProcess, version: Placed) -> bool:
         """Whether a version lost under ``--conflicts newest``, and is in the history."""

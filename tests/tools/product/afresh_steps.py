@@ -1,0 +1,49 @@
+"""Steps after which a client no longer knows what it last agreed on with the server.
+
+`syncing` then checks that the next sync brings back nothing that others have deleted.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from tests.tools.product import syncing
+from tests.tools.product.laptop import Laptop
+from tests.tools.product.model import versions_in
+from tests.tools.product.scripts import IGNORE_FILE, SECRET_NAME, parent_of
+from tests.tools.product.world import World
+
+
+def forget(world: World, laptop: Laptop) -> None:
+    _start_afresh(world, laptop, lambda: laptop.account.require("sync", "forget", laptop.folder))
+
+
+def lose_ledger(world: World, laptop: Laptop) -> None:
+    _start_afresh(world, laptop, laptop.delete_ledger)
+
+
+def _start_afresh(world: World, laptop: Laptop, drop_records: Callable[[], object]) -> None:
+    if laptop.record() is None:
+        return
+    with laptop.stopped():
+        drop_records()
+    # What the owner has deleted, renamed or replaced since the last sync now looks like a file
+    # that has not been downloaded yet.
+    laptop.removed, laptop.pending, laptop.chmods, laptop.released = set(), [], {}, None
+    laptop.is_afresh = True
+    world.model.modes.clear()
+    disk = laptop.tree()
+    for content, path in versions_in(disk):
+        # The manual states that withheld files lose their protection.
+        if path.endswith(SECRET_NAME) and f"{parent_of(path)}/{IGNORE_FILE}" not in disk.tree:
+            world.model.secrets.pop(content, None)
+    world.history.add(("afresh", ""))
+
+
+def sync_with(world: World, laptop: Laptop, *options: str) -> None:
+    """Make a single run with other options than usual, such as ``--direction pull``."""
+    with laptop.stopped():
+        syncing.run_with(world, laptop, options)
+    world.history.add(("afresh", ""))
+
+
+STEPS: Final = {"forget": forget, "lose-ledger": lose_ledger, "sync-with": sync_with}

@@ -1,0 +1,72 @@
+"""Checks of the mass-deletion guard: when it must hold, when it must not, and what it reports."""
+
+import re
+from typing import Final
+
+from tests.tools.folders.trees import Seen
+from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
+from tests.tools.product.model import InvariantError, Placed, hashes_of, kind_at, versions_in
+from tests.tools.product.world import World
+
+HERE: Final = "here"
+THERE: Final = "on the server"
+_COUNTED: Final = re.compile(
+    r"(\d+) of \d+ files were deleted .*? so they are kept (here|on the server)"
+)
+_COUNTED_AFRESH: Final = re.compile(r"(\d+) of \d+ files in this folder were deleted or moved")
+
+
+def vanished(before: Seen, after: Seen) -> set[Placed]:
+    """Return the files of one tree that the other has neither at their path nor at another."""
+    contents = hashes_of(versions_in(after))
+    files = versions_in(Seen(before.tree, {}, []))
+    return {one for one in files if one[0] not in contents and one[1] not in after.tree}
+
+
+def pending_deletions(world: World, laptop: Laptop) -> dict[str, set[Placed]]:
+    """Return the files that a confirmed sync would delete on each side."""
+    disk, server = laptop.tree(), world.site.tree(laptop.node)
+    here = laptop.syncable(vanished(disk, server))
+    return {HERE: here - laptop.unsent, THERE: vanished(server, disk) & laptop.removed}
+
+
+def record_hold(world: World, laptop: Laptop) -> None:
+    """Record that the guard holds. It must not ask again for what someone has confirmed."""
+    pending = pending_deletions(world, laptop)
+    is_confirmed = pending[HERE] and pending[HERE] <= world.model.confirmed and not pending[THERE]
+    if is_confirmed and laptop.max_delete == DEFAULT_LIMIT and not laptop.is_afresh:
+        raise InvariantError("truth", "the guard asks again after a confirmation", laptop.name)
+    laptop.was_held = True
+    world.cover(laptop.route, (), "guard")
+    routes = [*world.deleted_through, *["peer"] * (len(world.site.nodes) > 1)]
+    world.covered |= {(route, "guard") for route in routes}
+
+
+def require_within_limit(world: World, laptop: Laptop, disk: Seen, server: Seen) -> None:
+    """Require that a sync that asked nobody has deleted no more on either side than its limit."""
+    here, there = vanished(disk, laptop.tree()), vanished(server, world.trees[laptop.node])
+    limit = laptop.limit(len(disk.tree | server.tree))
+    if laptop.max_delete == DEFAULT_LIMIT:
+        here -= world.model.confirmed
+    for side, deleted in ((HERE, here), (THERE, there)):
+        if len(deleted) > limit:
+            detail = f"{laptop.name}, {side}: {world.model.contents.describe(deleted)}"
+            raise InvariantError("no loss", "the guard let a mass deletion pass", detail)
+
+
+def require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
+    """Require that a side still has as many files as the guard counted there.
+
+    ``sides`` has each side's tree while the guard holds, and a tree that lacks the counted files:
+    that of the other side, or that of the same side after the confirmation.
+    """
+    counted = _COUNTED.findall(message) + [(one, HERE) for one in _COUNTED_AFRESH.findall(message)]
+    if not counted:
+        raise InvariantError("truth", "the guard does not say what it holds", message)
+    for count, side in counted:
+        held, without = sides[side]
+        files = {path: leaf.kind for path, leaf in held.tree.items() if leaf.kind != "folder"}
+        kept = [path for path, kind in files.items() if kind_at(without, path) != kind]
+        if len(kept) < int(count):
+            detail = f"only {sorted(kept)}: {message}"
+            raise InvariantError("truth", "the guard did not keep the files it counted", detail)
