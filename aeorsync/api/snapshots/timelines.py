@@ -10,6 +10,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.timeline.changes import Action
 from aeorsync.core.timeline.grouping import Group
 from aeorsync.errors import NotFoundError
+from aeorsync.runtime.bridge import wait_for_end
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.wire.timeline import Timeline, TimelineEntry
 
@@ -49,7 +50,7 @@ async def show_timeline(call: Call) -> Json[Timeline]:
 def _timeline(call: Call, limit: int, before: int | None) -> Timeline:
     path, access = call.path, call.caller.access
     with call.node.repository.view() as view:
-        page = timeline_page(view, path, access, limit, before)
+        page = timeline_page(view, path, access, limit, before, check=wait_for_end)
     if page is None:
         raise NotFoundError(f"no directory is known at {path}")
     oldest = None if page.has_more or not page.groups else page.groups[-1]

@@ -15,7 +15,7 @@ than its tombstone says. That edit is found only when the past of its path is re
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import chain
 from operator import attrgetter
@@ -105,10 +105,11 @@ class ChangeReader:
             if since_ms <= one.when < before_ms
         ]
 
-    def read_more(self, versions: int) -> None:
-        """Read about so many more past versions."""
+    def read_more(self, versions: int, check: Callable[[], object] = lambda: None) -> None:
+        """Read about so many more past versions; ``check`` may raise to stop before a path."""
         goal = self.version_count + versions
         while self.version_count < goal and not self.is_finished:
+            check()
             self._read_next()
             if len(self._past) > 2 * (most := _MAX_CHANGES + 3 * self.path_count):
                 self._past.sort(key=time_of)

@@ -6,7 +6,7 @@ large directory it may be shorter than asked. Only paths that the key may read c
 
 import sys
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
@@ -39,15 +39,24 @@ class TimelinePage(NamedTuple):
 
 
 def timeline_page(
-    view: View, directory: TreePath, access: Access, limit: int, before_ms: int | None = None
+    view: View,
+    directory: TreePath,
+    access: Access,
+    limit: int,
+    before_ms: int | None = None,
+    *,
+    check: Callable[[], object] = lambda: None,
 ) -> TimelinePage | None:
-    """Return the newest entries before a time; None if no directory is known there. Blocking."""
+    """Return the newest entries before a time; None if no directory is known there. Blocking.
+
+    ``check`` is called now and then, and may raise to stop the work.
+    """
     before_ms = sys.maxsize if before_ms is None else before_ms
     # The second half of a rename may lie after that time.
     reader = ChangeReader(view, directory, access, before_ms + PAUSE_MS)
     if not reader.path_count and not _is_directory(view, directory, access):
         return None
-    reader.read_more(FIRST_VERSIONS)
+    reader.read_more(FIRST_VERSIONS, check)
     while True:
         horizon = reader.horizon
         paired = pair_renames(reader.changes(horizon - PAUSE_MS))
@@ -61,7 +70,7 @@ def timeline_page(
         if reader.is_finished or len(complete) >= limit or (complete and work >= PAGE_WORK):
             page = (complete or found[:1])[:limit]
             return TimelinePage(page, bool(page) and (horizon > 0 or len(found) > len(page)))
-        reader.read_more(max(FIRST_VERSIONS, (_GROWTH - 1) * reader.version_count))
+        reader.read_more(max(FIRST_VERSIONS, (_GROWTH - 1) * reader.version_count), check)
 
 
 def _complete(groups: list[Group], horizon: int) -> list[Group]:

@@ -11,6 +11,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import delete, rename
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.snapshots.change_reader import ChangeReader
+from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from tests.storage.snapshots.test_moment import go_back
 from tests.support.repositories import do, exchange, memory_repository, put
 
@@ -47,3 +48,15 @@ def test_all_changes_after_the_horizon_are_known_before_the_rest_is_read(node, c
         assert len(claims) > 3
         for horizon, known in claims.items():
             assert known == {(one.when, one.key) for one in reader.changes(horizon + 1)}
+
+
+def test_reading_a_page_stops_when_the_client_has_left(node, clock):
+    for content in (b"old", b"new"):
+        clock.now += 5000
+        put(node, "/a", content)
+
+    def has_left() -> None:
+        raise ConnectionError
+
+    with node.view() as view, pytest.raises(ConnectionError):
+        timeline_page(view, ROOT, EVERYTHING, 20, check=has_left)
