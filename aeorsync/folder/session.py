@@ -266,6 +266,7 @@ class FolderSync:
                         raise
                     seconds = retry.failed(error, is_listening=True)
                     reasons.failed(look)
+                    meter.failed()
                     await retry.wait(seconds, partial(_until_news, reasons))
                 look = await self._next(reasons)
 

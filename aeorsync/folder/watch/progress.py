@@ -54,6 +54,11 @@ class ProgressMeter:
         self._told, self._told_at = Waiting(), 0.0
         self._began: float | None = None
         self._left: dict[Phase, int] = {}
+        self._has_failed = False
+
+    def failed(self) -> None:
+        """Record that a pass has failed: waiting for the server is not a path that differs."""
+        self._began, self._has_failed = None, True
 
     def take(self, event: Event) -> None:
         """Count an event of a pass, and pass it on."""
@@ -63,7 +68,7 @@ class ProgressMeter:
             case Progress(phase, done, total):
                 self._left[phase] = max(0, total - done)
             case PassEnded():
-                self._began = None
+                self._began, self._has_failed = None, False
                 self._left.clear()
                 # Report first what is left: the end of a pass must not look like "in sync".
                 self._tell()
@@ -109,9 +114,9 @@ class ProgressMeter:
         late += [Late(path, Delay.WRITING) for path in self._written()]
         late.sort(key=lambda one: one.done - one.size)
         waiting = len(self._reasons) + len(late)
-        if self._began is not None:
-            is_long = asyncio.get_running_loop().time() - self._began >= _PATIENCE_S
-            waiting += max(sum(self._left.values()), int(is_long))
+        now = asyncio.get_running_loop().time()
+        is_long = self._began is not None and now - self._began >= _PATIENCE_S
+        waiting += max(sum(self._left.values()), int(is_long and not self._has_failed))
         left = sum(one.size - one.done for one in late)
         return Waiting(waiting, left, tuple(late[:_NAMED]))
 

@@ -100,8 +100,12 @@ class Reasons:
         self._refused_at: float | None = None
 
     def __len__(self) -> int:
-        """Return how many local paths wait to be looked at; the whole folder counts as one."""
-        return len(self._paths) + len(self._left) + len(self._later) + self._is_full
+        """Return how many local paths wait to be looked at.
+
+        The whole folder counts as one, unless it only waits because a pass has failed.
+        """
+        is_changed = self._is_full and not self._has_failed
+        return len(self._paths) + len(self._left) + len(self._later) + is_changed
 
     @property
     def has_news(self) -> bool:
