@@ -86,7 +86,8 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     if note is None:
         return None
     client = _client(note, liveness, is_running=is_running)
-    if client in {Client.NONE, Client.NOT_RESPONDING} and not _is_writable(record):
+    is_silent = client in {Client.NONE, Client.NOT_RESPONDING} and not note.exit_code
+    if is_silent and not _is_writable(record):
         reason = f"{record.folder} is read-only or full, so no client can record its work"
         stopped = replace(_stopped(note, reason), exit_code=Exit.PROBLEMS)
         return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
@@ -142,4 +143,5 @@ def _is_writable(record: FolderRecord) -> bool:
         disk = os.statvfs(record.folder)
     except OSError:
         return False
-    return os.access(record.folder, os.W_OK) and bool(disk.f_bavail or not disk.f_blocks)
+    free = disk.f_bavail if os.geteuid() else disk.f_bfree  # root may use reserved blocks
+    return os.access(record.folder, os.W_OK) and bool(free or not disk.f_blocks)

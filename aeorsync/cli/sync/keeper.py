@@ -137,6 +137,9 @@ async def _run(keepers: "Sequence[FolderKeeper]", how: SyncOptions) -> int:
     if bugs:
         raise bugs[0]
     if stopped:
+        if stopped[0] is signal.SIGINT:
+            for keeper in keepers:
+                await bridge.run(keeper.interrupted)
         # For a service manager, stopping a watching process is a success.
         is_service = how.watch and stopped[0] is signal.SIGTERM
         return Exit.OK if is_service else Exit.INTERRUPTED
@@ -197,6 +200,11 @@ class FolderKeeper:
         else:
             self._screen.ended(self._name, self._status.note.state.value, code, "")
         return code
+
+    def interrupted(self) -> None:
+        """Note that Ctrl-C has ended the sync, so the status reports no dead client. Blocking."""
+        if self._watcher is not None:
+            self._status.interrupted()
 
     @property
     def _place(self) -> FolderRecord:

@@ -174,7 +174,8 @@ def _state(note: Note, client: Client) -> str:
             since = ago(note.offline_since)
             text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"
         case State.STOPPED:
-            text = f"waiting for {_duration(ago(note.since))}" if note.cause else "stopped"
+            is_waiting = note.cause and is_current
+            text = f"waiting for {_duration(ago(note.since))}" if is_waiting else "stopped"
         case State.NEW:
             text = "never synced to its end"
     return text

@@ -6,9 +6,10 @@ If the disk refuses a note, the sync goes on: the note is only a report.
 """
 
 import asyncio
+import os
 import threading
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
 import msgspec
@@ -89,6 +90,14 @@ class StatusWriter:
             started_at=0,
             pid=0,
         )
+
+    def interrupted(self) -> None:
+        """Note that the user has stopped this watching client on purpose. Blocking."""
+        # The stored note counts: another process may have synced or forgotten the folder.
+        with suppress(OSError):
+            note = self.record.read()
+            if note is not None and note.pid == os.getpid():
+                self.record.write(msgspec.structs.replace(note, started_at=0, pid=0))
 
     def is_saved(self) -> bool:
         """Whether the last write of the note worked; if not, it is tried again. Blocking."""

@@ -451,6 +451,15 @@ def test_status_says_that_the_state_directory_is_read_only(
     assert "is read-only or full" in sync("status", code=Exit.PROBLEMS).out
 
 
+def test_a_read_only_state_directory_does_not_hide_why_a_run_failed(
+    sync: Call, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Session.play = fails(CorruptError("the ledger is damaged"))
+    sync("docs", URL, code=Exit.DAMAGED)
+    monkeypatch.setattr(os, "access", lambda *_: False)
+    assert "the ledger is damaged" in sync("status", code=Exit.DAMAGED).out
+
+
 def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) -> None:
     flags = command.Flags(
         direction="push", include=["*.txt"], exclude=["-a b"], max_delete="7", delete_local=False
