@@ -1,9 +1,9 @@
 """Makes sure that a watching client resumes only with the folder and the cluster that it knew.
 
-Normally the ledger recognizes both. But the ledger may be deleted while the client runs, by
-accident or by ``sync forget``. Without it, an empty mount point would pass for a new folder, and
-any server for the right one. So the client remembers both, and starts afresh by itself only with
-the same pair. For any other pair it waits until the user has synced that once.
+Normally the ledger recognizes both. But the ledger may be deleted while the client runs.
+Without it, an empty mount point would pass for a new folder, and any server for the right one. So
+the client remembers both, and starts afresh by itself only with the same pair. For any other pair
+it waits until the user has synced that once.
 
 The checks take no lock and scan nothing, so they are cheap enough for every retry.
 """
@@ -38,6 +38,11 @@ class KnownPair:
         self._cluster = ""
         self._was_synced = False
         self._ledger_stamp: tuple[int, int] | None = None
+
+    @property
+    def knows_folder(self) -> bool:
+        """Whether `learn` has found a ledger in which a pass has recorded the folder."""
+        return self._root is not None
 
     def learn(self, record: FolderRecord, note: Note) -> None:
         """Read the pair from the record, as far as that knows it. Blocking."""
@@ -85,7 +90,8 @@ class KnownPair:
             return
         advice = f"run `{sync_command(self._folder)}`."
         if not self.has_lost_ledger:
-            advice = f"first run `aeorsync sync forget {shlex.quote(str(self._folder.local))}`."
+            forget = f"aeorsync sync forget {shlex.quote(str(self._folder.local))}"
+            advice = f"first run `{forget}`. Then {advice}"
         raise OtherClusterError(
             f"{self._folder.remote.url} is not the cluster that this folder was synced with."
             f" Nothing was changed. To sync with the new one, {advice}"

@@ -8,6 +8,9 @@ While the folder is closed the watcher holds no lock and no descriptor in it. So
 the commands that a message recommends, such as ``sync forget`` or a single ``sync``. A new login,
 such a command, and the end of a pause (`folder.ledger.pause`) all cut the wait short.
 
+After ``sync forget`` the user may delete the files, so the watcher must not start afresh. It
+leaves the folder and its record alone until the user has synced it again with the same options.
+
 Meanwhile a heartbeat tells ``sync status`` that the note is current (`folder.ledger.heartbeat`).
 """
 
@@ -28,7 +31,7 @@ from aeorsync.config.settings import Target
 from aeorsync.errors import AeorError, BusyError, DeniedError
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.database import RecordsLostError
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.folder.ledger.registry import FolderRegistry, SyncedWith
 from aeorsync.folder.model.events import Noted, Report
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import bridge
@@ -36,6 +39,10 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import end
 
 _POLL_S: Final = 0.5
+
+
+class _ForgottenError(Exception):
+    """The user has run ``sync forget`` for the folder."""
 
 
 class Watcher:
@@ -79,9 +86,11 @@ class Watcher:
         """Before the folder is opened again, make sure that its cluster responds."""
         if self.retry.failure is not None or self._pair.has_lost_ledger:
             await self._pair.require_cluster(client)
+        await bridge.run(self._refuse_forgotten)
 
     async def opened(self) -> None:
         """Take over the status note, now that this process has locked the folder."""
+        await bridge.run(self._refuse_forgotten)
         await bridge.run(self._take_over_note)
         self.retry.opened()
 
@@ -95,10 +104,14 @@ class Watcher:
         while True:
             try:
                 await first_of(self._attempt(sync), self._until_paused())
+            except _ForgottenError:
+                await self._until_synced_again()
             except RecordsLostError as error:
                 self._report(Noted("", error.message))
                 await asyncio.sleep(FIRST_PAUSE_S)
             except Exception as error:
+                if await bridge.run(self._is_forgotten):
+                    continue
                 if is_permanent(error, self._status.record):
                     raise
                 seconds = self.retry.failed(error)
@@ -108,6 +121,7 @@ class Watcher:
             await self._sit_out_pause()
 
     async def _attempt(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+        await bridge.run(self._refuse_forgotten)
         await bridge.run(self._select_record)
         if not await bridge.run(self._publish):
             raise BusyError("another aeorsync process is syncing this folder")
@@ -135,6 +149,42 @@ class Watcher:
             return explain(error, self._folder, self._node)
         except (AeorError, OSError):  # the advice depends on the logins, which cannot be read
             return explain(error, self._folder, None)
+
+    # After ``sync forget``
+
+    def _is_forgotten(self) -> bool:
+        with self._heartbeat_lock:
+            return self._heartbeat.is_dismissed()
+
+    def _refuse_forgotten(self) -> None:
+        if self._is_forgotten():
+            raise _ForgottenError
+
+    async def _until_synced_again(self) -> None:
+        text = "this folder was forgotten, and is no longer synced. To resume, run"
+        self._report(Noted("", f"{text} `{sync_command(self._folder)}`"))
+        while True:
+            await asyncio.sleep(heartbeat.EVERY_S)
+            with suppress(OSError):
+                if await bridge.run(self._take_new_record):
+                    break
+        self._start_anew()
+
+    def _take_new_record(self) -> bool:
+        """Return whether the folder was synced again with this client's options. Blocking."""
+        folder, pair = self._folder, KnownPair(self._folder)
+        record = self._registry.place(folder.local, folder.remote.url, folder.remote.path)
+        options = SyncedWith.of(folder.options(folder.max_delete))
+        note = record.read()
+        if note is None or (note.direction, note.options) != (folder.direction.value, options):
+            return False
+        pair.learn(record, note)
+        if pair.knows_folder:
+            with self._heartbeat_lock:
+                self._heartbeat.close()
+                self._heartbeat, self._responsible_for = heartbeat.Heartbeat(), None
+            self._pair = pair
+        return pair.knows_folder
 
     # Waiting
 
@@ -167,8 +217,11 @@ class Watcher:
         while await self._is_paused():  # noqa: ASYNC110 - another process ends it
             await asyncio.sleep(_POLL_S)
         if self._was_paused:
-            self._was_paused, self._started_at = False, SystemClock().now_ms()
-            self.retry = Retry(self._report, self._explain)
+            self._start_anew()
+
+    def _start_anew(self) -> None:
+        self._was_paused, self._started_at = False, SystemClock().now_ms()
+        self.retry = Retry(self._report, self._explain)
 
     # The status note and the heartbeat
 
@@ -177,6 +230,8 @@ class Watcher:
         record = self._status.record
         with self._heartbeat_lock:
             self._responsible_for = None
+            if self._heartbeat.is_dismissed():
+                return False
             if record.is_running:
                 self._heartbeat.stand_by(record.folder)
                 return False

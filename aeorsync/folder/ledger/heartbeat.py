@@ -11,6 +11,9 @@ The client locks single bytes of the empty file ``heartbeat`` in the folder's re
 So nothing is written: a heartbeat works on a full disk and wakes no sleeping one. The locks end
 with the process. Neither a change of the wall clock nor a suspend makes a heartbeat look old.
 
+``sync forget`` makes the file one byte longer before it deletes the record (`dismiss`). A client
+that has the file open still sees that, and so can tell this command from a lost record.
+
 These are POSIX locks. A process does not see its own, and loses them when it closes any descriptor
 of the file, so a client must not call `read` once it has a `Heartbeat` there.
 """
@@ -48,6 +51,14 @@ class Heartbeat:
 
     def __init__(self) -> None:
         self._handle = -1
+        self._size = 0
+        self._is_dismissed = False
+
+    def is_dismissed(self) -> bool:
+        """Whether `dismiss` was called for the record. It cannot be claimed any more then."""
+        with suppress(OSError):
+            self._is_dismissed |= os.fstat(self._handle).st_size > self._size
+        return self._is_dismissed
 
     def claim(self, record: Path) -> bool:
         """Become responsible for a record; False if another client is, or there is no record."""
@@ -83,9 +94,13 @@ class Heartbeat:
         with suppress(OSError):
             if os.path.samestat(os.fstat(self._handle), (record / FILE).stat()):
                 return True
+        is_dismissed = self.is_dismissed()
         self.close()
+        if is_dismissed:
+            return False
         with suppress(OSError):
             self._handle = os.open(record / FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            self._size = os.fstat(self._handle).st_size
         return self._handle >= 0
 
     def _lock(self, byte: int) -> bool:
@@ -97,6 +112,12 @@ class Heartbeat:
     def _unlock(self, start: int, length: int) -> None:
         with suppress(OSError):
             fcntl.lockf(self._handle, fcntl.LOCK_UN, length, start)
+
+
+def dismiss(record: Path) -> None:
+    """Tell all clients that wait for the folder of a record not to open it again."""
+    with suppress(FileNotFoundError):
+        os.truncate(record / FILE, (record / FILE).stat().st_size + 1)
 
 
 def read(record: Path) -> Liveness:

@@ -31,6 +31,7 @@ import blake3
 import msgspec
 
 from aeorsync.errors import BusyError
+from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.lock import PairLock, lock_of, lock_soon
 from aeorsync.folder.model.events import Conflicted
 from aeorsync.folder.model.options import Options
@@ -104,7 +105,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
             ``offline`` or ``stopped`` then, because older versions can read no others.
         since: When that cause began.
         started_at: When the watching client started, or resumed from a pause; 0 if the last run
-            was a single one, or ended with an error.
+            was a single one, or ended with an error or by Ctrl-C.
         pid: The process of the watching client.
         command: The command that syncs the watched folder once.
         is_starting: Whether the client has yet to complete a pass since it opened the folder.
@@ -211,13 +212,18 @@ class FolderRecord:
             file.write(data.ljust(last.st_size))
         return True
 
-    def forget(self) -> None:
+    def forget(self, *, dismiss_watchers: bool = False) -> None:
         """Delete all that is known of the folder; the folder itself stays as it is.
 
-        Raises `BusyError` while a process syncs it.
+        Raises `BusyError` while a process syncs it. A watching client that only waits for it
+        starts afresh later, unless ``dismiss_watchers`` is set.
         """
         lock = PairLock(lock_of(self.ledger))
         try:
+            if dismiss_watchers:
+                heartbeat.dismiss(self.folder)
+                # First: a dismissed client resumes when it finds a ledger.
+                self.ledger.unlink(missing_ok=True)
             shutil.rmtree(self.folder)
         finally:
             lock.release()
