@@ -67,6 +67,7 @@ def require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
         held, without = sides[side]
         files = {path: leaf.kind for path, leaf in held.tree.items() if leaf.kind != "folder"}
         kept = [path for path, kind in files.items() if kind_at(without, path) != kind]
+        kept += [path for path, some in held.copies.items() if path in kept for _ in some]
         if len(kept) < int(count):
             detail = f"only {sorted(kept)}: {message}"
             raise InvariantError("truth", "the guard did not keep the files it counted", detail)
