@@ -101,6 +101,16 @@ def test_a_private_folder_with_conflicts_is_deleted_alone_by_the_recommended_com
     assert (node.read(diary), node.read(neighbour)) == (None, b"kept")
 
 
+def test_a_private_folder_that_a_snapshot_restore_skips_is_restored_by_the_recommended_command(
+    run: Run, diary: str, there: tuple[str, str]
+) -> None:
+    run("snapshots", "create", "last week", *there)
+    run("put", "-", f"{diary}/monday", *there, give=b"hail")
+    partial = run("snapshots", "restore", "last week", *there, code=Exit.FAILED)
+    run(*advice(partial, "restore", PATH=diary), "--yes")
+    assert run("cat", f"{diary}/monday", *there).stdout == b"rain"
+
+
 def test_an_invited_person_gets_a_key_for_the_private_folder_by_the_recommended_command(
     run: Run, node: NodeProcess, diary: str
 ) -> None:
