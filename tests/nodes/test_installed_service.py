@@ -204,3 +204,20 @@ def test_on_wsl_accept_says_that_the_service_ends_with_the_last_terminal(
     assert "when its last terminal closes" in said
     assert "wsl.exe -d Debian --exec sleep infinity" in said
     assert "after a restart" not in said
+
+
+def test_accept_does_not_promise_retries_for_a_folder_that_the_service_refuses(
+    machine: Make, nas: NodeProcess
+) -> None:
+    laptop = machine("laptop", systemctl=SYSTEMCTL)
+    nas.put("/notes/inner/b.txt", b"b")
+    inner, listed = laptop.home / "notes/inner", laptop.home / ".config/aeorsync/aeorsync.toml"
+    laptop.run("accept", nas.url, invited(nas), "~/other", "--no-service")
+    listed.unlink()
+    laptop.run("sync", str(inner), f"{nas.url}/notes/inner")
+    said = laptop.run("accept", nas.url, invited(nas), "~/notes", "--yes", code=Exit.CONFIG)
+    assert "retries" not in said
+    laptop.run("sync", "forget", str(inner))
+    restart = re.findall("`(.*?)`", flat(said))[-1]
+    subprocess.run(["bash", "-c", restart], env=laptop.environment, check=True)
+    assert_keeps_syncing(laptop, nas)

@@ -23,7 +23,7 @@ import msgspec
 from rich.text import Text
 
 from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, require_consent
-from aeorsync.cli.devices.service import KEEPER, Stays, install
+from aeorsync.cli.devices.service import KEEPER, Stays, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, record_of
 from aeorsync.cli.node_call import CommandError, ask
 from aeorsync.cli.output.text import say
@@ -46,6 +46,7 @@ from aeorsync.remote.proxies import proxy_for
 
 AGAIN: Final = "aeorsync sync --all --watch"
 _PASS_COMPLETED: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}
+_NOT_RETRIED: Final = {Exit.USAGE, Exit.CONFIG, Exit.LOCKED}
 _NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -175,6 +176,9 @@ def _unfinished(folder: SyncFolder, stays: Stays, code: int) -> CommandError:
     text = f"{folder.local} is set up, but not in sync yet."
     if stays is Stays.NO:
         return CommandError(f"{text} {without_service(folder.local)}", code)
+    if code in _NOT_RETRIED:
+        advice = f"Resolve the error above, then run `{restart_command(KEEPER, stays)}`."
+        return CommandError(f"{text} The service cannot sync it either. {advice}", code)
     does = "continues" if code == Exit.INTERRUPTED else "retries"
     advice = f"The service {does} in the background. To check on it, run: aeorsync sync status"
     return CommandError(f"{text} {advice}", code)
