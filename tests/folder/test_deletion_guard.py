@@ -1,6 +1,7 @@
 """The mass-deletion guard: what it counts and holds, and whom a confirmation reaches."""
 
 import asyncio
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -26,6 +27,7 @@ from tests.support.private import Diary
 
 PHOTOS = [f"photos/{number}" for number in range(30)]
 NOTES = [f"notes/{number}" for number in range(5)]
+HOUR_MS = DAY_MS // 24
 
 
 @pytest.fixture
@@ -106,6 +108,51 @@ def test_a_restore_revokes_the_release_of_the_files_that_it_restored(a: Person) 
 # Slow deletion
 
 
+def let_an_hour_pass(*people: Person) -> None:
+    for who in people:
+        with Ledger(who.ledger) as ledger:
+            ledger.write("UPDATE recent_additions SET born = max(0, born - ?)", [(HOUR_MS,)])
+            text = "UPDATE recent_deletions SET deleted = deleted - ?1, born = max(0, born - ?1)"
+            ledger.write(text, [(HOUR_MS,)])
+
+
+def make_old(who: Person, *paths: str) -> None:
+    who.make(*paths)
+    for path in paths:
+        os.utime(who.path / path, (1_600_000_000, 1_600_000_000))
+
+
+def test_deleting_old_files_over_hours_is_held(a: Person) -> None:
+    make_old(a, *PHOTOS)
+    a.sync()
+    for start in (0, 5, 10):
+        a.delete(*PHOTOS[start : start + 5])
+        a.sync()
+        let_an_hour_pass(a)
+    a.delete(PHOTOS[15])
+    assert stops(a) == {Side.REMOTE: 1}
+
+
+def test_rotating_backups_are_not_held(a: Person, b: Person) -> None:
+    share(a, b, *PHOTOS[:15])
+    for start in range(0, 15, 5):
+        a.delete(*PHOTOS[start : start + 5])
+        share(a, b, *PHOTOS[start + 15 : start + 20])
+        let_an_hour_pass(a, b)
+    assert b.held == PHOTOS[15:]
+
+
+def test_emptying_an_inbox_over_hours_is_not_held(a: Person, b: Person) -> None:
+    share(a, b, "README")
+    make_old(a, *PHOTOS)
+    sync(a, b)
+    for start in range(0, 30, 10):
+        b.delete(*PHOTOS[start : start + 10])
+        sync(b, a)
+        let_an_hour_pass(a, b)
+    assert a.held == ["README"]
+
+
 @pytest.mark.parametrize("renames_first", [False, True])
 def test_deleting_file_by_file_while_adding_others_is_held(
     a: Person, *, renames_first: bool
@@ -128,7 +175,7 @@ def test_deleting_file_by_file_while_adding_others_is_held(
 
 
 def test_deletions_stop_counting_after_a_day(a: Person) -> None:
-    a.make(*PHOTOS)
+    make_old(a, *PHOTOS)
     a.sync()
     a.delete(*PHOTOS[:15])
     a.sync()
@@ -316,6 +363,16 @@ def test_deleting_a_working_tree_is_held_although_the_index_changes(
     assert stops(a)[Side.REMOTE] >= 80
 
 
+def test_a_hard_reset_of_files_that_were_never_committed_is_held(a: Person) -> None:
+    shell(a, "git init -qb main; git commit -q --allow-empty -m 0")
+    for number in range(80):
+        a.write(f"src/{number}", f"text {number % 2}")
+    shell(a, "git add .")
+    a.sync()
+    shell(a, "git reset -q --hard")
+    assert stops(a) == {Side.REMOTE: 80}
+
+
 def test_a_damaged_git_index_lists_nothing(a: Person) -> None:
     make_branches(a)
     index = (a.path / ".git/index").read_bytes()
@@ -334,6 +391,27 @@ def test_deleting_a_build_cache_is_not_held_but_its_project_is(a: Person, cache:
     a.sync()
     a.delete(cache, "photos")
     assert stops(a) == {Side.REMOTE: 30}
+
+
+def test_a_directory_whose_cache_tag_was_removed_is_protected(a: Person) -> None:
+    a.make(*PHOTOS, "photos/CACHEDIR.TAG")
+    a.sync()
+    a.delete("photos/CACHEDIR.TAG")
+    a.sync()
+    with Ledger(a.ledger) as ledger:  # a tombstone begins with its day
+        text = "UPDATE notes SET value = substr(value, 2) WHERE name LIKE ?"
+        ledger.write(text, [("%CACHEDIR.TAG",)])
+    a.delete("photos")
+    assert stops(a) == {Side.REMOTE: 30}
+
+
+def test_a_cache_whose_tag_was_deleted_first_is_not_held(a: Person) -> None:
+    a.make(*PHOTOS, "photos/CACHEDIR.TAG")
+    a.sync()
+    for path in ("photos/CACHEDIR.TAG", "photos"):
+        a.delete(path)
+        a.sync()
+    assert held(a) == {}
 
 
 def test_short_lived_files_do_not_add_up(a: Person, b: Person) -> None:

@@ -90,6 +90,7 @@ CREATE TABLE IF NOT EXISTS recent_deletions (
     born    INTEGER NOT NULL,
     deleted INTEGER NOT NULL,
     total   INTEGER NOT NULL,
+    young   INTEGER NOT NULL,
     side    TEXT NOT NULL
 ) WITHOUT ROWID;
 COMMIT;

@@ -214,6 +214,11 @@ class Tombstones:
         _, version, base = rows[0][0].split(" ", 2)
         return Agreed(NOWHERE, base=base, version=version)
 
+    def is_recent(self, path: str, now_ns: int) -> bool:
+        """Whether both sides have deleted a file at a path today or yesterday."""
+        text = "SELECT 1 FROM notes WHERE name = ? AND CAST(value AS INTEGER) >= ?"
+        return bool(self._file.select(text, (_GONE + path, now_ns // _DAY_NS - 1)))
+
     def has_folder(self, path: str) -> bool:
         """Whether both sides have deleted a folder at a path."""
         return self.get(f"{path}/") is not None

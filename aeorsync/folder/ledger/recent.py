@@ -25,13 +25,17 @@ class Addition(NamedTuple):
 
 
 class Deletion(NamedTuple):
-    """A file that was deleted without a confirmation, when the folder had ``total`` files."""
+    """A file that was deleted without a confirmation, when the folder had ``total`` files.
+
+    A file ``is_young`` if it was born or last modified shortly before.
+    """
 
     path: str
     content: bytes
     born_ms: int
     deleted_ms: int
     total: int
+    is_young: bool
 
 
 class RecentChanges:
@@ -59,7 +63,7 @@ class RecentChanges:
     def deletions(self, side: Side) -> list[Deletion]:
         """Return the deletions on one side, without files whose content is in the folder again."""
         text = (
-            "SELECT path, content, born, deleted, total FROM recent_deletions AS gone"
+            "SELECT path, content, born, deleted, total, young FROM recent_deletions AS gone"
             " WHERE side = ? AND NOT EXISTS"
             " (SELECT 1 FROM entries WHERE kind = 2 AND entries.content = gone.content)"
         )
@@ -78,7 +82,7 @@ class RecentChanges:
 
     def record_deletions(self, side: Side, deletions: Iterable[Deletion]) -> None:
         """Store deletions."""
-        text = "INSERT OR REPLACE INTO recent_deletions VALUES (?,?,?,?,?,?)"
+        text = "INSERT OR REPLACE INTO recent_deletions VALUES (?,?,?,?,?,?,?)"
         self._file.write(text, ((*deletion, side.value) for deletion in deletions))
 
     def forget_deletions(self, paths: Iterable[str]) -> None:

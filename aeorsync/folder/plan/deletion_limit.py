@@ -11,11 +11,12 @@ Each side is judged on its own, by the first row that applies:
     on a side that holds others already                         held
     over the limit                                              held
     over the limit of the previous run, in a single run         carried out as confirmed
-    any other                                                   carried out, and counted for a day
+    any other                                                   carried out, and counted
 
 The limit applies to the files that the folder had at any moment of the last day, so neither new
-files nor a slow pace hide a mass deletion (`_Count`). The server stores which deletions are
-confirmed, and tells the other machines.
+files nor a slow pace hide a mass deletion (`_Count`). Young files count only for a few minutes,
+because an inbox or a set of rotating backups loses most of them every day. The server stores which
+deletions are confirmed, and tells the other machines.
 
 A hold stops a single run, which then carries out only released deletions. A watching client leaves
 out the held deletions and goes on. A path stays in the journal (`holds`) until it is back or
@@ -38,7 +39,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, ConflictError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import Hold
-from aeorsync.folder.ledger.recent import Deletion
+from aeorsync.folder.ledger.recent import DAY_MS, Deletion
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Noted, Side, Why
 from aeorsync.folder.model.options import FEW, DeleteLimit, Options, RestorePass, RestoreStep
@@ -50,6 +51,10 @@ from aeorsync.wire.sync import Held
 
 _BURST_MS: Final = 60_000
 """Deletions that follow each other within this time are one event."""
+_YOUNG_MS: Final = 3 * DAY_MS
+"""Rotation deletes over half of the files in a day only if it keeps them for under two days."""
+_YOUNG_COUNT_MS: Final = 300_000
+"""How long the deletion of a young file counts."""
 _DEFAULT_LIMIT: Final = DeleteLimit()
 
 
@@ -87,9 +92,11 @@ class _Count:
         now = self.planned[0]
         if not limit.allows(len(self.planned), now.total):
             return now.deleted_ms
-        births = sorted(one.born_ms for one in (*self.earlier, *self.planned))
-        deaths = sorted(one.deleted_ms for one in self.earlier)
-        moments = {(one.deleted_ms, one.total) for one in self.earlier}
+        expired_ms = now.deleted_ms - _YOUNG_COUNT_MS
+        earlier = [one for one in self.earlier if not one.is_young or one.deleted_ms > expired_ms]
+        births = sorted(one.born_ms for one in (*earlier, *self.planned))
+        deaths = sorted(one.deleted_ms for one in earlier)
+        moments = {(one.deleted_ms, one.total) for one in earlier}
         for moment, total in sorted(moments, reverse=True):
             gone = bisect_left(births, moment) - bisect_left(deaths, moment)
             is_burst = 0 <= now.deleted_ms - moment < burst_ms
@@ -294,9 +301,7 @@ class DeletionGuard:
         earlier = [one for one in recent.deletions(side) if one.path not in deleted]
 
         def count(some: set[str]) -> _Count:
-            now, total = self._now_ms, decision.total
-            planned = [Deletion(x, deleted[x], recent.born_ms(x), now, total) for x in some]
-            return _Count(earlier, planned)
+            return _Count(earlier, [self._deletion(x, deleted[x], decision.total) for x in some])
 
         # If held files have turned out not to count, the limit alone decides about the others.
         is_recounted = not notes.keys().isdisjoint((*moves, *regenerable, *elsewhere))
@@ -308,6 +313,13 @@ class DeletionGuard:
         if is_reviewed and not decision.held:
             decision.forgotten = earlier
         return decision
+
+    def _deletion(self, path: str, content: bytes, total: int) -> Deletion:
+        """Return the record of a planned deletion."""
+        born_ms, agreed = self._ledger.recent.born_ms(path), self._ledger.agreed(path)
+        modified_ms = 0 if agreed is None else agreed.mtime_ns // 1_000_000
+        is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
+        return Deletion(path, content, born_ms, self._now_ms, total, is_young)
 
     def _apply_limit(self, decision: _Decision, count: _Count, *, was_held: bool) -> None:
         """Decide about the deletions that nobody has confirmed so far."""

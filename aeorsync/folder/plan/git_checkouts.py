@@ -1,8 +1,9 @@
 """Recognizes the files that git itself has removed from a working tree, as in ``git checkout``.
 
 Such a file is listed in the repository's index as the server still has it, and not in the index on
-the disk. Its content stays in the repository. A file that was deleted with ``rm`` is either still
-listed, or never was. If anything is in doubt, no file is recognized.
+the disk. The earlier index must have had nothing staged, so that the repository can bring the file
+back: ``git reset --hard`` also removes files that were never committed. A file that was deleted
+with ``rm`` is either still listed, or never was. If anything is in doubt, no file is recognized.
 """
 
 import os
@@ -55,7 +56,8 @@ async def removed_by_git(
         with suppress(KeyError, OSError, CorruptError, StaleError, DiskError):
             old = b"".join(unpack(chunks[one], work.root.chunking) for one in ids)
             with work.root.at(index) as (at, name), os.fdopen(at.open(name), "rb") as file:
-                before, after = parse_index(old), parse_index(file.read(_MAX_SIZE))
+                before = parse_index(old, needs_tree=True)
+                after = parse_index(file.read(_MAX_SIZE))
             if before is not None and after is not None:
                 return {top + path for path in before - after}.intersection(deleted)
         return set()
@@ -63,9 +65,13 @@ async def removed_by_git(
     return await bridge.run(compare)
 
 
-def parse_index(data: bytes) -> set[str] | None:
-    """Return the paths in a git index; None unless it is a whole one of version 2 or 3."""
-    paths = set()
+def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:
+    """Return the paths in a git index; None unless it is a whole one of version 2 or 3.
+
+    With ``needs_tree``, also None unless the index says that the repository has a tree of all its
+    entries. That is so after a commit or a checkout, until something is staged.
+    """
+    paths, has_tree = set(), False
     try:
         signature, version, count = _HEADER.unpack_from(data)
         if signature != b"DIRC" or version not in {2, 3}:
@@ -83,7 +89,9 @@ def parse_index(data: bytes) -> set[str] | None:
             name, size = _EXTENSION.unpack_from(data, at)
             if not name[:1].isupper():  # a split or sparse index does not list all paths
                 return None
-            at += _EXTENSION.size + size
+            at += _EXTENSION.size
+            has_tree |= name == b"TREE" and data.startswith(b"\0%d " % count, at)
+            at += size
     except (struct.error, ValueError):
         return None
-    return paths if at == len(data) - _CHECKSUM_SIZE else None
+    return paths if at == len(data) - _CHECKSUM_SIZE and (has_tree or not needs_tree) else None

@@ -79,7 +79,8 @@ def find_regenerable(
         tag = local.join(directory, _CACHE_TAG)
         return (
             local.name(directory) in _CACHE_NAMES
-            or bool(ledger.agreed(tag) or ledger.journal.tombstones.get(tag))
+            or ledger.agreed(tag) is not None
+            or ledger.journal.tombstones.is_recent(tag, work.began_ns)
             or is_cache(local.parent(directory))
         )
 
