@@ -235,6 +235,19 @@ def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Per
     assert a.held == b.held == NOTES
 
 
+async def test_a_watcher_follows_a_later_confirmation_with_its_next_full_scan(
+    a: Person, b: Person
+) -> None:
+    b.options = Options(rescan_s=0.2)
+    await asyncio.to_thread(share, a, b, *PHOTOS, *NOTES)
+    await asyncio.to_thread(delete_on_server, a, "photos")
+    async with watched(b):
+        await until(lambda: has_problems(b))
+        await asyncio.to_thread(a.sync, Options(agreed=frozenset(PHOTOS)))
+        await until(lambda: not has_problems(b))
+    assert b.held == NOTES
+
+
 def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person) -> None:
     share(a, b, *PHOTOS, *NOTES)
     rules = [{"/**": "-r--l---"}]

@@ -25,6 +25,7 @@ for that. They do on the file systems of Linux; of other disks a temporary file 
 import errno
 import os
 import re
+import shlex
 import stat
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -106,10 +107,11 @@ class SafeRoot:
         self.chunking = chunking
         if known is not None and not known.is_at(self._handle, self.id):
             self.close()
+            forget = shlex.join(["aeorsync", "sync", "forget", str(path)])
             raise RootGoneError(
                 f"{path} is not the folder it was: is its disk mounted? Nothing was changed. If"
-                " it was replaced on purpose, also by a copy or a backup of itself:"
-                " aeorsync sync forget FOLDER, then sync it again"
+                " it was replaced on purpose, also by a copy or a backup of itself, run"
+                f" `{forget}`. Then sync it again"
             )
 
     def close(self) -> None:

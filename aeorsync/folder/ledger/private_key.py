@@ -4,6 +4,7 @@ The plain files are on the same machine anyway. While the key is there the folde
 whatever the node shows, also if the ledger is lost.
 """
 
+import shlex
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +14,7 @@ from blake3 import blake3
 from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, CorruptError
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime.disk import durable
 
 FILE: Final = "private.key"
@@ -36,9 +38,11 @@ def read_key(record: Path) -> PrivateKey | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (OSError, *UNREADABLE) as error:
+        note = FolderRecord(record).read()
+        forget = shlex.join(["aeorsync", "sync", "forget", note.local if note else "FOLDER"])
         raise CorruptError(
-            f"the key of a private folder cannot be read ({record / FILE}). Nothing was changed;"
-            " aeorsync sync forget FOLDER, then sync it again with --private"
+            f"the key of a private folder cannot be read ({record / FILE}). Nothing was changed."
+            f" Run `{forget}`. Then sync it again with --private"
         ) from error
 
 

@@ -15,6 +15,7 @@ same: a node may get a deletion from its peers a moment before its note, or the 
 """
 
 import asyncio
+import shlex
 from collections.abc import Iterable, Mapping
 from typing import Final
 
@@ -38,7 +39,7 @@ _UNLIKE_ALL: Final = b"\0"
 """The content of no file and no symlink."""
 _DROPPED: Final = "it is gone on the node, and nobody with the key deleted it"
 _OLDER: Final = "the node has dropped a version of it that nobody with the key replaced"
-_ADVICE: Final = "Nothing was changed here. To put back what is here: aeorsync sync release FOLDER"
+_ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
 
 
 async def set_aside(
@@ -66,11 +67,13 @@ async def set_aside(
     await _look_closer(work, server, forged, shown, deleted)
     released = await bridge.run(_take_releases, work, forged, shown, sends=sends)
     first = await bridge.run(_note, work.ledger, forged, shown, released)
+    release = shlex.join(["aeorsync", "sync", "release", str(work.root.path)])
+    advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
         if forged[path] == NO_SEAL:
             work.trouble(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
         else:
-            work.trouble(path, Why.FORGED, f"{forged[path]}. {_ADVICE}")
+            work.trouble(path, Why.FORGED, f"{forged[path]}. {advice}")
     work.rest.again |= first | released
     if first:
         work.rest.has_news = True

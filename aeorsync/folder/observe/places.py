@@ -62,8 +62,7 @@ _MOUNTED: Final = (
 )
 _AWAY: Final = (
     "had a disk of its own, which is away. Nothing is read, written or deleted there. If it is to"
-    " be a plain folder from now on: aeorsync sync forget FOLDER, then sync again; nothing is"
-    " deleted for that"
+    " be a plain folder from now on: {}, then sync again; nothing is lost"
 )
 _SIGN: Final = content_hash(SIGN)
 _NOW_PRIVATE: Final = (
@@ -216,7 +215,9 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
             told.append(_problem(path, Why.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))))
         elif what == DISK:
             is_there = path in mounted or root.is_elsewhere(path)
-            told.append(_problem(path, Why.SPECIAL, _MOUNTED if is_there else _AWAY))
+            forget = shlex.join(["aeorsync", "sync", "forget", str(root.path)])
+            text = _MOUNTED if is_there else _AWAY.format(local.printable(forget))
+            told.append(_problem(path, Why.SPECIAL, text))
         elif root.look(path) is not None:
             told.append(_own(path, what))
     return told
