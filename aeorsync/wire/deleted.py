@@ -68,7 +68,3 @@ class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
     items: list[DeletedPath]
     restorable: list[str] = []
     remaining: list[str] = []
-
-
-DeletedRequest = TrashRequest
-DeletedReply = TrashReply

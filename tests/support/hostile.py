@@ -16,7 +16,7 @@ from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, Committed
-from aeorsync.wire.deleted import DeletedReply, DeletedRequest
+from aeorsync.wire.deleted import TrashReply, TrashRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
@@ -127,10 +127,10 @@ class HostileServer:
         del contents
         return set()
 
-    async def deleted(self, request: DeletedRequest) -> DeletedReply:
+    async def deleted(self, request: TrashRequest) -> TrashReply:
         """Nothing was ever deleted here."""
         del request
-        return DeletedReply([])
+        return TrashReply([])
 
     async def committed(self, op: str) -> CommitReply:
         """Nothing of that name."""

@@ -32,7 +32,7 @@ from aeorsync.remote import framed
 from aeorsync.remote.messages import CALL_S, Request, Stream
 from aeorsync.runtime import randomness
 from aeorsync.wire import blobs, framing
-from aeorsync.wire.deleted import MAX_PATHS, DeletedReply, DeletedRequest
+from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
 from aeorsync.wire.deltas import Bases, Delta, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.headers import COMING, ID_HEADER
@@ -160,16 +160,16 @@ class SyncCalls(Caller):
                 found.update((await self._ask(call, SeenReply)).older)
         return found
 
-    async def deleted(self, request: DeletedRequest) -> DeletedReply:
+    async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return what is kept at deleted paths; a server that is too old knows none."""
-        found = DeletedReply([], [])
+        found = TrashReply([], [])
         paths, versions = request.paths, list(request.versions.items())
         parts = [
-            DeletedRequest(versions=dict(versions[at : at + MAX_PATHS]))
+            TrashRequest(versions=dict(versions[at : at + MAX_PATHS]))
             for at in range(0, len(versions), MAX_PATHS)
         ]
         parts += (
-            DeletedRequest(paths[at : at + MAX_PATHS]) for at in range(0, len(paths), MAX_PATHS)
+            TrashRequest(paths[at : at + MAX_PATHS]) for at in range(0, len(paths), MAX_PATHS)
         )
         with suppress(NotFoundError):
             while parts:
@@ -181,11 +181,11 @@ class SyncCalls(Caller):
                     may_repeat=True,
                     deadline_s=LONG_S,
                 )
-                reply = await self._ask(call, DeletedReply)
+                reply = await self._ask(call, TrashReply)
                 found.items.extend(reply.items)
                 found.restorable.extend(reply.restorable)
                 if 0 < (count := len(reply.remaining)) < len(part.paths):
-                    parts.append(DeletedRequest(part.paths[-count:]))
+                    parts.append(TrashRequest(part.paths[-count:]))
         return found
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:

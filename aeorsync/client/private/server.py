@@ -68,7 +68,7 @@ from aeorsync.wire.blobs import (
     Committed,
     ConfigReply,
 )
-from aeorsync.wire.deleted import DeletedReply, DeletedRequest
+from aeorsync.wire.deleted import TrashReply, TrashRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
@@ -395,7 +395,7 @@ class PrivateServer:
         del contents
         return set()
 
-    async def deleted(self, request: DeletedRequest) -> DeletedReply:
+    async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return what is kept at deleted paths, as far as seals and notes vouch for it."""
         deletions = PrivateDeletions(self._calls, self.root, self.key, self.notes, self.hide)
         return await deletions.ask(request)

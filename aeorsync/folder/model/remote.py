@@ -28,7 +28,7 @@ from aeorsync.folder.model.local import Agreed, Content, Copy, Fingerprint
 from aeorsync.folder.model.permissions import Permissions, after_download
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
-from aeorsync.wire.deleted import DeletedReply, DeletedRequest
+from aeorsync.wire.deleted import TrashReply, TrashRequest
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
@@ -65,7 +65,7 @@ class Server(Protocol):
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
         """Return the paths at which a file of this content was replaced or deleted."""
 
-    async def deleted(self, request: DeletedRequest) -> DeletedReply:
+    async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return what is kept at deleted paths, and which versions can be restored."""
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
