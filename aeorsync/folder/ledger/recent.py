@@ -60,14 +60,17 @@ class RecentChanges:
         text = "SELECT path FROM recent_additions WHERE added >= ?"
         return [path for (path,) in self._file.select(text, (since_ms,))]
 
-    def deletions(self, side: Side) -> list[Deletion]:
-        """Return the deletions on one side, without files whose content is in the folder again."""
+    def deletions(self, side: Side, young_since_ms: int = 0) -> list[Deletion]:
+        """Return the deletions on one side, without files whose content is in the folder again.
+
+        Those of young files are returned only from ``young_since_ms`` on.
+        """
         text = (
             "SELECT path, content, born, deleted, total, young FROM recent_deletions AS gone"
-            " WHERE side = ? AND NOT EXISTS"
+            " WHERE side = ? AND (NOT young OR deleted >= ?) AND NOT EXISTS"
             " (SELECT 1 FROM entries WHERE kind = 2 AND entries.content = gone.content)"
         )
-        return [Deletion(*row) for row in self._file.select(text, (side.value,))]
+        return [Deletion(*row) for row in self._file.select(text, (side.value, young_since_ms))]
 
     def record_additions(self, side: Side, paths: Iterable[str], now_ms: int) -> None:
         """Store new files; an earlier deletion at one of their paths no longer counts."""

@@ -76,7 +76,7 @@ class MassDeletionError(ConflictError):
 
 @dataclass(frozen=True, slots=True)
 class _Count:
-    """The unconfirmed deletions on one side: those of the last day, and those of this pass."""
+    """The unconfirmed deletions on one side: those that still count, and those of this pass."""
 
     earlier: list[Deletion]
     planned: list[Deletion]
@@ -92,11 +92,9 @@ class _Count:
         now = self.planned[0]
         if not limit.allows(len(self.planned), now.total):
             return now.deleted_ms
-        expired_ms = now.deleted_ms - _YOUNG_COUNT_MS
-        earlier = [one for one in self.earlier if not one.is_young or one.deleted_ms > expired_ms]
-        births = sorted(one.born_ms for one in (*earlier, *self.planned))
-        deaths = sorted(one.deleted_ms for one in earlier)
-        moments = {(one.deleted_ms, one.total) for one in earlier}
+        births = sorted(one.born_ms for one in (*self.earlier, *self.planned))
+        deaths = sorted(one.deleted_ms for one in self.earlier)
+        moments = {(one.deleted_ms, one.total) for one in self.earlier}
         for moment, total in sorted(moments, reverse=True):
             gone = bisect_left(births, moment) - bisect_left(deaths, moment)
             is_burst = 0 <= now.deleted_ms - moment < burst_ms
@@ -106,12 +104,13 @@ class _Count:
                 return moment
         return None
 
-    def burst_since(self, moment: int) -> list[Deletion]:
-        """Return the earlier deletions from the start of the burst that a moment is in."""
-        for time in sorted({one.deleted_ms for one in self.earlier}, reverse=True):
-            if 0 < moment - time < _BURST_MS:
-                moment = time
-        return [one for one in self.earlier if one.deleted_ms >= moment]
+
+def _burst_since(deletions: list[Deletion], moment: int) -> list[Deletion]:
+    """Return the deletions from the start of the burst that a moment is in."""
+    for time in sorted({one.deleted_ms for one in deletions}, reverse=True):
+        if 0 < moment - time < _BURST_MS:
+            moment = time
+    return [one for one in deletions if one.deleted_ms >= moment]
 
 
 @dataclass(slots=True)
@@ -298,7 +297,8 @@ class DeletionGuard:
         is_trusting = side is Side.LOCAL and not limit.is_strict
         elsewhere = paths & self._answer.confirmed if is_trusting else set()
         paths -= elsewhere
-        earlier = [one for one in recent.deletions(side) if one.path not in deleted]
+        counting = recent.deletions(side, young_since_ms=self._now_ms - _YOUNG_COUNT_MS)
+        earlier = [one for one in counting if one.path not in deleted]
 
         def count(some: set[str]) -> _Count:
             return _Count(earlier, [self._deletion(x, deleted[x], decision.total) for x in some])
@@ -331,7 +331,9 @@ class DeletionGuard:
             decision.confirmed |= paths
         elif since is not None or (was_held and limit == previous and not limit.is_none):
             decision.held |= paths
-            decision.burst = count.burst_since(since or self._now_ms)
+            recent = self._ledger.recent.deletions(decision.side)
+            earlier = [one for one in recent if one.path not in paths]
+            decision.burst = _burst_since(earlier, since or self._now_ms)
         elif not self._is_watching and (was_held or count.exceeded_since(previous, 0)):
             decision.confirmed |= paths
         else:
