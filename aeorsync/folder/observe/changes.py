@@ -31,6 +31,7 @@ altogether. That is noted (`Journal.doubt`), and if it has never seen our versio
 decides (`plan.deletion_limit`).
 """
 
+import shlex
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -55,7 +56,7 @@ from aeorsync.wire.sync import DiffReply, Held
 _SOME: Final = 200
 _OTHER: Final = (
     "another cluster answers there than the one this folder was synced with. Nothing was changed."
-    " If it took that one's place for good: aeorsync sync forget FOLDER, then sync again; both"
+    " If it took that one's place for good, run `{}`. Then sync again; both"
     " sides are joined then, and nothing is lost"
 )
 
@@ -149,7 +150,8 @@ class Observer:
         is_renamed = known not in {None, cluster}
         if is_renamed:
             if known not in (await self._work.server.blob_config()).formerly:
-                raise OtherClusterError(_OTHER)
+                forget = shlex.join(["aeorsync", "sync", "forget", str(self._work.root.path)])
+                raise OtherClusterError(_OTHER.format(forget))
             await bridge.run(self._rename, cluster)
         self._answers = cluster
         self._is_sure = self._sends and known is not None
