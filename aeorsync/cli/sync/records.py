@@ -15,6 +15,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given
 from aeorsync.config.xdg import home
 from aeorsync.errors import BusyError, StartupError
+from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
 from aeorsync.folder.model.events import Side, Why
@@ -32,8 +33,9 @@ def forget(text: str | None, *, as_json: bool) -> int:
     place, note = _find(text, "forget")
     # Afterwards only the marker says that the folder is private.
     PrivateFolders(home("XDG_STATE_HOME")).mark_recorded()
+    is_watched = heartbeat.read(place.folder) is not heartbeat.Liveness.ABSENT
     try:
-        place.forget()
+        place.forget(dismiss_watchers=True)
         remove_sign(place, note)
     except BusyError as error:
         reason = f"a process keeps {redact(note.local)} just now: stop it first"
@@ -52,6 +54,11 @@ def forget(text: str | None, *, as_json: bool) -> int:
         "keeps it as an older version. An unchanged file that was deleted on the server\n"
         "is deleted here too, if the server can restore it."
     )
+    if is_watched:
+        print(  # noqa: T201
+            "The waiting client no longer syncs it, until you sync it again or restart that\n"
+            "client. If aeorsync.toml lists the folder and you want to stop, remove it there."
+        )
     for problem in note.problems:
         if problem.why == Why.WITHHELD.value:
             text = "is no longer withheld: ignore or move it, or the next sync uploads it"
