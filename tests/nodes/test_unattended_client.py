@@ -1,5 +1,6 @@
 """A watching client waits for causes that can pass, shows them in its status, and resumes."""
 
+import asyncio
 import json
 import os
 import re
@@ -18,12 +19,17 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client as Library
+from aeorsync.cli.sync.command import Flags, named
 from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
+from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.status import show_status
-from aeorsync.config.settings import Exit
+from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.cli.sync.watcher import Watcher, first_of
+from aeorsync.config.settings import Exit, Target
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.lock import PairLock, lock_of
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
+from aeorsync.folder.model.events import Noted
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.support.small_disk import tmpfs
@@ -81,6 +87,12 @@ def recommended(text: str, word: str) -> list[str]:
 def follow(laptop: FolderProcess, text: str, word: str) -> None:
     done = laptop.aeorsync(*recommended(text, word))
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def note_of_forgotten_folder(laptop: FolderProcess) -> str:
+    wait_until(lambda: "was forgotten" in laptop.tail())
+    (event,) = (one for one in laptop.events() if "was forgotten" in str(one))
+    return with_command_lines(event["message"])
 
 
 def reported(laptop: FolderProcess) -> list[str]:
@@ -162,11 +174,56 @@ def test_the_recommended_commands_adopt_a_replaced_folder_while_the_client_waits
     (laptop.root / "secret.key").write_text("secret")
     wait_until(lambda: "forget" in laptop.note()["reason"])
     follow(laptop, status_text(laptop, Exit.FOLDER_GONE), "forget")
-    wait_until(lambda: "records are gone" in laptop.note()["reason"])
-    follow(laptop, status_text(laptop, Exit.FOLDER_GONE), "http")
+    follow(laptop, note_of_forgotten_folder(laptop), "http")
     uploads(node, laptop, "two")
     assert on_server(node, laptop) == ["one", "two"]
     assert (laptop.root / "one").exists()
+
+
+def test_a_folder_that_is_forgotten_while_its_client_waits_is_no_longer_synced(
+    node: NodeProcess, laptop: FolderProcess
+) -> None:
+    laptop.start()
+    uploads(node, laptop, "one")
+    away = laptop.root.rename(laptop.root.with_name("away"))
+    await_client(laptop, Client.WAITING, "folder")
+    done = laptop.aeorsync("sync", "forget", str(laptop.root))
+    assert done.returncode == 0, done.stderr
+    away.rename(laptop.root)
+    wait_until(lambda: "was forgotten" in laptop.tail() or "resumed" in reported(laptop))
+    assert "resumed" not in reported(laptop)
+    assert "no longer syncs it" in done.stdout
+    (laptop.root / "one").unlink()
+    assert "No folder yet" in status_text(laptop, Exit.OK)
+    assert on_server(node, laptop) == ["one"]
+
+
+def test_a_folder_that_is_forgotten_during_a_retry_is_not_opened(
+    node: NodeProcess, laptop: FolderProcess
+) -> None:
+    (laptop.root / "one").write_text("one")
+    laptop.once()
+    record = record_of(laptop)
+    folder = named(str(laptop.root), laptop.url, Flags())
+    noted = asyncio.Event()
+    watcher = Watcher(
+        folder,
+        FolderRegistry(laptop.state / "aeorsync"),
+        StatusWriter(record, folder, is_real=True),
+        lambda: Target(node.url, node.key),
+        lambda event: noted.set() if isinstance(event, Noted) else None,
+    )
+
+    async def sync(_node: Target) -> None:
+        record.forget(dismiss_watchers=True)
+        await watcher.opened()
+        pytest.fail("a pass would start")
+
+    async def until_noted() -> None:
+        await noted.wait()
+
+    asyncio.run(first_of(watcher.run(sync), until_noted()))
+    assert not record.folder.exists()
 
 
 # The server
@@ -283,9 +340,9 @@ def test_another_cluster_gets_nothing_until_the_recommended_commands_are_run(
         redirect(relay, other.port)
         wait_until(lambda: "first run" in laptop.note()["reason"])
         follow(laptop, status_text(laptop, Exit.FOLDER_GONE), "forget")
-        wait_until(lambda: "new one, run" in laptop.note()["reason"])
+        note = note_of_forgotten_folder(laptop)
         assert on_server(other, laptop) == []
-        follow(laptop, status_text(laptop, Exit.FOLDER_GONE), "http")
+        follow(laptop, note, "http")
         uploads(other, laptop, "three")
         assert on_server(other, laptop) == ["one", "three", "two"]
 
@@ -419,6 +476,39 @@ def test_status_recognizes_a_hung_and_a_dead_client_and_its_advice_works(
     laptop.stop()
     follow(laptop, status_text(laptop, Exit.FAILED), "forget")
     assert "No folder yet" in status_text(laptop, Exit.OK)
+
+
+def test_after_ctrl_c_the_status_is_that_of_the_last_pass(
+    node: NodeProcess, laptop: FolderProcess
+) -> None:
+    laptop.start()
+    uploads(node, laptop, "one")
+    laptop.await_state("in-sync")
+    assert laptop.interrupt() == Exit.INTERRUPTED
+    assert "nothing was left to sync; no client is running" in status_text(laptop, Exit.OK)
+    facts = laptop.status()
+    assert (facts["state"], facts["is_running"]) == ("in-sync", False)
+
+    laptop.root.rename(laptop.root.with_name("away"))
+    laptop.start()
+    await_client(laptop, Client.WAITING, "folder")
+    laptop.interrupt()
+    assert "stopped; no client is running" in status_text(laptop, Exit.FOLDER_GONE)
+
+
+def test_an_offline_client_counts_only_paths_that_have_changed(
+    node: NodeProcess, laptop: FolderProcess
+) -> None:
+    with Relay(node.port) as relay:
+        laptop.url = laptop.url.replace(node.url, relay.url)
+        laptop.once()
+        relay.cut()
+        laptop.start()
+        await_client(laptop, Client.WAITING, "server")
+        for name in ("one", "two"):
+            (laptop.root / name).write_text(name)
+        wait_until(lambda: laptop.note()["waiting"] >= 2)
+        assert "2 paths not equal" in status_text(laptop, Exit.NODE_UNREACHABLE)
 
 
 def test_the_command_that_status_recommends_for_conflicts_lists_them(
