@@ -158,7 +158,8 @@ class Console(Http):
         self._batch(op="move", path=source, to=target)
 
     def _batch(self, **change: object) -> None:
-        [result] = self.call("POST", "/files/batch", json={"changes": [change]}).json()["results"]
+        body, headers = {"changes": [change]}, {"X-AeorSync-Confirmed": "true"}
+        [result] = self.call("POST", "/files/batch", json=body, headers=headers).json()["results"]
         if result["status"] != 200:
             raise RefusedError(result)
 
