@@ -220,7 +220,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
             "What was different in it: aeorsync restore PATH --at yesterday --dry-run", "dim"
         )
     elif len(versions) > 1:
-        yield Text("What changed since: aeorsync diff PATH --at 'yesterday 15:00'", "dim")
+        yield Text("What changed since: aeorsync diff PATH --version ID", "dim")
         yield Text("Bring one back:     aeorsync restore PATH --version ID", "dim")
     if found.unavailable:
         names = joined(found.unavailable)

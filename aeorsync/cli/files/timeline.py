@@ -44,8 +44,12 @@ def timeline_lines(
         if entry.restore_at is not None and (all_commands or entry.damage is not None):
             command = path_command("restore", where, "--at", exact_time(entry.restore_at))
             yield Text(_INDENT + command, "cyan")
-    if not all_commands and any(one.restore_at and not one.damage for one in entries):
-        yield Text("Add --commands to see how to return to just before each line.", "dim")
+    if any(one.restore_at and not one.damage for one in entries):
+        if all_commands:
+            yield Text("Each command also undoes all later changes; --dry-run lists them.", "dim")
+        else:
+            yield Text("Add --commands to see how to return to just before each line.", "dim")
+        yield Text("To bring back only one file, start with: aeorsync history FILE", "dim")
     if timeline.next is not None:
         yield Text("Earlier changes:", "dim")
         command = path_command("history", where, "--before", exact_time(timeline.next))
