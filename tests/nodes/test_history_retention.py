@@ -8,6 +8,7 @@ import pytest
 
 from aeorsync.core.hashing import content_hash
 from tests.nodes.conftest import SOON, Run, told
+from tests.support.clock import skewed
 from tests.support.nodes import NodeProcess, await_links, pair, settle, wait_until
 from tests.support.small_disk import empty, fill, tmpfs
 
@@ -97,6 +98,33 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         node.start()
         node.put(paths[-1], os.urandom(2_200_000))
         assert node.get("/sync/status")["old_versions"] is None
+
+
+def test_a_node_that_backups_have_filled_restores_deletes_and_takes_the_advised_policy(
+    tmp_path: Path, run: Run
+) -> None:
+    paths = [f"/backups/{number}" for number in range(12)]
+    with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(disk / "node") as node:
+
+        def upload(path: str) -> bool:
+            return node.ask("PUT", f"/files{path}", content=os.urandom(2_200_000)).is_success
+
+        assert all(map(upload, paths))
+        first = node.read(paths[0])
+        assert not all(map(upload, paths))
+        node.environment = skewed(2 * 3600)
+        node.restart()
+        wait_until(lambda: node.ask("POST", "/system/gc").is_success)
+        assert not all(map(upload, paths[-4:]))
+        wait_until(lambda: node.ask("POST", "/system/gc").is_success)
+        assert "--keep-versions 0" in node.get("/sync/status")["old_versions"]
+
+        (kept,) = node.get(f"/versions/history{paths[0]}")["kept"]
+        run("restore", paths[0], "--version", kept["version"], *node.asking)
+        assert node.read(paths[0]) == first
+        node.delete(paths[1])
+
+        run("policies", "set", "/backups", "--keep-versions", "0", *node.asking)
 
 
 def test_every_acknowledged_version_is_kept_on_every_route_and_node(tmp_path: Path) -> None:

@@ -245,8 +245,9 @@ def describe(repository: Repository, now_ms: int) -> str | None:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of"
             f" {_count(report.blocking, 'file')} ({shown(report.blocking_bytes)}). If files were"
-            " damaged, restore them first: aeorsync history FOLDER. To free space, see"
-            ' "The disk is full" in docs/troubles.md.'
+            " damaged, restore them first: aeorsync history FOLDER. If they are rewritten on"
+            " purpose, as backups are, give up their old versions: aeorsync policies set FOLDER"
+            ' --keep-versions 0. For other ways, see "The disk is full" in docs/troubles.md.'
         )
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()

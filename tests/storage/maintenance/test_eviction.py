@@ -18,6 +18,7 @@ from aeorsync.storage.snapshots.restore import restore_version
 from tests.storage.maintenance.test_thinning import SIZE, Disk
 from tests.storage.shortcuts import alone, held, winner
 from tests.support.clock import FakeClock
+from tests.support.no_history import keep_no_versions
 from tests.support.repositories import do, put
 
 PATHS = [f"/photos/{number}" for number in range(6)]
@@ -126,6 +127,19 @@ def test_an_administrator_can_remove_protected_versions(
     Collector(node, clock).run(deleted=True)
     assert not good & held(node)
     assert eviction.describe(node, clock.now) is None
+
+
+def test_keeping_no_versions_frees_the_space_of_protected_ones(
+    node: Repository, clock: FakeClock
+) -> None:
+    yesterday = rewrite(node, "yesterday", PATHS)
+    rewrite(node, "today", PATHS)
+    clock.now += GRACE_MS
+    fill_disk(node)
+    keep_no_versions(node)
+    thin(node)
+    Collector(node, clock).run()
+    assert not yesterday & held(node)
 
 
 def test_a_version_that_a_restore_replaced_is_not_thinned_out(
