@@ -134,8 +134,9 @@ def _lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _rest(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
     for trouble in note.problems[:_MAX_SHOWN]:
-        text = with_command_lines(about(trouble.path, trouble.message))
-        yield Text.assemble("  ", (trouble.why, "red"), f" {text}")
+        first, *rest = _prose(f"{trouble.why} {about(trouble.path, trouble.message)}", width)
+        first.stylize("red", 2, 2 + len(trouble.why))
+        yield from (first, *rest)
     count = max(note.problem_count, len(note.problems))
     yield from _rest(count, len(note.problems[:_MAX_SHOWN]))
     if note.conflict_count:
