@@ -471,6 +471,24 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
     assert (held(a), (await a.synced()).changes, len(a.held)) == ({}, 0, 35)
 
 
+@pytest.mark.parametrize("directory", ["", "notes/"])
+@pytest.mark.parametrize("is_released", [False, True])
+def test_an_arriving_ignore_file_neither_ends_a_hold_nor_blocks_its_end(
+    a: Person, b: Person, directory: str, *, is_released: bool
+) -> None:
+    share(a, b, *PHOTOS, *NOTES)
+    a.delete("photos")
+    stops(a)
+    b.write(f"{directory}.aeorsyncignore", "*.tmp")
+    b.delete(PHOTOS[0])
+    b.sync()
+    if is_released:
+        assert not a.sync(ANY).problems
+        assert held(a) == {}
+    else:
+        assert stops(a) == {Side.REMOTE: 29}
+
+
 def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
     a.make(*PHOTOS)
     a.sync()

@@ -181,12 +181,18 @@ class DeletionGuard:
         if decisions is None:
             return False
         summaries = [await self._summarize(one) for one in decisions if one.held]
-        stops = bool(summaries) and not self._is_watching
+        # A plan that was put off, as for a new ignore file, leaves the decision to the next pass.
+        is_put_off = (
+            not self._is_watching
+            and self._work.rest.is_all
+            and all(one.held.isdisjoint(self._deleted(one.side)) for one in decisions)
+        )
+        stops = bool(summaries) and not (self._is_watching or is_put_off)
         if not self._options.dry_run:
             await bridge.run(self._record, decisions, summaries, stops=stops)
         if stops:
             self._stop_single_run(decisions, summaries)
-        elif summaries:
+        elif summaries and not is_put_off:
             self._leave_out_held(decisions, summaries)
         for decision in decisions:
             await self._share_confirmation(decision)
@@ -386,12 +392,12 @@ class DeletionGuard:
 
     def _unchecked(self, paths: set[str]) -> set[str]:
         """Return those of some paths without a planned deletion that may still be missing."""
-        paths = paths - {""}
+        paths = paths - {""} - self._plan.settle.keys()
         if self._work.rest.is_all or not paths:  # then a part of the plan may have been put off
             return paths
         if self._scanned is None:
             return set()
-        paths -= self._planned_paths().union(self._plan.settle, self._work.stats.solved)
+        paths -= self._planned_paths().union(self._work.stats.solved)
         return {x for x in paths if not any(way in self._scanned for way in local.ways(x))}
 
     def _is_restored(self) -> bool:
