@@ -212,7 +212,7 @@ def test_a_new_laptop_replaces_a_dead_one_whose_key_is_revoked(
 ) -> None:
     ada, bob = world.ada, world.bob
     new, good = Laptop(tmp_path / "new", ada.url), ada.files()
-    with ada.running("invite", str(ada.folder), "--no-service") as invite:
+    with ada.running("invite", ".", "--no-service") as invite:
         assert invite.stdout is not None
         line = next(line for line in invite.stdout if "aeorsync accept" in line)
         accepted = new.run(*printed(line, "accept"), "--no-service")

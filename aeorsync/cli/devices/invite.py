@@ -15,7 +15,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.conflicts.local_paths import spot
 from aeorsync.cli.devices.accept import NoServiceOption
-from aeorsync.cli.file_client import ServerPath, is_folder, on, parse_server_path
+from aeorsync.cli.file_client import ServerPath, is_folder, on, parse_server_path, starts_with_dot
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import say, say_json
@@ -44,7 +44,6 @@ A folder of this machine that is not synced yet is synced first, as /notes.
 "./notes" is always a folder here, and a URL always one on a node.
 """
 _LOOK_S: Final = 1.0
-_LOCAL: Final = ("./", "../", "~")
 _URLS: Final = ("http://", "https://")
 
 commands = Commands()
@@ -135,7 +134,8 @@ def _folder(
     local = None if is_url else parse_local(Given(text, "PATH"))
     is_here = local is not None and local.is_dir()
     found = spot(text) if is_here else None
-    there = None if text.startswith(_LOCAL) else parse_server_path(text, caller)
+    is_only_local = starts_with_dot(text) or text.startswith("~")
+    there = None if is_only_local else parse_server_path(text, caller)
     if found is not None and there is not None and there.path == found.path:
         there = None
     if there is not None:
