@@ -5,9 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync import Client
+from aeorsync import AsyncClient, Client
 from aeorsync.config.settings import Exit
+from aeorsync.errors import UnavailableError
 from tests.nodes.conftest import Run, told
+from tests.nodes.test_recommended_commands import make_conflict
 from tests.support.nodes import NodeProcess, await_links, pair, pause, settle
 from tests.support.stretching import quick_stretch
 
@@ -35,6 +37,36 @@ def test_a_move_that_fails_halfway_names_what_was_moved(run: Run, node: NodeProc
     done = run("mv", "/from/a", "/from/b", "/to/", code=Exit.FAILED)
     assert node.read("/from/a") is None
     assert b"already moved: /from/a" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "call", "verb"),
+    [
+        ("rm", "delete", "deleted"),
+        ("conflicts resolve --pick winner", "resolve", "resolved"),
+        ("conflicts keep-both", "keep_both", "resolved"),
+        ("conflicts undo", "undo_resolve", "undone"),
+    ],
+)
+def test_a_command_that_loses_its_connection_halfway_names_what_was_done(
+    run: Run, node: NodeProcess, command: str, call: str, verb: str
+) -> None:
+    first, second = f"/{call}/first", f"/{call}/second"
+    for path in (first, second):
+        run("fork", "promote", make_conflict(node, path))
+        if command in {"rm", "conflicts undo"}:
+            run("conflicts", "resolve", path, "--pick", "2")
+    real = getattr(AsyncClient, call)
+
+    async def failing(client: AsyncClient, path: str, *more: object, **options: object) -> object:
+        if path == second:
+            raise UnavailableError("the connection was lost")
+        return await real(client, path, *more, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(AsyncClient, call, failing)
+        done = run(*command.split(), first, second, code=Exit.NODE_UNREACHABLE)
+    assert done.stderr.splitlines()[0].endswith(f"lost; already {verb}: {first}".encode())
 
 
 def test_a_user_whose_key_was_refused_is_reported_as_created(run: Run) -> None:

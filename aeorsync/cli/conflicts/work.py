@@ -14,6 +14,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.text import author_name, count, listed, name, say, say_json, size, when
+from aeorsync.cli.partial_results import naming_done
 from aeorsync.cli.private.opening import as_private, on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client import AsyncClient
@@ -121,7 +122,7 @@ def resolve(
         made = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
         return _Settled(conflict, chosen, made.kept)
 
-    done, failed = _on_conflicts(wanted, choose, are_globs=are_globs)
+    done, failed = _on_conflicts(wanted, choose, are_globs=are_globs, dry_run=dry_run)
     if as_json:
         resolved = [
             {"path": one.conflict.path, "version": one.chosen.id, "kept": to_json(one.kept)}
@@ -171,6 +172,7 @@ def _on_conflicts(
     act: Callable[[AsyncClient, Conflict, ServerPath | None], Awaitable[T]],
     *,
     are_globs: bool,
+    dry_run: bool = False,
 ) -> tuple[list[T], _Failed]:
     """Do something with the wanted conflicts; return the results, and why others failed."""
 
@@ -184,14 +186,19 @@ def _on_conflicts(
                 if error.retry or (len(wanted) == 1 and not are_globs):
                     raise
                 failed.append({"path": conflict.path, "error": words(error)})
+            else:
+                if not dry_run:
+                    resolved.append(conflict.path)
         return done, failed
 
-    return on_paths(wanted, work)
+    with naming_done("resolved") as resolved:
+        return on_paths(wanted, work)
 
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
     """Bring back the conflicts that were settled last at some paths."""
-    done, failed = on_paths(wanted, lambda client: _undo(client, wanted, version))
+    with naming_done("undone") as undone:
+        done, failed = on_paths(wanted, lambda client: _undo(client, wanted, version, undone))
     if as_json:
         say_json({"undone": to_json(done), "errors": failed})
     else:
@@ -203,7 +210,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
 
 
 async def _undo(
-    client: AsyncClient, wanted: Sequence[ServerPath], version: str | None
+    client: AsyncClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
 ) -> tuple[list[Resolved], _Failed]:
     done: list[Resolved] = []
     failed: _Failed = []
@@ -211,6 +218,7 @@ async def _undo(
         try:
             settled = version or await _present(client, where)
             done.append(await client.undo_resolve(where.path, settled))
+            undone.append(where.path)
         except AeorError as error:
             if error.retry or len(wanted) == 1:
                 raise

@@ -14,6 +14,7 @@ from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, words
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
+from aeorsync.cli.partial_results import naming_done
 from aeorsync.cli.private.opening import Look, on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import join, name
@@ -118,14 +119,10 @@ def mv(
                     links = await client.move(source.path, goal, replace=replace)
             told: dict[str, str | int] = {"public_links": links} if links else {}
             moved.append({"from": source.path, "to": goal, **told})
+            finished.append(source.path)
 
-    try:
+    with naming_done("moved") as finished:
         on_paths(sources, move, Look.ABOVE, goal=to)
-    except CommandError as error:
-        if not moved:
-            raise
-        text = f"{error.message}; already moved: {joined(str(one['from']) for one in moved)}"
-        raise CommandError(text, error.exit_code) from error
     say_pending([to, *sources])
     if caller.as_json:
         say_json({"items": moved})
@@ -242,11 +239,12 @@ def rm(
             f"Delete {shown} with all that is in there, on {wanted[0].node.url}?", is_agreed=yes
         )
 
-    gone, failed = on_paths(
-        wanted,
-        lambda client: _delete(client, wanted, fork, recursive=recursive),
-        Look.ABOVE,
-    )
+    with naming_done("deleted") as gone:
+        failed = on_paths(
+            wanted,
+            lambda client: _delete(client, wanted, fork, gone, recursive=recursive),
+            Look.ABOVE,
+        )
     if caller.as_json:
         say_json({"deleted": gone, "errors": failed})
     say_pending([one for one in wanted if fork is None and one.path in gone])
@@ -259,13 +257,13 @@ async def _delete(
     client: "AsyncClient",
     wanted: Sequence[ServerPath],
     fork: str | None,
+    gone: list[str],
     *,
     recursive: bool,
-) -> tuple[list[str], list[str]]:
-    """Delete each path; returns the deleted ones, and why others were not deleted."""
+) -> list[str]:
+    """Delete each path and add it to ``gone``; return why others were not deleted."""
     from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
 
-    gone: list[str] = []
     failed: list[str] = []
     for one in wanted:
         try:
@@ -285,7 +283,7 @@ async def _delete(
             failed.append(text if one.path in text else f"{one.path}: {text}")
         else:
             gone.append(one.path)
-    return gone, failed
+    return failed
 
 
 def _several(paths: list[str], server: Server) -> list[ServerPath]:

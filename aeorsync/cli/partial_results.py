@@ -1,0 +1,20 @@
+"""Tells what a command on several paths had done before it failed."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import joined
+
+
+@contextmanager
+def naming_done(verb: str) -> Iterator[list[str]]:
+    """Yield a list for the finished paths; an error or Ctrl-C in the block names them."""
+    paths: list[str] = []
+    try:
+        yield paths
+    except CommandError as error:
+        if not paths:
+            raise
+        text = f"{error.message}; already {verb}: {joined(paths)}"
+        raise CommandError(text, error.exit_code) from error
