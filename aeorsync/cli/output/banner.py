@@ -176,10 +176,12 @@ def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
     yield Text(f"  {program} sync ~/notes {ready.url}/notes --watch")
     if not kept:
         yield from _with_curl(ready)
-    if not ready.joined:
+    if not (ready.joined or ready.is_open):  # joining needs a root key
         yield Text("Join a second node, after the login:")
         tls = " --tls auto" if ready.fingerprint else ""
-        yield Text(f"  {program} start -D nodeB -p 6831{tls} --join {ready.url}")
+        port = 6832 if ready.url.endswith(":6831") else 6831
+        data = "nodeC" if ready.data.name == "nodeB" else "nodeB"
+        yield Text(f"  {program} start -D {data} -p {port}{tls} --join {ready.url}")
 
 
 def _with_curl(ready: Ready) -> Iterator[Text]:

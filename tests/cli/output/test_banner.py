@@ -46,6 +46,14 @@ def test_whose_keys_are_valid_after_joining_is_said(capsys: pytest.CaptureFixtur
     assert "its keys are not valid here, nor ours there" in text
 
 
+def test_a_second_node_is_recommended_only_in_a_way_that_can_start(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    where = "127.0.0.1", "http://localhost:6831"
+    assert "start -D nodeC -p 6832 --join" in shown(capsys, *where, data=Path("/nodeB"))
+    assert "--join" not in shown(capsys, *where, is_open=True, root_key=None)
+
+
 @pytest.mark.parametrize("as_json", [False, True])
 @pytest.mark.parametrize("is_synced", [False, True])
 def test_output_to_a_file_in_a_synced_folder_has_only_the_path_of_the_root_key(
