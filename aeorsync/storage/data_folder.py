@@ -297,7 +297,8 @@ def missing_identity(path: Path) -> NotYetError:
         f"{path} is not there, and the data is that of a node; nothing was changed. With new"
         " keys it would be in a cluster of its own. If the file lies on a volume, see that this is"
         " mounted; or put the file back from a backup, or from another machine that has it. To"
-        f" make one from a signing key: aeorsync key import FILE --auth {shlex.quote(f'file://{path}')}"
+        " make one from a signing key: aeorsync key import FILE -D DATA"
+        f" --auth {shlex.quote(f'file://{path}')}"
     )
 
 
