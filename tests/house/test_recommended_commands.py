@@ -70,6 +70,12 @@ def recommended(file: Path) -> list[str]:
     return [line for text in found for line in commands_in(text)]
 
 
+def all_recommended() -> list[tuple[str, str]]:
+    """Return each command that the product mentions, after the file that mentions it."""
+    files = [*SOURCE.rglob("*.py"), *SOURCE.glob("console/static/js/**/*.js")]
+    return [(str(file.relative_to(SOURCE)), line) for file in files for line in recommended(file)]
+
+
 def problems(line: str) -> list[str]:
     return unknown(line) + re.findall("<unquoted>", line)
 
@@ -86,7 +92,6 @@ shlex.join(["aeorsync", "sync", "--forget", path])
 
 
 def test_messages_recommend_only_commands_that_can_be_run_as_printed() -> None:
-    files = [*SOURCE.rglob("*.py"), *SOURCE.glob("console/static/js/**/*.js")]
-    lines = [(str(file.relative_to(SOURCE)), line) for file in files for line in recommended(file)]
+    lines = all_recommended()
     assert len(lines) > 100
     assert [(*one, problems(one[1])) for one in lines if problems(one[1])] == []

@@ -13,6 +13,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import SOON, Run, absence, aeorsync, backup, peer_token, told
+from tests.support.advice import command_in
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
@@ -140,7 +141,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
             b.restart()
         b.stop()
         old = b.node_id
-        leave(b.data)
+        aeorsync(*command_in(refused["error"], "leave", DATA=b.data), "--yes")
         b.flags = SOON
         b.start()
         b.put("/alone")
@@ -200,9 +201,9 @@ def test_who_removes_the_last_writer_is_told_and_nobody_keeps_changes_to_himself
         # What was written before it heard of that changes nothing when it is written again.
         tries = count()
         wait_until(lambda: try_put(c, f"/photos/try{next(tries)}").status_code == 403)
-        assert "aeorsync policies set" in try_put(c, "/photos/b").json()["error"]
+        error = try_put(c, "/photos/b").json()["error"]
         c.put("/elsewhere")
-        run("policies", "set", "/photos", "--writers", "all", *here)
+        run(*command_in(error, "policies set", FOLDER="/photos", NODE=c.node_id), *here)
         wait_until(lambda: try_put(c, "/photos/b").status_code == 201)
         wait_until(lambda: {"/photos/b", "/photos/kept-here"} <= a.paths())
 
@@ -212,9 +213,9 @@ def test_a_node_whose_key_is_lost_is_told_how_it_goes_on_with_its_files(tmp_path
         node.put("/docs/plan")
         node.stop()
         (node.data / "signing.key").unlink()
-        with pytest.raises(NodeFailedError, match="aeorsync leave -D"):
+        with pytest.raises(NodeFailedError) as caught:
             node.start()
-        leave(node.data)
+        aeorsync(*command_in(caught.value.output, "leave", DATA=node.data), "--yes")
         node.start()
         node.put("/new")
         assert node.paths() == {"/docs/plan", "/new"}
@@ -230,7 +231,7 @@ def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None
         leave(b.data, Exit.DATA_LOCKED)
         b.stop()
         left = b.node_id
-        assert str(left) in leave(b.data)
+        said = leave(b.data)
         b.flags = flags
         b.start()
         assert b.peers() == []
@@ -239,7 +240,8 @@ def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None
         wait_until(lambda: not b.get("/files/deleted")["items"])
         assert b.get("/sync/members")["items"] == []
         wait_until(lambda: "another cluster" in str(a.peers()[0]["reason"]))
-        a.told("DELETE", f"/sync/members/{left}")
+        aeorsync(*command_in(said, "cluster remove", URL=a.url), "--yes", "--key", a.key)
+        assert a.members()[left]["removed_at"]
         assert (a.paths(), b.paths()) == ({"/x", "/y"}, {"/x"})
         # To come back is to join another cluster.
         b.stop()

@@ -11,6 +11,7 @@ from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.nodes.conftest import Done, Run, absence, told
 from tests.nodes.test_put_back import put_back_late
+from tests.support.advice import command_in
 from tests.support.nodes import NodeProcess, await_links, wait_until
 from tests.support.ports import NOBODY
 from tests.support.stretching import quick_stretch
@@ -18,12 +19,9 @@ from tests.support.stretching import quick_stretch
 __all__ = ["quick_stretch"]
 
 
-def advice(done: Done, name: str, **values: str) -> list[str]:
+def advice(done: Done, name: str, **values: object) -> list[str]:
     """Return the arguments of the printed command ``name``, with its placeholders filled in."""
-    output = (done.stdout + done.stderr).decode()
-    found = re.search(rf"aeorsync ({name}\b.*?)(?:\. |[;)]|  |$)", output, re.MULTILINE)
-    assert found, output
-    return [values.get(word, word) for word in shlex.split(found[1])]
+    return command_in((done.stdout + done.stderr).decode(), name, **values)
 
 
 @pytest.fixture

@@ -12,6 +12,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import read_identity
 from aeorsync.storage.shared import opening
 from tests.cli.conftest import Call
+from tests.support.advice import command_in
 from tests.support.nodes import NodeFailedError, NodeProcess
 from tests.support.ports import NOBODY
 from tests.support.postgres import serving
@@ -31,10 +32,18 @@ def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsyn
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
 
-    def run(data: Path, to: str, code: int = Exit.OK, identity: str = "identity") -> Any:
-        words = ["move", "-D", str(data), "--to", to, "--json", "--postgres", conninfo]
+    def run(
+        data: Path,
+        to: str,
+        code: int = Exit.OK,
+        identity: str = "identity",
+        *,
+        as_json: bool = True,
+    ) -> Any:
+        words = ["move", "-D", str(data), "--to", to, "--postgres", conninfo]
         words += ["--s3", f"{NOBODY}/bucket", "--auth", f"file://{tmp_path / identity}"]
-        return json.loads(aeorsync(*words, code=code).out)
+        output = aeorsync(*words, *["--json"] * as_json, code=code).out
+        return json.loads(output) if as_json else output
 
     return run
 
@@ -71,7 +80,8 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     wrong = move(new, "folder", Exit.CONFIG, identity="none")
     assert "there is no" in wrong["error"]["message"]
     assert not new.exists()
-    move(new, "folder")
+    start = command_in(move(new, "folder", as_json=False), "start")
+    assert start == ["start", "-D", str(new)]
     with NodeProcess(new) as node:
         node.key = key
         assert facts(node) == before

@@ -1,0 +1,120 @@
+"""Every command that a message or a help text recommends for looking at something works."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from aeorsync import Client
+from aeorsync.cli.undo_commands import exact_time
+from tests.cli.test_errors import COMMANDS
+from tests.house.test_recommended_commands import all_recommended
+from tests.nodes.conftest import Run
+from tests.nodes.test_recommended_commands import make_conflict
+from tests.support.nodes import NodeProcess, wait_until
+from tests.support.stretching import quick_stretch
+
+__all__ = ["quick_stretch"]
+
+NOT_LISTINGS = re.compile(
+    # These change something, and need a test that starts from their message.
+    r"(accept|cp|emergency-reset|export|fork|gc|get|import|invite|key|leave|ln|logout|mkdir|move"
+    r"|mv|put|restore|rm|snapshots|start|trigger)\b"
+    r"|(login|purge|share|sync)\b(?! (--list|--status|status|--help))"
+    r"|(certificates|cluster|conflicts|keys|peers|policies|private|users)"
+    r" (?!authority|diff|diverged|list|path|show|status)"
+    # These run until they are stopped, open a browser, or need a stopped node.
+    r"|(console|events|shell|top|verify)\b|.*--watch"
+)
+PROSE = re.compile(r" (shows|tells|lists|prints|there|and|a command|> )\b.*|  .*| '$| \[LOCAL\].*")
+PLAN = "/docs/plan.txt"
+FILES = (PLAN, "/photos/cat.jpg", "/notes/hello.txt", "/logs/app.log", "/docs/annual report")
+EXPECTED = {
+    "cat": "content of",
+    "certificates authority": "BEGIN CERTIFICATE",
+    "conflicts diff": "in the fork",
+    "conflicts list": PLAN,
+    "conflicts show": PLAN,
+    "hash": "cat.jpg",
+    "history": "root",
+    "login": "work",
+    "private list": "recovery",
+    "private path": "/diary.private/",
+    "search": "annual report",
+    "stat": "cat.jpg",
+    "sync": "docs",
+    "tree": "cat.jpg",
+    "users list": "ada",
+}
+"""Part of the output of a command; any other command has to print something."""
+ARGUMENT = {
+    "cat": FILES[2],
+    "hash": "cat.jpg",
+    "private list": "/diary",
+    "private path": "/diary/monday",
+    "search": "report",
+}
+"""What a command that is mentioned without its required argument gets, if not `PLAN`."""
+
+
+def name_of(line: str) -> str | None:
+    """Return the command that a line calls; None for a group of commands."""
+    names = (" ".join(line.split()[:length]) for length in (3, 2, 1))
+    return next((one for one in names if one in COMMANDS), None)
+
+
+def arguments(line: str, name: str, url: str, moment: str) -> list[str]:
+    """Return the words of a line, with real values for placeholders, servers and times."""
+    line = re.sub(r"\$\{.*|<value>|\b(OLD_PATH|PATH|FOLDER)\b", PLAN, line)
+    line = re.sub(r"(--at|--before) ('[^']*'|\S+)", rf"\1 '{moment}'", line)
+    words = shlex.split(re.sub(r"https?://[^/\s]+", url, line))
+    if line == name and any(one.required for one in COMMANDS[name].params):
+        words.append(ARGUMENT.get(name, PLAN))
+    return words
+
+
+@pytest.fixture
+def moment(run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    """A time at which the server had what the examples name."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setenv("AEORSYNC_PASSPHRASE", "sesame")
+    with Client(node.url, node.key) as client:
+        for path in (*FILES, "/photos/img-1000.jpg", "/photos/deleted.jpg"):
+            client.put(path, f"content of {path}".encode())
+        client.put("/photos/large.jpg", bytes(11 << 20))
+        client.delete("/photos/deleted.jpg")
+        client.snapshot("monday")
+        client.fork("trial")
+        client.put("/site/new.css", b"content of a fork", fork="trial")
+        client.make_private("/diary", passphrase="sesame")
+        then = exact_time(client.stat("/diary").updated_at)
+    run("sync", "docs", f"{node.url}/notes")
+    run("put", "-", "/diary/monday", give=b"rain")
+    run("fork", "promote", make_conflict(node, PLAN))
+    run("users", "add", "ada")
+    run("login", node.url, "--key", node.key or "", "--profile", "work")
+    for name in ("cat.jpg", "dog.jpg"):
+        Path(name).write_text(name)
+    wait_until(lambda: b"annual report" in run("search", "annual").stdout)
+    return then
+
+
+def test_every_recommended_listing_succeeds_and_shows_what_the_server_has(
+    run: Run, node: NodeProcess, moment: str
+) -> None:
+    lines = {PROSE.sub("", line) for _, line in all_recommended()}
+    listings = {line: name_of(line) for line in sorted(lines) if not NOT_LISTINGS.match(line)}
+    assert set(EXPECTED) <= set(listings.values())
+    failures = {}
+    for line, name in listings.items():
+        words = arguments(line, name, node.url, moment) if name else [*line.split(), "--help"]
+        try:
+            done = run(*words)
+        except AssertionError as error:
+            failures[line] = str(error)
+            continue
+        output = (done.stdout + done.stderr).decode()
+        if not output.strip() or EXPECTED.get(name or "", "") not in output:
+            failures[line] = output
+    assert not failures, "\n".join(f"{line}: {text}" for line, text in failures.items())
