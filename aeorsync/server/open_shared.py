@@ -1,5 +1,6 @@
 """Opens the data of a node that several processes share."""
 
+import shlex
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -23,7 +24,8 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
     if not folder.is_new:
         text = (
             f"{settings.data} holds the data of a node of its own; nothing was changed. Name"
-            " another folder by -D, or move the data: aeorsync move --to shared"
+            " another folder by -D, or move the data, with the same --postgres, --s3 and --auth:"
+            f" aeorsync move -D {shlex.quote(str(settings.data))} --to shared"
         )
         raise StartupError(text, Exit.CONFIG)
     folder.make()

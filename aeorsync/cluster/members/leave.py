@@ -134,6 +134,6 @@ def told(found: Orphans, name: str) -> list[str]:
         noun = "file is" if found.files == 1 else "files are"
         lines.append(
             f"{found.files:,} {noun} on {name} alone ({few}). To bring them to others first:"
-            " aeorsync cluster leave"
+            " aeorsync cluster leave --url ITS_URL"
         )
     return lines

@@ -57,7 +57,7 @@ def facts(node: NodeProcess) -> list[Any]:
 
 
 def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
-    tmp_path: Path, move: Call
+    tmp_path: Path, move: Call, aeorsync: Call, conninfo: str
 ) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     with NodeProcess(old) as node:
@@ -67,7 +67,11 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
         before, key = facts(node), node.key
         assert "uses" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
         node.stop()
-    told = move(old, "shared")
+    place = "--postgres", conninfo, "--s3", f"{NOBODY}/bucket"
+    place += "--auth", f"file://{tmp_path / 'identity'}"
+    with pytest.raises(NodeFailedError) as refused:
+        NodeProcess(old, "--store", "shared", *place)
+    told = json.loads(aeorsync(*command_in(refused.value.output, "move"), *place, "--json").out)
     identity = read_identity(tmp_path / "identity")
     assert identity is not None
     assert told["root_key"].startswith("aeor_k_")
