@@ -23,7 +23,7 @@ def top(tmp_path):
 
 
 @pytest.fixture
-def sync(run, node, client, top):
+def sync(run, node, client, top, monkeypatch):
     """Syncs ``home``, which has ``keep`` and the second version of ``notes``."""
 
     def sync(*flags: str, code: int = 0) -> str:
@@ -32,6 +32,8 @@ def sync(run, node, client, top):
 
     for name, data in (("keep", b"keep"), ("notes", top.encode()), ("notes", b"clean")):
         client.put(f"{top}/{name}", data)
+    # Otherwise ``sync status`` also lists the folders of earlier tests.
+    monkeypatch.setenv("XDG_STATE_HOME", str(Path("state").absolute()))
     Path("home").mkdir()
     sync()
     return sync

@@ -36,7 +36,7 @@ from aeorsync.core.versions import NO_BYTES, Dot, Entry, Kind, Version, decode_e
 from aeorsync.storage.changes.operations import new_folder
 from aeorsync.storage.commit import arrivals, confirmations
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import FORKS, OF_PATHS, REPLACED
 from aeorsync.storage.tree.views import View, below
@@ -68,9 +68,10 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
 def purge_old_versions(
     draft: Draft, path: TreePath, seen: Knowledge, elsewhere: Mapping[Dot, bytes]
 ) -> tuple[dict[int, int], set[Dot]]:
-    """Do what `purge` does, but only to deleted files; also return the versions that stay.
+    """Do what `purge` does, but only to deleted files and overruled versions.
 
-    ``elsewhere`` has content hashes of versions that snapshots hold.
+    Also returns the versions that stay. ``elsewhere`` has content hashes of versions that
+    snapshots hold.
     """
     found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
     contents = live_contents(found)
@@ -80,21 +81,25 @@ def purge_old_versions(
         see(known, (key, entry))
         files = [one for one in entry.versions if is_file(key, one)]
         old = [one for one in files if one.content.hash not in contents]
-        if old and not key.startswith(OF_PATHS) and not visible_versions(entry).is_live:
-            draft.write(from_key(key), _nothing(draft))
+        if old and not key.startswith(OF_PATHS):
+            visible = visible_versions(entry)
+            if visible.is_live:  # writing it again replaces the overruled versions beside it
+                draft.write(from_key(key), state_of(visible.winner), again=visible.winner)
+            else:
+                draft.write(from_key(key), _nothing(draft))
         current.update(dot_of(key, one) for one in files if one not in old)
     return known, current
 
 
 def live_contents(found: Iterable[Trace]) -> set[bytes]:
-    """Return the content hashes that live paths hold, in any of their versions."""
-    return {
-        one.content.hash
-        for key, entry in found
-        if visible_versions(entry).is_live
-        for one in entry.versions
-        if is_file(key, one)
-    }
+    """Return the content hashes that live paths show, and all that are in an open conflict."""
+    contents: set[bytes] = set()
+    for key, entry in found:
+        visible = visible_versions(entry)
+        if visible.is_live:
+            versions = entry.versions if visible.losers else (visible.winner,)
+            contents.update(one.content.hash for one in versions if is_file(key, one))
+    return contents
 
 
 def is_file(key: bytes, version: Version) -> bool:

@@ -111,7 +111,7 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
 
 def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
     for key, entry in traces(view.head.root, view.cache.read, path):
-        if len({one.content.hash for one in entry.versions if is_file(key, one)}) > 1:
+        if len(live_contents([(key, entry)])) > 1:
             yield path_in_fork(key) or from_key(key)
 
 

@@ -100,6 +100,28 @@ def test_current_versions_get_a_history_while_the_purge_is_unfinished(here, cloc
     assert in_snapshot(here) == {"/docs/a": CURRENT, "/docs/same": b"same", "/other": b"2"}
 
 
+@pytest.mark.parametrize("latest", [CURRENT, b"edited meanwhile"], ids=["unchanged", "edited"])
+def test_a_deleted_version_beside_a_new_file_is_removed(here, clock, latest: bytes) -> None:
+    remove(here, "/docs/a")
+    remove(here, "/docs/gone")
+    clock.now += 5000
+    there = memory_repository(2, clock)
+    created = put(there, "/docs/a", CURRENT)
+    share(there, here)
+    share(here, there)
+    assert survey(here, parse("/docs"), old_versions=True).conflicts == []
+    clock.now += 5000
+    put(there, "/docs/a", latest, base=(created.dot,))
+    clock.now += 5000
+    purge_old_versions(here)
+    share(there, here)
+    share(here, there)
+    for node in (here, there):
+        assert carry_out(node, clock)
+        assert (files(node)["/docs/a"], lacks_old_bytes(node)) == (latest, True)
+        assert survey(node, parse("/docs"), old_versions=True).conflicts == []
+
+
 def test_conflicts_stay_and_are_named(here, clock) -> None:
     there = memory_repository(2, clock)
     put(there, "/docs/a", CURRENT)
