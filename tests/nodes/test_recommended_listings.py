@@ -64,11 +64,14 @@ def name_of(line: str) -> str | None:
     return next((one for one in names if one in COMMANDS), None)
 
 
-def arguments(line: str, name: str, url: str, moment: str) -> list[str]:
+def arguments(line: str, name: str, node: NodeProcess, moment: str) -> list[str]:
     """Return the words of a line, with real values for placeholders, servers and times."""
-    line = re.sub(r"\$\{.*|<value>|\b(OLD_PATH|PATH|FOLDER)\b", PLAN, line)
+    line = re.sub(r"\$\{.*|<value>|\b(OLD_PATH|PATH|FILE|FOLDER)\b", PLAN, line)
     line = re.sub(r"(--at|--before) ('[^']*'|\S+)", rf"\1 '{moment}'", line)
-    words = shlex.split(re.sub(r"https?://[^/\s]+", url, line))
+    if "--version ID" in line:
+        with Client(node.url, node.key) as client:
+            line = line.replace(" ID", f" {client.history(PLAN).versions[-1].id}")
+    words = shlex.split(re.sub(r"https?://[^/\s]+", node.url, line))
     if line == name and any(one.required for one in COMMANDS[name].params):
         words.append(ARGUMENT.get(name, PLAN))
     return words
@@ -108,7 +111,7 @@ def test_every_recommended_listing_succeeds_and_shows_what_the_server_has(
     assert set(EXPECTED) <= set(listings.values())
     failures = {}
     for line, name in listings.items():
-        words = arguments(line, name, node.url, moment) if name else [*line.split(), "--help"]
+        words = arguments(line, name, node, moment) if name else [*line.split(), "--help"]
         try:
             done = run(*words)
         except AssertionError as error:
