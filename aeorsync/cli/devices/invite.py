@@ -2,7 +2,6 @@
 
 import asyncio
 import io
-import shlex
 import sys
 from contextlib import aclosing
 from datetime import UTC, datetime
@@ -20,6 +19,7 @@ from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.folders import Remote, parse_local
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.values import Given
@@ -297,4 +297,4 @@ def _await_guest(node: Target, made: Reply, *, may_write: bool) -> None:
         return
     may = "read and change" if may_write else "read"
     what = f"It may {may} {printable(made['path'])}; to shut it out:"
-    say(Text(f"{name} is here. {what} aeorsync keys revoke {shlex.quote(name)}"))
+    say(Text(f"{name} is here. {what} {node_command(node, 'keys', 'revoke', name)}"))
