@@ -67,7 +67,7 @@ _WORST_FIRST: Final = (
 _PERMANENT_CODES: Final = frozenset({Exit.FAILED, Exit.USAGE, Exit.CONFIG, Exit.INTERRUPTED})
 _START_AFRESH: Final = (
     "If that is as it should be: aeorsync sync forget FOLDER, then sync it again with --private;"
-    " both sides are joined then, and nothing is deleted"
+    " both sides are merged then, and nothing is lost"
 )
 
 

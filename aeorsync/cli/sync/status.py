@@ -170,7 +170,7 @@ def _state(note: Note, client: Client) -> str:
         case State.CONFLICTS:
             text = "in sync, " * is_current + f"{note.conflict_count} in conflict"
         case State.PROBLEMS:
-            text = f"{note.problem_count} not in sync"
+            text = f"not in sync: {note.problem_count} problem{'s' * (note.problem_count != 1)}"
         case State.OFFLINE:
             since = ago(note.offline_since)
             text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"

@@ -507,7 +507,7 @@ def test_status_tells_why_and_since_when(sync: Call, home: Path) -> None:
     Session.standing = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
     sync("docs", URL, code=None)
     out = sync("status", home / "docs" / "sub" / "x.txt", code=Exit.PROBLEMS).out
-    assert "1 not in sync" in out
+    assert "not in sync: 1 problem" in out
     assert "3 paths not equal on both sides yet" in out
     assert f"conflict a.txt: {COPIES.copies[0]}" in out
     assert "special pipe: is neither a file nor a link" in out
@@ -521,7 +521,7 @@ def test_status_tells_how_many_problems_it_does_not_show(sync: Call) -> None:
     Session.play = plays(Outcome(problems=many))
     sync("docs", URL, code=Exit.PROBLEMS)
     out = sync("status", code=Exit.PROBLEMS).out
-    assert "1200 not in sync" in out
+    assert "not in sync: 1200 problems" in out
     assert "... and 1180 more" in out
 
 
