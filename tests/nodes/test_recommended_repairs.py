@@ -1,0 +1,246 @@
+"""The command that an error recommends removes the cause of that error."""
+
+import shutil
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+
+from aeorsync import Client, NotFoundError
+from aeorsync.client.private.conversion import STAGING
+from aeorsync.client.private.renewal import _OLD
+from aeorsync.config.settings import Exit
+from aeorsync.folder.ledger import private_key
+from aeorsync.storage.data_folder import DataFolder
+from tests.nodes.conftest import Run, told
+from tests.nodes.test_recommended_commands import advice, diary, there
+from tests.support.advice import command_in
+from tests.support.mounts import mounted
+from tests.support.nodes import NodeFailedError, NodeProcess
+from tests.support.stretching import quick_stretch
+
+__all__ = ["diary", "quick_stretch", "there"]
+
+
+@pytest.fixture
+def synced(run: Run, node: NodeProcess, diary: str) -> tuple[str, ...]:
+    """The command that has synced the private folder with ``my diary``."""
+    words = "sync", "my diary", node.url + quote(diary), "--private"
+    run(*words)
+    return words
+
+
+@pytest.fixture
+def plain(node: NodeProcess, diary: str) -> str:
+    """An unencrypted folder with one file."""
+    path = diary.replace("diary", "taxes")
+    node.put(f"{path}/return", path.encode())
+    return path
+
+
+def test_the_copy_of_a_conversion_with_a_forgotten_passphrase_is_discarded(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    with Client(node.url, node.key) as client:
+        client.make_private(plain + STAGING, passphrase="forgotten")
+    convert = "private", "convert", "my taxes", plain, "--yes"
+    run(*advice(run(*convert, code=Exit.LOCKED), "rm"), "--yes")
+    run(*convert)
+    assert run("cat", f"{plain}/return").stdout == plain.encode()
+
+
+def test_a_plain_folder_that_cannot_be_synced_as_private_is_converted_and_synced(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    refused = run("sync", "my taxes", node.url + quote(plain), "--private", code=Exit.USAGE)
+    converted = run(*advice(refused, "private convert", FOLDER="my taxes"), "--yes")
+    Path("my taxes/new").write_text("secret")
+    run(*advice(converted, "sync"))
+    assert run("cat", f"{plain}/new").stdout == b"secret"
+    assert node.read(f"{plain}/new") is None
+
+
+def test_what_an_interrupted_renewal_left_is_moved_out_of_the_way(
+    run: Run, diary: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AEORSYNC_NEW_PASSPHRASE", "sesame")
+    run("cp", diary, diary + _OLD)
+    run(*advice(run("private", "renew", diary, "--yes", code=Exit.FAILED), "mv"))
+    run("private", "renew", diary, "--yes")
+    for root in (diary, f"{diary}.before"):
+        assert run("cat", f"{root}/monday").stdout == b"rain"
+
+
+def test_a_plain_folder_in_the_place_of_a_private_one_is_moved_away(
+    run: Run, node: NodeProcess, diary: str, synced: tuple[str, ...]
+) -> None:
+    node.delete(diary)
+    node.put(f"{diary}/stray", b"plain")
+    run(*advice(run(*synced, code=Exit.FOLDER_GONE), "mv"))
+    run(*synced)
+    assert node.read(f"{diary}.plain/stray") == b"plain"
+    assert run("cat", f"{diary}/monday").stdout == b"rain"
+
+
+def test_a_plain_file_that_replaced_the_marker_of_a_private_folder_is_purged(
+    run: Run, node: NodeProcess, diary: str, synced: tuple[str, ...]
+) -> None:
+    node.put(diary, b"a plain secret")
+    run(*advice(run(*synced), "purge"), "--yes")
+    with Client(node.url, node.key) as client:
+        assert len(client.history(diary).versions) == 1
+    assert run("cat", f"{diary}/monday").stdout == b"rain"
+
+
+def test_the_encrypted_files_of_a_deleted_private_folder_are_purged(
+    run: Run, node: NodeProcess, diary: str
+) -> None:
+    run("rm", "-ry", diary)
+    run(*advice(run("purge", diary, "--yes"), r"purge '[^']*\.private"), "--yes")
+    with Client(node.url, node.key) as client, pytest.raises(NotFoundError):
+        client.purge(f"{diary}.private", dry_run=True)
+
+
+@pytest.mark.parametrize("cause", ["damaged key", "renewed key", "replaced folder"])
+def test_a_sync_that_cannot_continue_starts_afresh_without_a_loss(
+    run: Run, diary: str, synced: tuple[str, ...], tmp_path: Path, cause: str
+) -> None:
+    Path("my diary/tuesday").write_text("sun")
+    if cause == "damaged key":
+        next((tmp_path / "state").rglob(private_key.FILE)).write_text("{")
+    elif cause == "renewed key":
+        elsewhere = {"XDG_STATE_HOME": str(tmp_path / "another laptop")}
+        run("private", "renew", diary, "--yes", AEORSYNC_NEW_PASSPHRASE="sesame", **elsewhere)
+    else:
+        shutil.copytree(Path("my diary").rename("old"), "my diary")
+    code = Exit.DAMAGED if cause == "damaged key" else Exit.FOLDER_GONE
+    run(*advice(run(*synced, code=code), "sync forget"))
+    run(*synced)
+    assert run("cat", f"{diary}/tuesday").stdout == b"sun"
+    assert Path("my diary/monday").read_text() == "rain"
+
+
+@pytest.mark.parametrize("adviser", ["forget", "put", "sync", "sync of the parent"])
+def test_a_formerly_private_folder_is_uploaded_once_it_is_unmarked(
+    run: Run, node: NodeProcess, plain: str, synced: tuple[str, ...], adviser: str
+) -> None:
+    done = run("sync", "forget", synced[1])
+    upload = "sync", "my diary", node.url + quote(f"{plain}/my diary")
+    if adviser == "put":
+        done = run("put", "my diary", f"{plain}/my diary", code=Exit.USAGE)
+    elif adviser == "sync":
+        done = run(*upload, code=Exit.FOLDER_GONE)
+    elif adviser == "sync of the parent":
+        upload = "sync", ".", node.url + quote(plain)
+        done = run(*upload)
+    run(*advice(done, "private unmark"), "--yes")
+    run(*upload)
+    assert node.read(f"{plain}/my diary/monday") == b"rain"
+
+
+def test_encrypted_files_that_the_server_dropped_are_put_back(
+    run: Run, node: NodeProcess, diary: str, synced: tuple[str, ...]
+) -> None:
+    node.delete(run("private", "path", f"{diary}/monday").stdout.decode().strip())
+    run(*advice(run(*synced, code=Exit.PROBLEMS), "sync release", FOLDER="my diary"))
+    run(*synced)
+    assert run("cat", f"{diary}/monday").stdout == b"rain"
+
+
+def refusal(node: NodeProcess) -> str:
+    """Return the error with which a node refuses to start."""
+    node.log_file.unlink()
+    with pytest.raises(NodeFailedError) as caught:
+        node.start()
+    return caught.value.output
+
+
+def test_a_node_with_a_lost_or_replaced_signing_key_or_identity_file_starts_again(
+    run: Run, tmp_path: Path
+) -> None:
+    with NodeProcess(tmp_path / "my data") as node:
+        node.put("/kept", b"1")
+        node.stop()
+        saved = tmp_path / "saved.key"
+        run("key", "export", "-D", str(node.data), "-o", str(saved))
+        (node.data / "signing.key").unlink()
+        assert "aeorsync key export there, aeorsync key import here" in refusal(node)
+        run("key", "import", str(saved), "-D", str(node.data), "--yes")
+        assert DataFolder(node.data).kept_key().to_text() == saved.read_text().strip()
+        (node.data / "signing.key").write_text(DataFolder.fresh_key().to_file())
+        run(*command_in(refusal(node), "key import"), "-D", str(node.data), "--yes")
+        node.start()
+        assert node.read("/kept") == b"1"
+        node.stop()
+        (node.data / "signing.key").replace(saved)
+        node.flags = "--auth", f"file://{tmp_path}/identity"
+        run(*command_in(refusal(node), "key import", FILE=saved, DATA=node.data), "--yes")
+        node.start()
+        assert node.read("/kept") == b"1"
+
+
+def test_a_folder_is_synced_again_with_a_node_that_left_its_cluster(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    with NodeProcess(tmp_path / "my data") as node:
+        node.put("/docs/plan", b"1")
+        syncs = [("sync", name, f"{node.url}/docs", "--key", node.key or "") for name in "ab"]
+        for words in syncs:
+            run(*words)
+        node.stop()
+        (node.data / "signing.key").unlink()
+        left = run(*command_in(refusal(node), "leave", DATA=node.data), "--yes")
+        node.start()
+        run(*advice(left, "sync forget", FOLDER="a"))
+        run(*advice(run(*syncs[1], code=Exit.FOLDER_GONE), "sync forget"))
+        for words in syncs:
+            Path(words[1], words[1]).touch()
+            run(*words)
+        assert node.paths() == {"/docs/plan", "/docs/a", "/docs/b"}
+
+
+def test_a_withheld_file_is_uploaded_once_it_is_released(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    words = "sync", "my taxes", node.url + quote(plain)
+    run(*words)
+    Path("my taxes/.aeorsyncignore").write_text("my notes\n")
+    Path("my taxes/my notes").write_text("1")
+    run(*words)
+    node.delete(f"{plain}/.aeorsyncignore")
+    withheld = run(*words, code=Exit.PROBLEMS)
+    assert node.read(f"{plain}/my notes") is None
+    run(*advice(withheld, "sync release"))
+    run(*words)
+    assert node.read(f"{plain}/my notes") == b"1"
+
+
+@pytest.mark.parametrize("cause", ["no key", "revoked key"])
+def test_a_refused_command_works_after_the_recommended_login(
+    run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch, cause: str
+) -> None:
+    listing = "ls", "/", "--url", node.url
+    if cause == "revoked key":
+        key = told(run("keys", "create", "old", "--root", "--json"))["key"]
+        run("login", node.url, "--key", key, "--profile", "work")
+        run("keys", "revoke", "old")
+        monkeypatch.setenv("AEORSYNC_PROFILE", "work")
+    monkeypatch.delenv("AEORSYNC_KEY")
+    refused = run(*listing, code=Exit.NODE_REFUSED)
+    run(*advice(refused, "login"), give=f"{node.key}\n".encode())
+    run(*listing)
+
+
+def test_a_directory_whose_disk_is_gone_for_good_is_synced_again(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    words = "sync", "my taxes", node.url + quote(plain)
+    node.put(f"{plain}/scans/one", b"1")
+    run(*words)
+    with mounted(Path("my taxes/scans").absolute()):
+        run(*words, code=Exit.PROBLEMS)
+    Path("my taxes/scans/one").unlink()
+    run(*advice(run(*words, code=Exit.PROBLEMS), "sync forget", FOLDER="my taxes"))
+    run(*words)
+    assert node.read(f"{plain}/scans/one") == b"1"
