@@ -16,7 +16,7 @@ from tests.nodes.conftest import Run, told
 from tests.nodes.test_recommended_commands import advice, diary, there
 from tests.support.advice import command_in
 from tests.support.mounts import mounted
-from tests.support.nodes import NodeFailedError, NodeProcess
+from tests.support.nodes import NodeFailedError, NodeProcess, await_links, wait_until
 from tests.support.stretching import quick_stretch
 
 __all__ = ["diary", "quick_stretch", "there"]
@@ -198,6 +198,25 @@ def test_a_folder_is_synced_again_with_a_node_that_left_its_cluster(
             Path(words[1], words[1]).touch()
             run(*words)
         assert node.paths() == {"/docs/plan", "/docs/a", "/docs/b"}
+
+
+def test_a_node_is_kept_or_removed_and_never_the_default_server_in_its_place(
+    run: Run, node: NodeProcess, tmp_path: Path
+) -> None:
+    with NodeProcess(tmp_path / "peer") as peer:
+        join = advice(run("cluster", "info"), "cluster join")
+        run(*join, *peer.asking, AEORSYNC_JOIN_TOKEN=node.key or "")
+        peer.key = node.key
+        await_links(node, peer)
+        asked = run("cluster", "remove", str(peer.node_id), code=Exit.USAGE)
+        leave = advice(asked, "cluster leave", ITS_URL=peer.url)
+        run(*leave)
+        refused = peer.ask("PUT", "/files/refused", content=b"1").json()["error"]
+        run(*command_in(refused, "cluster leave"), "--url", peer.url)
+        peer.put("/accepted")
+        run(*advice(run(*leave), "cluster leave --remove"), "--yes")
+        wait_until(lambda: node.members()[peer.node_id]["removed_at"])
+        node.put("/still a member")
 
 
 def test_a_withheld_file_is_uploaded_once_it_is_released(

@@ -22,6 +22,7 @@ from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, Target, target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, fingerprint_given, join_key
@@ -157,7 +158,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     text = (
         f"Remove {called} for ever? What only it has stays there, including deleted files and old"
         " versions; if it runs, let it leave first:"
-        " aeorsync cluster leave. It can come back as a new node only."
+        " aeorsync cluster leave --url ITS_URL. It can come back as a new node only."
     )
     _confirm_orphans(orphans, text, is_agreed=yes)
     reply = caller.ask("DELETE", f"{MEMBERS}/{member['node_id']}")
@@ -395,13 +396,15 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
                     raise CommandError("somebody has decided that this node stays")
                 shown.update(words(state))
     except KeyboardInterrupt:
-        text = "the node goes on leaving: aeorsync cluster status shows how far it is; to keep it:"
-        raise CommandError(f"{text} aeorsync cluster leave --stay", Exit.INTERRUPTED) from None
+        status = node_command(node, "cluster", "status")
+        stay = node_command(node, "cluster", "leave", "--stay")
+        text = f"the node goes on leaving. To see how far it is: {status}. To keep it: {stay}"
+        raise CommandError(text, Exit.INTERRUPTED) from None
     node_id = ask(node, "GET", "/sync/status")["node_id"]
     if removes and not state["removed"] and not state["deleted"]:
         ask(node, "DELETE", f"{MEMBERS}/{node_id}")
         state = ask(node, "GET", LEAVING)
-    show({"node_id": node_id, **state}, _draw_left, as_json=as_json)
+    show({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:
         raise CommandError(
             "the history is not handed over, so this node was not removed. The other nodes need"
@@ -411,7 +414,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
         )
 
 
-def _draw_left(state: Reply) -> list[Text]:
+def _draw_left(node: Target, state: Reply) -> list[Text]:
     if state["deleted"]:
         return [Text(printable(words(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]
@@ -419,5 +422,6 @@ def _draw_left(state: Reply) -> list[Text]:
         lines.append(Text("it is removed from the cluster, and can come back as a new node only"))
     else:
         text = "To come back later, start it and say --stay. If it will not come back:"
-        lines += [Text(text, "dim"), Text("  aeorsync cluster leave --remove", "cyan")]
+        command = node_command(node, "cluster", "leave", "--remove")
+        lines += [Text(text, "dim"), Text(f"  {command}", "cyan")]
     return lines
