@@ -66,7 +66,7 @@ _WORST_FIRST: Final = (
 )
 _PERMANENT_CODES: Final = frozenset({Exit.FAILED, Exit.USAGE, Exit.CONFIG, Exit.INTERRUPTED})
 _START_AFRESH: Final = (
-    "If that is as it should be: aeorsync sync forget FOLDER, then sync it again with --private;"
+    "If that is as it should be, run `{forget}`. Then sync it again with --private;"
     " both sides are merged then, and nothing is lost"
 )
 
@@ -98,11 +98,9 @@ def explain(error: Exception, folder: SyncFolder, node: Target | None) -> str:
         if isinstance(error, UntrustedError) and error.is_unknown:
             return hints.unknown_authority(node)
     if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):
-        reason += f". {_START_AFRESH}"
-    forget = shlex.join(["aeorsync", "sync", "forget", str(folder.local)])
-    return reason.replace(
-        ": aeorsync sync forget FOLDER, then", f", run `{forget}`. Then"
-    ).replace("aeorsync sync forget FOLDER", forget)
+        forget = shlex.join(["aeorsync", "sync", "forget", str(folder.local)])
+        return f"{reason}. {_START_AFRESH.format(forget=forget)}"
+    return reason
 
 
 def sync_command(folder: SyncFolder) -> str:

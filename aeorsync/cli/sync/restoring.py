@@ -19,6 +19,7 @@ from urllib.parse import quote
 from aeorsync.cli.file_client import ServerPath, on
 from aeorsync.cli.local_paths import find_synced
 from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.output.text import console
 from aeorsync.cli.sync.keeper import stand_in
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -56,6 +57,12 @@ from aeorsync.runtime import bridge
 WAIT_S: Final = 60.0
 """How long another process may take to close the folder."""
 _POLL_S: Final = 0.1
+_ACTIVITIES: Final = {
+    RestoreStep.COMPARE: "Comparing this disk with the server",
+    RestoreStep.SAVE: "Uploading local changes",
+    RestoreStep.APPLY: "Restoring this disk",
+    RestoreStep.REFILL: "Downloading missing files",
+}
 _NOT_SYNCED: Final = frozenset({Why.WITHHELD, Why.SPECIAL, Why.NOT_EMPTY})
 """Problems about files that take no part in the sync, and so none in a restore."""
 
@@ -187,7 +194,8 @@ class LocalFolder:
                     raise FolderUnusableError(error.message) from error
                 await bridge.run(complete, ledger, outcome)
 
-        on(self._node, dry_run)
+        with console(err=True).status(_ACTIVITIES[RestoreStep.COMPARE]):
+            on(self._node, dry_run)
         return found
 
     @contextmanager
@@ -257,7 +265,8 @@ class LocalFolder:
             async with self._sync(client, step, self._record.ledger, spared) as sync:
                 return await sync.run_once()
 
-        self._outcome = outcome = on(self._node, passes)
+        with console(err=True).status(_ACTIVITIES[step]):
+            self._outcome = outcome = on(self._node, passes)
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
 
