@@ -100,7 +100,7 @@ def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
     sending |= {"/blobs/stretches"}
     of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
     of_peers |= {"search", "join", "leave", "repair", "trigger", "stop"}
-    of_peers |= {"cycles", "joining", "holding"}
+    of_peers |= {"cycles", "joining", "holding", "trash", "fetch-past"}
     care = {"/versions/import", "/system/repair", "/system/gc"}
     care |= {"/operations"}  # of other systems' programs, which know no such header
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
