@@ -44,7 +44,6 @@ from aeorsync.api.web.replies import LinkReply, Listing
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
-from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRangeError, BadRequestError, NotFoundError, PreconditionError
@@ -298,9 +297,8 @@ def _chosen(
         raise refusal
     entry = view.live_entry(path)
     version = None if entry is None else entry.version(version_id)
-    if entry is not None and version is not None and version.deleted:
-        # The deletion of an earlier file at this path, which holds that file; or one in conflict.
-        version = version if version in visible_versions(entry).losers else None
+    if version is not None and version.deleted:
+        version = None  # it holds the file that it deleted, which the history may list
     if version is None and node.is_present:
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
         version = version or find_earlier(view, path, version_id, question.access)
