@@ -99,7 +99,7 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in laptop.chmods})
     _expect_modes(world, laptop, disk_before)
     known = len(disk_before.tree | server_before.tree)
-    to_confirm = guard.pending_deletions(world, laptop)[THERE]
+    pending = guard.pending_deletions(world, laptop)
 
     laptop.set_asleep(is_asleep=False)
     outcome = run(world, laptop)
@@ -119,8 +119,10 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     _require_no_return(world, laptop, server_before, touched)
     if not laptop.was_held:
         guard.require_within_limit(world, laptop, disk_before, server_before)
-    elif laptop.confirms and len(to_confirm) > laptop.limit(known):
-        model.confirmed |= to_confirm
+    elif laptop.confirms:
+        model.confirmed.update(
+            *(one for one in pending.values() if len(one) > laptop.limit(known))
+        )
     waiting = laptop.removed & on_server if is_partial else set[Placed]()
     model.replace(laptop.removed - waiting, new & on_server)
     laptop.removed, laptop.unsent = waiting, (new - on_server) & on_disk
