@@ -104,7 +104,8 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
     """
     placement, since = repository.placement, kept_since(repository)
     with repository.view() as view:
-        for entries in _steps(repository, [view.head.graves]):
+        # A live path also holds a deleted file, if another version was written concurrently.
+        for entries in _steps(repository, [view.head.root, view.head.graves]):
             wanted = {
                 version.content: key
                 for key, data in entries
