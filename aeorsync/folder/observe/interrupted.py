@@ -129,8 +129,16 @@ def _untaken(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
         is_there = not local.parent(path) or ledger.agreed(local.parent(path)) is not None
         if state is None or state.kind == Kind.DIRECTORY or not is_there:
             continue
-        if was is None or was.version != state.version:
+        if was is None or (was.version != state.version and not _is_chmod(was, state)):
             yield path, state
+
+
+def _is_chmod(was: Agreed, state: RemoteState) -> bool:
+    """Whether a version has the agreed content, with permissions that the disk may lack."""
+    before, after = was.permissions, state.permissions(was)
+    return bool(
+        was.content == state.content and before and after and before.shared != after.shared
+    )
 
 
 def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None:
