@@ -131,6 +131,9 @@ def ls(  # noqa: PLR0913  # one parameter a flag
             say_entries_json(where, shown, is_more=False)
         else:
             say_entries(shown, whole=recursive, long=long)
+        if private := [root for root in past.private if recursive or _depth(where, root) <= 1]:
+            text = f"Private folders that have changed since are not listed: {joined(private)}."
+            say(Text(f"{text} List each by its own path.", "yellow"), err=True)
         require_genuine(shown)
         _require_known([path for path in past.unknown if recursive or _depth(where, path) <= 1])
         return

@@ -1,4 +1,4 @@
-"""Lists a path as it was at an earlier time, for ``ls --at`` and ``tree --at``."""
+"""Lists a path as it was at an earlier time, for ``ls --at``."""
 
 from dataclasses import dataclass
 
@@ -8,6 +8,7 @@ from aeorsync.cli.files.folder_then import folder_at
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
+from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
 
@@ -19,11 +20,12 @@ class PastListing:
     Attributes:
         entries: Each folder comes before its contents.
         unknown: Paths whose state at that time is not kept. They are not among the entries.
+        private: Private folders that have changed since. They are not among the entries either.
     """
 
     entries: list[Entry]
     unknown: list[str]
-    is_folder: bool
+    private: list[str]
 
 
 async def list_at(client: AsyncClient, path: str, at_ms: int) -> PastListing:
@@ -36,11 +38,18 @@ async def list_at(client: AsyncClient, path: str, at_ms: int) -> PastListing:
     if then is None:
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
-        return PastListing([_renamed(entry, path)], [], is_folder=False)
+        return PastListing([_renamed(entry, path)], [], [])
     found = {entry.path: entry for entry in await _walk(client, path)}
     await then.ask(client)  # the walk may include changes made since the first request
     for unknown in then.unknown:
         found.pop(unknown, None)
+    if then.private:  # from above, a node does not say what was different in them
+        omitted = {*then.private, *(root + SUFFIX for root in then.private)}
+        found = {
+            at: one
+            for at, one in found.items()
+            if omitted.isdisjoint((at, *paths.ancestors(paths.TreePath(at))))
+        }
     for changed, change in then.changes.items():
         if change.version is None:
             found.pop(changed, None)
@@ -53,7 +62,7 @@ async def list_at(client: AsyncClient, path: str, at_ms: int) -> PastListing:
             if len(folder) > len(path) and folder not in found:
                 found[folder] = _renamed(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
     ordered = [found[at] for at in sorted(found, key=lambda at: at.split("/"))]
-    return PastListing(ordered, sorted(set(then.unknown)), is_folder=True)
+    return PastListing(ordered, sorted(set(then.unknown)), then.private)
 
 
 async def _walk(client: AsyncClient, path: str) -> list[Entry]:
