@@ -160,7 +160,10 @@ class Model:
 
     def observe(self, server: Seen) -> None:
         """Record what a server shows."""
-        self.acknowledged |= versions_in(server)
+        # A file that is only named like a conflict copy has its history under that name.
+        files = {(leaf.content, path) for path, leaf in server.tree.items() if leaf.kind == "file"}
+        sides = versions_in(Seen({}, server.copies, []))
+        self.acknowledged |= files | sides
         for content, path in versions_in(server):
             self.paths_of[content].add(path)
         self.modes = {

@@ -193,7 +193,9 @@ def probe(world: World, route: Route) -> None:
     links = [one for one, leaf in tree.items() if leaf.kind == "link"]
     tails = ["", *(f"/{one.split('/', cut)[-1]}" for one in denied[:1] for cut in range(3))]
     paths = [*denied[:2], *(link + tail for link in links[:1] for tail in tails)]
-    pages = [f"/{PRIVATE_NAME}/{name}" for name in world.diary or ()]
+    # A person at a laptop may have the diary's key.
+    names = () if route.name == "local" else world.diary or ()
+    pages = [f"/{PRIVATE_NAME}/{name}" for name in names]
     for path in (*(f"{TOP}/{one}" for one in paths), *pages[:1]):
         with suppress(RefusedError):
             world.require_no_secret(route.name, route.read(path)[0], is_limited=route.is_limited)

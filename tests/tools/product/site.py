@@ -148,7 +148,7 @@ class Site:
     def mode_of(self, node: NodeProcess, path: str) -> str | None:
         """Return the mode that a node lists for a file, such as ``600``."""
         listed = self.observer(node).get(quote(f"/files{TOP}/{parent_of(path)}")).json()
-        modes = {item["path"]: item["mode"] for item in listed.get("items", ())}
+        modes = {item["path"]: item.get("mode") for item in listed.get("items", ())}
         return modes.get(f"{TOP}/{path}")
 
     def can_read(self, node: NodeProcess, content: str, path: str) -> bool:
