@@ -43,8 +43,8 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
         path: As in the request.
         kept_at: Where its versions are: another path if a directory above was renamed since.
         is_directory: Whether a directory was there last.
-        is_purged: Whether it was purged, so that no version is known. A path that exists is
-            listed only if it, or its history, was purged.
+        is_purged: Whether it or its history was purged, so that versions are missing. A path that
+            exists is listed only then.
         versions: The latest 100 versions that are kept, the latest first.
     """
 

@@ -95,17 +95,18 @@ class _DeletedPaths:
         path = _readable(text, self._access)
         if path is None or path == ROOT:
             return None
+        # The record of a purge outlasts its tombstones.
+        ways = (path, *paths.ancestors(path)) if self._history_purged else ()
+        is_history_purged = not self._history_purged.isdisjoint(ways)
         if place := next(self._tombstones(path), None):
             at, last = place
             is_directory = last.kind == Kind.DIRECTORY and not last.is_purge
             kept = () if last.kind == Kind.DIRECTORY else past_versions(self._view, at)
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
-            item = DeletedPath(text, at, is_directory, last.is_purge)
+            item = DeletedPath(text, at, is_directory, last.is_purge or is_history_purged)
             if self._view.live_entry(path) is None:
                 return _Deleted(item, [one.version for one in latest])
-        # The record of a purge outlasts its tombstones.
-        ways = (path, *paths.ancestors(path)) if self._history_purged else ()
-        if self._history_purged.isdisjoint(ways):
+        if not is_history_purged:
             return None
         is_purged = not self._purged.isdisjoint(ways) or self._view.live_entry(path) is not None
         return _Deleted(DeletedPath(text, path, is_purged=True), []) if is_purged else None

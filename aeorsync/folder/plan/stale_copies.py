@@ -65,8 +65,8 @@ _REMOVED: Final = (
     " content. To get {which} back: {command}"
 )
 _PURGED: Final = (
-    "{what} purged on the server, and this folder uploads its copy again. To remove {which} for"
-    " good, also from this folder: {command}"
+    "{what} purged on the server, or old versions were, and this folder uploads its copy again. To"
+    " remove {which} for good, also from this folder: {command}"
 )
 _PURGED_CONFLICT: Final = (
     "{what} purged on the server, or only old versions were. This folder uploads its different"
