@@ -30,13 +30,23 @@ def pending_deletions(world: World, laptop: Laptop) -> dict[str, set[Placed]]:
     return {HERE: here - laptop.unsent, THERE: vanished(server, disk) & laptop.removed}
 
 
-def record_hold(world: World, laptop: Laptop) -> None:
-    """Record that the guard holds. It must not ask again for what someone has confirmed."""
+def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> None:
+    """Record that the guard holds. It must not ask again for what someone has confirmed.
+
+    With ``is_released``, the status may still show a hold that was released a moment ago.
+    """
     pending = pending_deletions(world, laptop)
     is_confirmed = pending[HERE] and pending[HERE] <= world.model.confirmed and not pending[THERE]
-    if is_confirmed and laptop.max_delete == DEFAULT_LIMIT and not laptop.is_afresh:
+    if (
+        is_confirmed
+        and laptop.max_delete == DEFAULT_LIMIT
+        and not (laptop.is_afresh or is_released)
+    ):
         raise InvariantError("truth", "the guard asks again after a confirmation", laptop.name)
     laptop.was_held = True
+    if laptop.confirms:
+        for hold in laptop.status()["held"]:
+            world.model.confirmed |= pending[HERE if hold["side"] == "local" else THERE]
     world.cover(laptop.route, (), "guard")
     routes = [*world.deleted_through, *["peer"] * (len(world.site.nodes) > 1)]
     world.covered |= {(route, "guard") for route in routes}

@@ -75,7 +75,7 @@ def _require_exact(
 ) -> None:
     """Require that a preview has listed exactly the files that then changed, or were left out."""
     announced = {one for one in _paths(plan["changes"]) if _is_file_in(one, *trees)}
-    is_wrong = any(map(laptop.is_meant_to_sync, announced ^ changed))
+    is_wrong = any(map(laptop.is_meant_to_sync, announced ^ set(map(original_of, changed))))
     if is_wrong or _paths(plan["not_restored"]) != left_out:
         detail = f"announced {sorted(announced)}, changed {sorted(changed)}"
         raise InvariantError("truth", "the preview of a restore is not exact", detail)

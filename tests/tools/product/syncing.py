@@ -98,8 +98,6 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     model.uploaded_again(laptop.syncable(new))
     touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in laptop.chmods})
     _expect_modes(world, laptop, disk_before)
-    known = len(disk_before.tree | server_before.tree)
-    pending = guard.pending_deletions(world, laptop)
 
     laptop.set_asleep(is_asleep=False)
     outcome = run(world, laptop)
@@ -119,10 +117,6 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     _require_no_return(world, laptop, server_before, touched)
     if not laptop.was_held:
         guard.require_within_limit(world, laptop, disk_before, server_before)
-    elif laptop.confirms:
-        model.confirmed.update(
-            *(one for one in pending.values() if len(one) > laptop.limit(known))
-        )
     waiting = laptop.removed & on_server if is_partial else set[Placed]()
     model.replace(laptop.removed - waiting, new & on_server)
     laptop.removed, laptop.unsent = waiting, (new - on_server) & on_disk
@@ -139,10 +133,12 @@ def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> se
     """Return the contents that a client without records has uploaded again, and said so.
 
     The manual states both cases ("Starting afresh"): purged files, which the server cannot
-    recognize, and ``--direction push`` into a server that has lost most files.
+    recognize, and ``--direction push`` into a server that has lost most files. It also states that
+    a file returns silently if no reachable node has its bytes.
     """
     output = laptop.output() if laptop.is_afresh else ""
-    if _REFILLING not in output:
+    lacks_bytes = laptop.is_afresh and world.site.is_placed and world.site.is_cut
+    if _REFILLING not in output and not lacks_bytes:
         created = created - recoverable(world, created) if _PURGED in output else set()
     world.model.uploaded_again(laptop.syncable(created))
     return hashes_of(created)
@@ -235,13 +231,15 @@ def _run_once(world: World, laptop: Laptop) -> Outcome:
 
 def _await_watcher(world: World, laptop: Laptop) -> Outcome:
     began = calm_since = time.monotonic()
+    is_released = False
     while (now := time.monotonic()) - began < _WATCH_TIMEOUT_S and laptop.watcher.poll() is None:
         state, problems = laptop.peek_state()
         is_held = "held" in problems
         if is_held:
-            guard.record_hold(world, laptop)
+            guard.record_hold(world, laptop, is_released=is_released)
         if is_held and laptop.confirms:
             laptop.release_all()
+            is_released = True
         if state != "problems" or (is_held and laptop.confirms):
             calm_since = now
         if not world.differences(laptop) and state in {"in-sync", "conflicts", "problems"}:
