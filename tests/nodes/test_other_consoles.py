@@ -126,12 +126,14 @@ def test_a_wish_that_fails_leaves_no_link_that_gives_everything(tmp_path: Path) 
         b.change(a, label="west wing")
         assert "Successfully" in done(b, "update_node", hostname="west wing")["message"]
         wait_until(lambda: a.members()[b.node_id]["addresses"])
+        # Once b is stopped, a recognizes only the addresses that b has announced so far.
+        announced = a.members()[b.node_id]["addresses"][0]
         a.told("DELETE", f"/sync/peers/{b.node_id}")
         refused = operate(a, "configure_cluster", connections=[{"url": b.url}, {}])
         assert (refused.status_code, a.peers()) == (400, [])
         b.stop()
         wish = {"database": "dev", "table": "docs", "subscribe": True, "publish": True}
-        assert operate(a, "add_node", url=b.url, subscriptions=[wish]).status_code == 503
+        assert operate(a, "add_node", url=announced, subscriptions=[wish]).status_code == 503
         assert all(one["sync_paths"] == ["/dev/docs/**"] for one in a.peers())
 
 
