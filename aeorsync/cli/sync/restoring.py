@@ -16,6 +16,8 @@ from tempfile import TemporaryDirectory
 from typing import Final
 from urllib.parse import quote
 
+from msgspec.structs import replace
+
 from aeorsync.cli.file_client import ServerPath, on
 from aeorsync.cli.local_paths import find_synced
 from aeorsync.cli.node_call import CommandError
@@ -47,7 +49,7 @@ from aeorsync.folder.model.events import (
     Problem,
     Why,
 )
-from aeorsync.folder.model.options import Options, RestorePass, RestoreStep
+from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import Scope
 from aeorsync.folder.observe import places
 from aeorsync.folder.observe.private_folders import PrivateFolders
@@ -291,13 +293,8 @@ class LocalFolder:
 
             secret, part = FolderKey(key.secret), folder.remote.path
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
-        options = Options(
-            direction=folder.direction,
-            include=folder.include,
-            exclude=folder.exclude,
-            delete_local=folder.delete_local,
-            delete_remote=folder.delete_remote,
-            dry_run=step is RestoreStep.COMPARE,
+        options = replace(
+            folder.options(folder.max_delete, dry_run=step is RestoreStep.COMPARE),
             restore=RestorePass(step, self._inside, frozenset(map(self._relative, spared))),
         )
         return FolderSync(
