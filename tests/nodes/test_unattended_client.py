@@ -26,6 +26,7 @@ from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, first_of
 from aeorsync.config.settings import Exit, Target
+from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.lock import PairLock, lock_of
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
@@ -178,6 +179,22 @@ def test_the_recommended_commands_adopt_a_replaced_folder_while_the_client_waits
     uploads(node, laptop, "two")
     assert on_server(node, laptop) == ["one", "two"]
     assert (laptop.root / "one").exists()
+
+
+def test_a_backup_with_another_folder_id_copied_over_a_watched_folder_stops_the_sync(
+    node: NodeProcess, laptop: FolderProcess, tmp_path: Path
+) -> None:
+    backup = tmp_path / "backup"
+    backup.mkdir()
+    os.setxattr(backup, identity.ATTRIBUTE, b"0" * 32)
+    laptop.start()
+    uploads(node, laptop, "one")
+    subprocess.run(["/bin/cp", "-a", f"{backup}/.", laptop.root], check=True)
+    await_client(laptop, Client.WAITING, "folder")
+    follow(laptop, status_text(laptop, Exit.FOLDER_GONE), "forget")
+    follow(laptop, note_of_forgotten_folder(laptop), "http")
+    uploads(node, laptop, "two")
+    assert on_server(node, laptop) == ["one", "two"]
 
 
 def test_a_folder_that_is_forgotten_while_its_client_waits_is_no_longer_synced(

@@ -96,6 +96,21 @@ def read(folder: int) -> str:
     return text if len(text) == _SIZE and _HEX.issuperset(text) else ""
 
 
+def is_replaced(folder: int, mark: str) -> bool:
+    """Whether an open folder that had the id ``mark`` counts as another one now; see the top.
+
+    An id that cannot be read at the moment, as with too many open files, proves nothing.
+    """
+    found = read(folder) if mark else ""
+    if found or not mark:
+        return found != mark
+    try:
+        os.stat(FILE, dir_fd=folder, follow_symlinks=False)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError) and not mounts.is_linux(mounts.kind(folder))
+    return False
+
+
 def known(ledger: Ledger) -> RootId | None:
     """Return which folder a ledger is about; None before anything was agreed."""
     text = ledger.journal.root

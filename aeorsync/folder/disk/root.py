@@ -9,7 +9,7 @@ program may replace a folder by a symlink at any moment. A walk ends in a `direc
 
 The folder may be *gone*: `check` compares what is at its path with what is held open, and
 `identity` with what an earlier run saw. A disk that is not mounted is an error, not an empty
-folder.
+folder. So is a backup that was copied over the open folder and brought another id with it.
 
 A file whose dates, size and inode stay the same is taken for unchanged. Two things have to hold
 for that. They do on the file systems of Linux; of other disks a temporary file of ours tells:
@@ -107,12 +107,7 @@ class SafeRoot:
         self.chunking = chunking
         if known is not None and not known.is_at(self._handle, self.id):
             self.close()
-            forget = shlex.join(["aeorsync", "sync", "forget", str(path)])
-            raise RootGoneError(
-                f"{path} is not the folder it was: is its disk mounted? Nothing was changed. If"
-                " it was replaced on purpose, also by a copy or a backup of itself, run"
-                f" `{forget}`. Then sync it again"
-            )
+            raise _replaced_error(path, "Nothing was changed")
 
     def close(self) -> None:
         """Close the folder."""
@@ -169,14 +164,18 @@ class SafeRoot:
             if not self.id.mark:
                 before = "" if self._known is None else self._known.mark
                 with self.folder() as top:
-                    self.id = replace(self.id, mark=identity.give(top, before))
+                    # Another client of this folder may have given it an id since it was opened.
+                    mark = "" if before else identity.read(top.handle)
+                    self.id = replace(self.id, mark=mark or identity.give(top, before))
         return self.id
 
     def check(self) -> None:
-        """Raise `RootGoneError` unless the folder is still at its path."""
+        """Raise `RootGoneError` unless the folder is still at its path, and has its id."""
         with suppress(OSError):
             found = self.path.stat()
             if (found.st_dev, found.st_ino) == self._seen:
+                if identity.is_replaced(self._handle, self.id.mark):
+                    raise _replaced_error(self.path, "Nothing more was changed")
                 return
         raise RootGoneError(
             f"{self.path} is gone, or another folder is there now: is its disk mounted? Nothing"
@@ -321,6 +320,14 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
         if error.errno in _NAME:
             raise BadNameError(f"this disk cannot hold the name {shown} ({reason})") from error
         raise DiskError(f"the disk refused {shown}: {reason}; what was there is kept") from error
+
+
+def _replaced_error(path: Path, outcome: str) -> RootGoneError:
+    forget = shlex.join(["aeorsync", "sync", "forget", str(path)])
+    return RootGoneError(
+        f"{path} is not the folder it was: is its disk mounted? {outcome}. If it was replaced on"
+        f" purpose, also by a copy or a backup of itself, run `{forget}`. Then sync it again"
+    )
 
 
 def _umask() -> int:

@@ -72,6 +72,36 @@ def test_a_removed_id_is_put_back_where_the_disk_knows_the_folder(
     assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.mark
 
 
+def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder: Path) -> None:
+    with SafeRoot(folder, "0123abcd") as root:
+        root.mark()
+        os.removexattr(folder, identity.ATTRIBUTE)
+        root.check()
+        os.setxattr(folder, identity.ATTRIBUTE, b"0" * 32)
+        with pytest.raises(RootGoneError, match=r"not the folder it was.*sync forget"):
+            root.check()
+
+
+@pytest.mark.usefixtures("stick")
+def test_an_open_stick_is_refused_once_its_id_file_is_replaced_or_deleted(folder: Path) -> None:
+    with SafeRoot(folder, "0123abcd") as root:
+        root.mark()
+        with patch.object(os, "open", side_effect=OSError(errno.EMFILE, "too many open files")):
+            root.check()
+        (folder / FILE).write_text("0" * 32)
+        with pytest.raises(RootGoneError, match="not the folder it was"):
+            root.check()
+        (folder / FILE).unlink()
+        with pytest.raises(RootGoneError, match="not the folder it was"):
+            root.check()
+
+
+def test_two_clients_that_open_a_new_folder_give_it_one_id(folder: Path) -> None:
+    with SafeRoot(folder, "0123abcd") as first, SafeRoot(folder, "4567abcd") as second:
+        assert first.mark() == second.mark()
+        first.check()
+
+
 def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, folder: Path) -> None:
     first = sync(ledger, folder)
     folder.rename(folder.with_name("original"))
