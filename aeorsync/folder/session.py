@@ -53,6 +53,7 @@ from aeorsync.folder.observe.renewal import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.sync_pass import LookScope, Pair, Pass
 from aeorsync.folder.transfers import Traffic
+from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.folder.watch.reasons import Reasons, hear_folder, hear_server, watch_over
 from aeorsync.folder.watch.retry import Retry, keeps_folder_open
@@ -181,6 +182,7 @@ class FolderSync:
                 hear_folder(watch, pair.root, pair.ledger, reasons),
                 hear_server(self.client, pair.scope, reasons),
                 self._hear_release(reasons),
+                poll_confirmations(pair, reasons),
                 self._keep_equal(reasons, meter, retry or Retry(report)),
             )
 

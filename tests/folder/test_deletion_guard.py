@@ -235,16 +235,44 @@ def test_an_api_deletion_is_held_until_one_machine_releases_it(a: Person, b: Per
     assert a.held == b.held == NOTES
 
 
-async def test_a_watcher_follows_a_later_confirmation_with_its_next_full_scan(
+async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_rescan(
     a: Person, b: Person
 ) -> None:
-    b.options = Options(rescan_s=0.2)
     await asyncio.to_thread(share, a, b, *PHOTOS, *NOTES)
     await asyncio.to_thread(delete_on_server, a, "photos")
     async with watched(b):
         await until(lambda: has_problems(b))
         await asyncio.to_thread(a.sync, Options(agreed=frozenset(PHOTOS)))
         await until(lambda: not has_problems(b))
+    assert b.held == NOTES
+
+
+async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_others(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("aeorsync.folder.watch.confirmations.POLL_S", 0.01)
+    monkeypatch.setattr("aeorsync.folder.watch.confirmations.MAX_PATHS", 4)
+    a.options = Options(exclude=("photos",))
+    await asyncio.to_thread(b.make, *PHOTOS, *NOTES)
+    await asyncio.to_thread(sync, b, a)
+    await asyncio.to_thread(delete_on_server, a, "photos")
+    await asyncio.to_thread(delete_on_server, a, "notes")
+    async with watched(b):
+        assert held(b) == {Side.LOCAL: 35}
+        await asyncio.to_thread(a.sync, replace(a.options, agreed=frozenset(NOTES)))
+        await until(lambda: not (b.path / "notes").exists())
+    assert (b.held, held(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
+
+
+async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_files(
+    a: Person, b: Person
+) -> None:
+    await asyncio.to_thread(share, a, b, *PHOTOS, *NOTES)
+    b.delete("photos")
+    async with watched(b):
+        assert held(b) == {Side.REMOTE: 30}
+        await asyncio.to_thread(delete_on_server, a, "photos", **{"X-AeorSync-Confirmed": "true"})
+        await until(lambda: not (has_problems(b) or held(b)))
     assert b.held == NOTES
 
 

@@ -517,8 +517,7 @@ class DeletionGuard:
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
             # The server knows best when files were deleted there, and by which clock.
             asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
-            versions = await bridge.run(self._versions, asked)
-            on_server = await self._work.server.deletions(versions)
+            on_server = await self._work.server.deletions(await self._versions(asked))
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
             hold = Hold(
                 side=decision.side,
@@ -531,11 +530,8 @@ class DeletionGuard:
         count = len(decision.held)
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 
-    def _versions(self, paths: Iterable[str]) -> dict[str, Held]:
-        """Return the last agreed version of some files, by their paths on the server."""
-        agreed = ((x, self._ledger.agreed(x) or self._journal.tombstones.get(x)) for x in paths)
-        absolute = self._work.scope.absolute
-        return {absolute(x): Held(was.version, was.base) for x, was in agreed if was and was.base}
+    async def _versions(self, paths: Iterable[str]) -> dict[str, Held]:
+        return await bridge.run(holds.agreed_versions, self._ledger, self._work.scope, paths)
 
     def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
@@ -590,7 +586,7 @@ class DeletionGuard:
                 x._replace(is_confirmed=x.path in confirmed) for x in self._plan.drop
             ]
         elif not self._held[Side.LOCAL].get(""):  # that answer was about the server, not the files
-            versions = await bridge.run(self._versions, confirmed - self._answer.confirmed)
+            versions = await self._versions(confirmed - self._answer.confirmed)
             try:
                 await self._work.server.deletions(versions, confirm=True)
             except AeorError as error:

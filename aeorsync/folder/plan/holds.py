@@ -20,6 +20,8 @@ from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
+from aeorsync.folder.model.remote import Scope
+from aeorsync.wire.sync import Held
 
 WHERE: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
 _OPPOSITE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
@@ -46,6 +48,14 @@ def open_holds(ledger: Ledger) -> list[Hold]:
     """Return the summaries of the sides that wait for the user."""
     counts, holds = unreleased_counts(ledger), ledger.journal.holds or []
     return [replace(hold, count=counts[hold.side]) for hold in holds if hold.side in counts]
+
+
+def agreed_versions(ledger: Ledger, scope: Scope, paths: Iterable[str]) -> dict[str, Held]:
+    """Return the last agreed version of some files, by their paths on the server."""
+    agreed = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
+    return {
+        scope.absolute(x): Held(was.version, was.base) for x, was in agreed if was and was.base
+    }
 
 
 def release(ledger: Ledger, side: Side) -> int:

@@ -1,0 +1,59 @@
+"""Notices when another machine confirms deletions that a watching client holds.
+
+A later confirmation changes no file, so the server sends no event for it. While the client holds
+deletions that came from the server, it polls for their confirmation; otherwise it sends nothing.
+The poll only starts a pass, in which the guard decides (`plan.deletion_limit`).
+"""
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from aeorsync.errors import AeorError
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import Side
+from aeorsync.folder.plan import holds
+from aeorsync.folder.sync_pass import Pair
+from aeorsync.folder.watch.reasons import Reasons
+from aeorsync.runtime import bridge
+
+POLL_S: Final = 3.0
+MAX_PATHS: Final = 500
+"""Paths in one request. The paths of a larger hold take turns."""
+
+
+async def poll_confirmations(pair: Pair, reasons: Reasons) -> None:
+    """Start a full pass whenever a held deletion is newly confirmed, until cancelled."""
+    if pair.options.max_delete.is_strict:
+        return
+    queue: list[str] = []
+    # Each confirmed version starts one pass at most, even if the guard still holds it afterwards.
+    noticed: set[tuple[str, str]] = set()
+    while True:
+        await asyncio.sleep(POLL_S)
+        with suppress(AeorError):  # a pass reports what is wrong with the server or the ledger
+            if not await bridge.run(_awaits_confirmation, pair.ledger):
+                queue, noticed = [], set()
+                continue
+            queue = queue or await bridge.run(_unreleased_paths, pair.ledger)
+            batch, queue = queue[:MAX_PATHS], queue[MAX_PATHS:]
+            versions = await bridge.run(holds.agreed_versions, pair.ledger, pair.scope, batch)
+            reply = await pair.server.seen(versions)
+            confirmed = {(x, versions[x].version) for x in versions.keys() & reply.confirmed}
+            if not confirmed <= noticed:
+                noticed |= confirmed
+                queue = []
+                reasons.local(None)
+
+
+def _awaits_confirmation(ledger: Ledger) -> bool:
+    """Whether the folder has a hold that a confirmation on another machine can end. Blocking."""
+    journal = ledger.journal
+    if journal.remote_gone or journal.doubt:  # only this machine's user decides about these
+        return False
+    return any(hold.side is Side.LOCAL for hold in journal.holds or ())
+
+
+def _unreleased_paths(ledger: Ledger) -> list[str]:
+    held = holds.held_paths(ledger)[Side.LOCAL]
+    return [path for path, is_released in held.items() if not is_released]
