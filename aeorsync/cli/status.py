@@ -48,7 +48,8 @@ def _draw(reply: Reply, node: Target) -> list[RenderableType]:
     ]
     if reply["peers"]:
         return [*lines, peers_table(reply["peers"])]
-    return [*lines, Text("No peers. Link one: aeorsync peers add http://host:6830", "dim")]
+    link = node_command(node, "peers", "add", "http://host:6830")
+    return [*lines, Text(f"No peers. Link one: {link}", "dim")]
 
 
 def _named(reply: Reply) -> str:

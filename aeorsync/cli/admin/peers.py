@@ -126,7 +126,7 @@ def peers() -> None:
 @peers.command("list")
 def list_peers(*, caller: Caller) -> None:
     """List the peers of a node, with their states."""
-    none = Text("No peers. Link one: aeorsync peers add http://host:6830", "dim")
+    none = Text(f"No peers. Link one: {_example_link(caller.node)}", "dim")
     caller.show(
         caller.ask("GET", "/sync/peers"),
         lambda answer: [peers_table(answer["items"]) if answer["items"] else none],
@@ -218,8 +218,12 @@ def _cycle(caller: Caller, peer: str | None, direction: str) -> None:
     if text := missed(reply, direction):
         raise CommandError(text, is_told=True)
     if not reply["peers_synced"]:
-        text = f"there are no peers to {direction} with; see aeorsync peers add"
+        text = f"there are no peers to {direction} with; link one: {_example_link(caller.node)}"
         raise CommandError(text, is_told=True)
+
+
+def _example_link(node: Target) -> str:
+    return node_command(node, "peers", "add", "http://host:6830")
 
 
 def _limit(text: str | None) -> int | str | None:

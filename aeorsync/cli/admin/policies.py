@@ -14,6 +14,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.text import count, table, when
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 
 EPILOG: Final = """\
@@ -53,7 +54,8 @@ def policies() -> None:
 @policies.command("list")
 def list_policies(*, caller: Caller) -> None:
     """List what is said of folders. Of each thing, the nearest folder that says any decides."""
-    none = Text("No policies. Make one: aeorsync policies set FOLDER --conflicts newest", "dim")
+    example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
+    none = Text(f"No policies. Make one: {example}", "dim")
     caller.show(caller.ask("GET", _URL), lambda it: [_table(it["items"]) if it["items"] else none])
 
 

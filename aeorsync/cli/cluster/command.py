@@ -86,7 +86,7 @@ def status(*, caller: Caller) -> None:
 
     aeorsync status tells more of the links of one node.
     """
-    caller.show(overview.collected(caller.node), overview.drawn)
+    caller.show(overview.collected(caller.node), lambda it: overview.drawn(it, caller.node))
 
 
 @cluster.command("join")
@@ -421,7 +421,10 @@ def _draw_left(node: Target, state: Reply) -> list[Text]:
     if state["removed"]:
         lines.append(Text("it is removed from the cluster, and can come back as a new node only"))
     else:
-        text = "To come back later, start it and say --stay. If it will not come back:"
-        command = node_command(node, "cluster", "leave", "--remove")
-        lines += [Text(text, "dim"), Text(f"  {command}", "cyan")]
+        for text, option in (
+            ("To come back later, start it and run:", "--stay"),
+            ("If it will not come back, run this before you switch it off:", "--remove"),
+        ):
+            command = node_command(node, "cluster", "leave", option)
+            lines += [Text(text, "dim"), Text(f"  {command}", "cyan")]
     return lines

@@ -10,6 +10,7 @@ from rich.text import Text
 from aeorsync.cli.node_call import Reply, ask
 from aeorsync.cli.output.tables import lasting, peer_name
 from aeorsync.cli.output.text import count, size, table
+from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Target
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -146,8 +147,8 @@ def _presence(facts: Reply, link: Reply | None) -> str:
     return told if told != "active" and state != "honeymoon" else _STATES.get(state, state)
 
 
-def drawn(reply: Reply) -> list[RenderableType]:
-    """Render it for 80 columns."""
+def drawn(reply: Reply, target: Target | None = None) -> list[RenderableType]:
+    """Render it for 80 columns; the commands that it recommends go to ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
         "NODE": [name_cell(called(node)) for node in found],
@@ -166,7 +167,7 @@ def drawn(reply: Reply) -> list[RenderableType]:
         if node["reason"] and node["presence"] != "paused"
     ]
     notes += [Text(f"{called(node)}: {text}") for node in found for text in _work(node)]
-    notes += [Text(text, "yellow") for text in _advice(reply)]
+    notes += [Text(text, "yellow") for text in _advice(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
     return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
 
@@ -242,7 +243,11 @@ def _title(reply: Reply) -> str:
     return f"{count(len(reply['nodes']), 'node')}{state}"
 
 
-def _advice(reply: Reply) -> Iterator[str]:
+def _command(target: Target | None, *arguments: str) -> str:
+    return node_command(target, *arguments) if target else shlex.join(("aeorsync", *arguments))
+
+
+def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
     """Yield what somebody has to do; nothing where all is well."""
     if reply.get("shut_out"):
         yield reply["shut_out"]
@@ -253,17 +258,18 @@ def _advice(reply: Reply) -> Iterator[str]:
         yield f"{called(reply['nodes'][0])}: {printable(text)}"
     for folder in reply.get("unwritten", ()):
         names = ", ".join(map(printable, folder["writers"]))
+        command = _command(target, "policies", "set", _name(folder["path"]), "--writers", "NODE")
         yield (
             f"{folder['path']}: nodes that came later lack files, which were last on {names}."
-            " Nobody else may write there. Name a node that has them: aeorsync policies set"
-            f" {shlex.quote(_name(folder['path']))} --writers NODE"
+            f" Nobody else may write there. Name a node that has them: {command}"
         )
     if found := reply["conflict_count"]:
         shown = f"{found}+ conflicts" if reply["more_conflicts"] else count(found, "conflict")
-        yield f"{shown} to decide: aeorsync conflicts list"
+        yield f"{shown} to decide: {_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
         if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_MS:
-            yield f"{called(node)} is away for long; if it is lost: aeorsync cluster remove NODE"
+            command = _command(target, "cluster", "remove", str(node["node_id"]))
+            yield f"{called(node)} is away for long; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
     voters, there = len(states), sum(state in _THERE for state in states)

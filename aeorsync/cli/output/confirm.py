@@ -29,7 +29,8 @@ def confirm(question: str, *, is_agreed: bool) -> None:
         return
     if not sys.stdin.isatty():
         text = "There is no terminal to answer at, so nothing was changed; to do it, say --yes"
-        raise StartupError(f"{question} {text}", Exit.USAGE)
+        # An error is one line: a line break would be shown as an escape sequence.
+        raise StartupError(" ".join((*question.splitlines(), text)), Exit.USAGE)
     if not agrees(question):
         raise StartupError("nothing was changed", Exit.FAILED)
 

@@ -122,18 +122,18 @@ def told(found: Orphans, name: str) -> list[str]:
         lines.append(
             f"{name} is the last node that may change {', '.join(found.unwritten)}. Nobody could"
             " then, before you name another one that has the files: aeorsync policies set FOLDER"
-            " --writers NODE"
+            " --writers NODE."
         )
     if found.unkept:
         lines.append(
             f"No other node would keep all files of {', '.join(found.unkept)}: see aeorsync"
-            " policies list"
+            " policies list."
         )
     if found.files:
         few = ", ".join(found.examples[:3]) + (", ..." if found.files > 3 else "")  # noqa: PLR2004
         noun = "file is" if found.files == 1 else "files are"
         lines.append(
             f"{found.files:,} {noun} on {name} alone ({few}). To bring them to others first:"
-            " aeorsync cluster leave --url ITS_URL"
+            " aeorsync cluster leave --url ITS_URL."
         )
     return lines

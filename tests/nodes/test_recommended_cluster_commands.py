@@ -1,0 +1,221 @@
+"""A command that a message recommends for a cluster does what the message says."""
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from aeorsync.cli.cluster import overview
+from aeorsync.cluster.members.absence import APART
+from aeorsync.config.settings import Exit
+from aeorsync.storage.data_folder import DataFolder, open_repository
+from tests.nodes.conftest import SOON, Run, absence, told
+from tests.nodes.test_recommended_commands import advice, make_conflict
+from tests.support.advice import command_in
+from tests.support.nodes import NodeProcess, Pair, await_links, pair, settle, wait_until
+from tests.support.ports import NOBODY
+
+
+@pytest.fixture
+def environment(tmp_path: Path) -> dict[str, str]:
+    """A command that names no server reaches none, and no command is wrapped."""
+    home = {"HOME": str(tmp_path), "XDG_CONFIG_HOME": str(tmp_path / "config")}
+    return {**home, "AEORSYNC_URL": NOBODY, "COLUMNS": "1000", "NO_COLOR": "1"}
+
+
+@pytest.fixture
+def two(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
+    """Two nodes for one test; commands have their root key."""
+    with pair(tmp_path, *SOON) as made:
+        monkeypatch.setenv("AEORSYNC_KEY", made[0].key or "")
+        yield made
+
+
+def write_refusal(node: NodeProcess, path: str = "/probe") -> str:
+    """Write to a node until it refuses; return its error."""
+    wait_until(lambda: not node.ask("PUT", f"/files{path}", content=b"1").is_success)
+    return str(node.ask("PUT", f"/files{path}", content=b"1").json()["error"])
+
+
+def join_as_recommended(message: str, node: NodeProcess, cluster: NodeProcess) -> None:
+    """Start a stopped node with the options that a message gives for joining."""
+    found = re.search(r"start it with (--join URL --\w+)", message)
+    assert found, message
+    options = found[1].replace("URL", cluster.url).split()
+    node.flags = (*SOON, *options, "--join-token", cluster.key or "")
+    node.start()
+
+
+def test_a_node_without_peers_is_linked_by_the_recommended_command(run: Run, two: Pair) -> None:
+    a, b = two
+    for words, code in ((["status"], 0), (["peers", "list"], 0), (["peers", "push"], 1)):
+        run("peers", "remove", str(b.node_id), "--url", a.url)
+        hint = run(*words, "--url", a.url, code=code)
+        run(*advice(hint, "peers add", **{"http://host:6830": b.url}))
+        await_links(a)
+        a.put(f"/{words[-1]}")
+        settle(a, b)
+    assert b.paths() == {"/status", "/list", "/push"}
+
+
+def test_the_first_policy_is_made_by_the_recommended_command(
+    run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
+    run(*advice(run("policies", "list", "--url", node.url), "policies set", FOLDER="/drafts"))
+    [made] = node.get("/sync/policies")["items"]
+    assert (made["path"], made["conflicts"]) == ("/drafts/**", "newest")
+
+
+def test_conflicts_in_the_overview_are_listed_by_the_recommended_command(
+    run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
+    node.post(f"/versions/forks/{make_conflict(node, '/disputed')}/promote")
+    shown = run("cluster", "status", "--url", node.url)
+    assert b"/disputed" in run(*advice(shown, "conflicts list")).stdout
+
+
+def test_a_node_that_cannot_remove_itself_leaves_stays_and_is_removed_as_recommended(
+    run: Run, two: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = two
+    remove = "cluster", "remove", str(b.node_id), "--yes", "--url", b.url
+    leave = *advice(run(*remove, code=Exit.FAILED), "cluster leave"), "--url", b.url
+    run(*advice(run(*leave), "cluster leave --stay"))
+    b.put("/after staying")
+
+    def interrupt(*_: object) -> str:
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr("aeorsync.cli.cluster.command.words", interrupt)
+        interrupted = run(*leave, code=Exit.INTERRUPTED)
+    assert b"leaving" in run(*advice(interrupted, "cluster status")).stdout
+    run(*advice(interrupted, "cluster leave --stay"))
+    b.put("/after the interruption")
+
+    run(*leave)
+    run(*remove)
+    assert a.members()[b.node_id]["removed_at"]
+    assert a.paths() == {"/after staying", "/after the interruption"}
+
+
+def test_a_node_with_too_few_others_and_the_only_copy_of_files_leaves_as_recommended(
+    run: Run, two: Pair
+) -> None:
+    a, b = two
+    run("policies", "set", "/films", "--copies", "2", "--url", b.url)
+    refused = run("cluster", "leave", "--url", b.url, code=Exit.FAILED)
+    run(*advice(refused, "policies set"), "/films", "--copies", "1", "--url", b.url)
+    paths = [f"/films/{number}" for number in range(30)]
+    for path in paths:
+        b.put(path, path.encode() * 1000)
+    settle(a, b)
+    asked = run("cluster", "remove", str(b.node_id), "--url", a.url, code=Exit.USAGE)
+    warning = asked.stderr.decode().partition(" alone (")[2]
+    run(*command_in(warning, "cluster leave", ITS_URL=b.url))
+    b.kill()
+    assert [a.read(path) for path in paths] == [path.encode() * 1000 for path in paths]
+
+
+def test_a_folder_that_loses_its_last_writer_gets_another_by_the_recommended_command(
+    run: Run, two: Pair
+) -> None:
+    a, b = two
+    folders = "/before", "/refused", "/my photos"
+    for folder in folders:
+        a.told("PUT", "/sync/policies", json={"path": folder, "writers": [b.node_id]})
+    remove = "cluster", "remove", str(b.node_id), "--url", a.url
+    warned = run(*remove, code=Exit.USAGE)
+    run(*advice(warned, "policies set", FOLDER="/before", NODE=a.node_id), "--url", a.url)
+    run(*remove, "--yes")
+    refused = write_refusal(a, "/refused/file")
+    run(*command_in(refused, "policies set", FOLDER="/refused", NODE=a.node_id), "--url", a.url)
+    run(*advice(run("cluster", "status", "--url", a.url), "policies set", NODE=a.node_id))
+    for folder in folders:
+        a.put(f"{folder}/file")
+    assert told(run("cluster", "status", "--json", "--url", a.url))["unwritten"] == []
+
+
+def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
+    run: Run, two: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a, b = two
+    monkeypatch.setattr(overview, "_LONG_MS", -1)
+    a.kill()
+    b.put("/only here")
+    b.kill()
+    a.start()
+    wait_until(lambda: a.link(b)["presence"] == "failed")
+    run(*advice(run("cluster", "status", "--url", a.url), "cluster remove"), "--yes")
+    assert a.members()[b.node_id]["removed_at"]
+
+    b.flags = SOON
+    b.start()
+    wait_until(lambda: "aeorsync leave" in str(b.peers()))
+    reason = b.link(a)["reason"]
+    b.stop()
+    run(*command_in(reason, "leave", DATA=b.data), "--yes")
+    join_as_recommended(reason, b, a)
+    wait_until(lambda: a.read("/only here"))
+
+
+def test_a_copy_of_a_running_node_becomes_a_node_of_its_own_as_recommended(
+    run: Run, tmp_path: Path
+) -> None:
+    # The first node does not wait a minute before it takes a second process for a copy.
+    patch = "from aeorsync.cluster.members import roster\nroster.TWIN_S = -1\n"
+    (tmp_path / "sitecustomize.py").write_text(patch)
+    with (
+        NodeProcess(tmp_path / "a", *SOON, PYTHONPATH=str(tmp_path)) as a,
+        a.admit(tmp_path / "b", *SOON) as b,
+    ):
+        b.put("/before")
+        settle(a, b)
+        b.stop()
+        shutil.copytree(b.data, tmp_path / "my copy")
+        b.start()
+        await_links(a, b)
+        with NodeProcess(tmp_path / "my copy", *SOON) as copy:
+            copy.key = a.key
+            refused, reason = write_refusal(copy), copy.link(a)["reason"]
+            leave = command_in(reason, "leave", DATA=copy.data)
+            assert command_in(refused, "leave", DATA=copy.data) == leave
+            copy.stop()
+            run(*leave, "--yes")
+            join_as_recommended(reason, copy, a)
+            await_links(copy)
+            copy.put("/from the copy")
+            b.put("/from the original")
+            expected = {"/before", "/from the copy", "/from the original"}
+            wait_until(lambda: all(one.paths() >= expected for one in (a, b, copy)))
+            assert a.members().keys() == {a.node_id, b.node_id, copy.node_id}
+
+
+def test_a_node_that_no_other_answers_after_a_merge_goes_on_alone_as_recommended(
+    run: Run, two: Pair
+) -> None:
+    a, b = two
+    a.kill()
+    b.put("/kept")
+    b.stop()
+    # As after a merge whose cluster was lost before the two sides compared their deletions.
+    with closing(open_repository(DataFolder(b.data), b.node_id)) as repository:
+        APART.write(repository, value=True)
+    b.flags, old_id = SOON, b.node_id
+    b.start()
+    refused = run("peers", "decide", "keep", "--url", b.url, code=Exit.FAILED)
+    b.stop()
+    left = run(*advice(refused, "leave", DATA=b.data), "--yes")
+    b.start()
+    assert not absence(b)
+    run("sync", "folder", b.url)
+    assert Path("folder/kept").read_text() == "/kept"
+
+    a.start()
+    run(*advice(left, "cluster remove", URL=a.url), "--yes")
+    assert a.members()[old_id]["removed_at"]
