@@ -283,4 +283,7 @@ def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
         most = f"{voters - needed or 'none'} may fail; with one node more, {needed - 1} may"
         yield f"a quorum of {voters} nodes is {needed}, so {most}"
     if len(reply["nodes"]) == 1:
-        yield "a second node would keep everything when this one fails: aeorsync start --join"
+        yield (
+            "a second node would keep everything when this one fails. On another machine:"
+            " aeorsync login URL, then aeorsync start --join URL"
+        )
