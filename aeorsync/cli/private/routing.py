@@ -1,6 +1,5 @@
 """Finds the private folder that the paths of a command are in, and its key; see `opening`."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -26,6 +25,7 @@ from aeorsync.errors import (
     OtherFolderError,
 )
 from aeorsync.remote.connection import Connection
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import printable
 from aeorsync.wire.limits import MAX_PAGE
 
@@ -94,7 +94,7 @@ async def root_of(roots: Roots, where: ServerPath, look: Look) -> str | None:
                 return kept.root
             raise OtherFolderError(
                 f"{kept.root} is private, and the node shows no private folder there. Nothing was"
-                f" sent. If it is gone for good: aeorsync sync forget {shlex.quote(note.local)}"
+                f" sent. If it is gone for good: {forget_command(note.local)}"
             )
     root = await roots.above(path, is_folder=is_folder)
     if root is not None or look is Look.ABOVE or path == "/":

@@ -1,7 +1,6 @@
 """Does the work of ``aeorsync private unmark``: allows unencrypted uploads of a directory."""
 
 import os
-import shlex
 from pathlib import Path
 
 from rich.text import Text
@@ -15,6 +14,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import printable
 
 
@@ -52,7 +52,7 @@ def _require_not_synced(folder: Path) -> None:
             continue
         is_same_path = os.path.realpath(note.local) == os.path.realpath(folder)
         if is_same_path or (record.ledger.exists() and identity.is_there(record.ledger, folder)):
-            forget = shlex.join(["aeorsync", "sync", "forget", note.local])
+            forget = forget_command(note.local)
             text = (
                 f"{folder} is synced with the private folder {note.url}{note.path}. Nothing was"
                 f" changed. End that sync first: {forget}"

@@ -32,6 +32,7 @@ from aeorsync.folder.observe.private_folders import PrivateFolderError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.retry import describe
+from aeorsync.runtime.command_lines import forget_command
 
 # The first match counts, because some of these classes are subclasses of others.
 _CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
@@ -98,7 +99,7 @@ def explain(error: Exception, folder: SyncFolder, node: Target | None) -> str:
         if isinstance(error, UntrustedError) and error.is_unknown:
             return hints.unknown_authority(node)
     if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):
-        forget = shlex.join(["aeorsync", "sync", "forget", str(folder.local)])
+        forget = forget_command(folder.local)
         return f"{reason}. {_START_AFRESH.format(forget=forget)}"
     return reason
 

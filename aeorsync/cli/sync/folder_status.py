@@ -5,7 +5,6 @@ client, so the note is corrected by the locks and the heartbeat of the record.
 """
 
 import os
-import shlex
 from enum import Enum
 from typing import Final
 
@@ -17,6 +16,7 @@ from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.heartbeat import Liveness
 from aeorsync.folder.ledger.registry import FolderRecord, Note, State
 from aeorsync.folder.model.events import Cause
+from aeorsync.runtime.command_lines import forget_command
 
 
 class Client(Enum):
@@ -123,7 +123,7 @@ def _corrected(note: Note, client: Client) -> FolderStatus:
         reason = "the watching client has ended"
         if note.cause:
             reason += f". It was waiting: {note.reason}"
-        forget = shlex.join(["aeorsync", "sync", "forget", note.local])
+        forget = forget_command(note.local)
         advice = f"To continue, {restart} If you no longer sync this folder, run `{forget}`."
         return FolderStatus(_stopped(note, reason), client, advice)
     return FolderStatus(note, client)

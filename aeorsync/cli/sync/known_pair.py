@@ -9,7 +9,6 @@ The checks take no lock and scan nothing, so they are cheap enough for every ret
 """
 
 import os
-import shlex
 from contextlib import suppress
 
 from aeorsync.cli.sync.failures import sync_command
@@ -22,6 +21,7 @@ from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, Note
 from aeorsync.folder.observe.changes import OtherClusterError
+from aeorsync.runtime.command_lines import forget_command
 
 
 class KnownPair:
@@ -90,8 +90,7 @@ class KnownPair:
             return
         advice = f"run `{sync_command(self._folder)}`."
         if not self.has_lost_ledger:
-            forget = f"aeorsync sync forget {shlex.quote(str(self._folder.local))}"
-            advice = f"first run `{forget}`. Then {advice}"
+            advice = f"first run `{forget_command(self._folder.local)}`. Then {advice}"
         raise OtherClusterError(
             f"{self._folder.remote.url} is not the cluster that this folder was synced with."
             f" Nothing was changed. To sync with the new one, {advice}"

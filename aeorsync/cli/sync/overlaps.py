@@ -17,7 +17,6 @@ their hashes.
 
 import os
 import pwd
-import shlex
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
@@ -34,6 +33,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
 from aeorsync.folder.scan.ignore import Ignore, Selection
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import mounts
 from aeorsync.runtime.redact import redact
 
@@ -108,7 +108,7 @@ def _text(one: Note, other: Note) -> str:
         f"{one.local} and {other.local} lie in each other, and so do {one.path} and {other.path}"
         " on the server, so each would copy the other without end. Nothing was changed. Give them"
         " paths there that lie apart, or ignore the inner folder in the outer one. If"
-        f" {other.local} is not synced any more: aeorsync sync forget {shlex.quote(other.local)}"
+        f" {other.local} is not synced any more: {forget_command(other.local)}"
     )
 
 
@@ -246,5 +246,5 @@ def _text_of_sign(here: Path, top: Path, sign: Sign) -> str:
         f"{here} lies in {top}, which {who} keeps, and their paths on the server lie in each"
         " other, too, so each would copy the other without end. Nothing was changed. Choose a path"
         f" there that lies apart, or let {who} ignore this folder. If {top} is not synced any"
-        f" more, {who} says so: aeorsync sync forget {shlex.quote(str(top))}"
+        f" more, {who} says so: {forget_command(top)}"
     )

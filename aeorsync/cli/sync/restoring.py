@@ -7,7 +7,6 @@ command is interrupted, the folder is in an ordinary state: the next sync contin
 
 import asyncio
 import os
-import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -55,6 +54,7 @@ from aeorsync.folder.observe import places
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
+from aeorsync.runtime.command_lines import forget_command
 
 WAIT_S: Final = 60.0
 """How long another process may take to close the folder."""
@@ -189,7 +189,7 @@ class LocalFolder:
                     async with self._sync(client, RestoreStep.COMPARE, ledger) as sync:
                         outcome = await sync.run_once(collect)
                 except RootGoneError as error:
-                    forget = shlex.join(["aeorsync", "sync", "forget", self._note.local])
+                    forget = forget_command(self._note.local)
                     advice = f"If it is lost, run {forget} and sync again to download it"
                     raise FolderUnusableError(f"{error.message}. {advice}") from error
                 except OtherFolderError as error:

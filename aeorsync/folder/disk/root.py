@@ -25,7 +25,6 @@ for that. They do on the file systems of Linux; of other disks a temporary file 
 import errno
 import os
 import re
-import shlex
 import stat
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -43,6 +42,7 @@ from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory, Handle, Owner
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import beneath, durable, mounts
 from aeorsync.runtime.disk.birth import birth_ns
 
@@ -323,7 +323,7 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
 
 
 def _replaced_error(path: Path, outcome: str) -> RootGoneError:
-    forget = shlex.join(["aeorsync", "sync", "forget", str(path)])
+    forget = forget_command(path)
     return RootGoneError(
         f"{path} is not the folder it was: is its disk mounted? {outcome}. If it was replaced on"
         f" purpose, also by a copy or a backup of itself, run `{forget}`. Then sync it again"

@@ -4,7 +4,6 @@ The plain files are on the same machine anyway. While the key is there the folde
 whatever the node shows, also if the ledger is lost.
 """
 
-import shlex
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +14,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, CorruptError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import durable
 
 FILE: Final = "private.key"
@@ -39,7 +39,7 @@ def read_key(record: Path) -> PrivateKey | None:
         return None
     except (OSError, *UNREADABLE) as error:
         note = FolderRecord(record).read()
-        forget = shlex.join(["aeorsync", "sync", "forget", note.local if note else "FOLDER"])
+        forget = forget_command(note.local if note else "FOLDER")
         raise CorruptError(
             f"the key of a private folder cannot be read ({record / FILE}). Nothing was changed."
             f" Run `{forget}`. Then sync it again with --private"

@@ -31,7 +31,6 @@ altogether. That is noted (`Journal.doubt`), and if it has never seen our versio
 decides (`plan.deletion_limit`).
 """
 
-import shlex
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -51,6 +50,7 @@ from aeorsync.folder.model.remote import RemoteState, Scope, Server
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import bridge
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import DiffReply, Held
 
 _SOME: Final = 200
@@ -150,7 +150,7 @@ class Observer:
         is_renamed = known not in {None, cluster}
         if is_renamed:
             if known not in (await self._work.server.blob_config()).formerly:
-                forget = shlex.join(["aeorsync", "sync", "forget", str(self._work.root.path)])
+                forget = forget_command(self._work.root.path)
                 raise OtherClusterError(_OTHER.format(forget))
             await bridge.run(self._rename, cluster)
         self._answers = cluster

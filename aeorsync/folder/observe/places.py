@@ -40,6 +40,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import DISK, PRIVATE
 from aeorsync.runtime import bridge, private_marker
+from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
 """What a place is that leads out of the folder; the others are `DISK`, `PRIVATE` and `Own`."""
@@ -215,7 +216,7 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
             told.append(_problem(path, Why.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))))
         elif what == DISK:
             is_there = path in mounted or root.is_elsewhere(path)
-            forget = shlex.join(["aeorsync", "sync", "forget", str(root.path)])
+            forget = forget_command(root.path)
             text = _MOUNTED if is_there else _AWAY.format(local.printable(forget))
             told.append(_problem(path, Why.SPECIAL, text))
         elif root.look(path) is not None:

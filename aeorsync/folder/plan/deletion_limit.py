@@ -47,6 +47,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import SeenAnswer
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
 from aeorsync.runtime import bridge
+from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import Held
 
 _BURST_MS: Final = 60_000
@@ -453,7 +454,7 @@ class DeletionGuard:
         message = (
             f"{local.printable(self._work.scope.absolute(''))} was renamed, moved or deleted on"
             " the server. Syncing has stopped and your files are kept. If it has a new path, run"
-            f" `{holds.command('sync', 'forget', root)}` and sync with that path; a guest needs a"
+            f" `{forget_command(root)}` and sync with that path; a guest needs a"
             " new invitation. To delete the files here too, run"
             f" `{holds.release_command(root, Side.LOCAL)}`"
         )

@@ -8,7 +8,6 @@ The empty path stands for a question about the whole folder, such as whether the
 right one. It belongs to the local side. Blocking.
 """
 
-import shlex
 from collections.abc import Container, Iterable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -21,6 +20,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.remote import Scope
+from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import Held
 
 WHERE: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
@@ -92,14 +92,9 @@ def forget_held(ledger: Ledger, path: str, spared: Container[str] = ()) -> None:
         ledger.recent.forget_deletions(one for one in recent if local.is_inside(one, path))
 
 
-def command(*words: str | Path) -> str:
-    """Return an ``aeorsync`` command as the user types it."""
-    return shlex.join(["aeorsync", *map(str, words)])
-
-
 def release_command(root: Path, side: Side) -> str:
     """Return the command that carries out the held deletions of one side."""
-    return command("sync", "release", root, f"--delete-{side.value}")
+    return command_line("sync", "release", root, f"--delete-{side.value}")
 
 
 def restore_command(root: Path, hold: Hold) -> str:
@@ -107,7 +102,7 @@ def restore_command(root: Path, hold: Hold) -> str:
     moment = (_EPOCH + timedelta(milliseconds=hold.before_ms)).astimezone()
     # After a restore the server is as the user wants it, and only this disk lacks the files.
     at = "now" if hold.is_restored else moment.isoformat(timespec="milliseconds")
-    return command("restore", root / hold.directory, "--at", at)
+    return command_line("restore", root / hold.directory, "--at", at)
 
 
 def summary(hold: Hold) -> str:
