@@ -289,37 +289,63 @@ class DeletionGuard:
         decision = _Decision(side, held={path for path in unchecked if not notes[path]})
         if not deleted:
             return decision
-        limit, recent = self._options.max_delete, self._ledger.recent
-        moves = self._moves(side, deleted)
-        decision.births = {new: recent.born_ms(old) for old, new in moves.items()}
-        paths = deleted.keys() - moves.keys()
-        regenerable = set[str]()
-        if limit.number:
-            written = self._written(side)
-            regenerable = routine_deletions.find_regenerable(self._work, side, paths, written)
-        paths -= regenerable
-        decision.total = self._total() - len(regenerable)
+        routine = self._exempt_routine(decision, deleted)
+        paths = deleted.keys() - routine
         decision.confirmed = {path for path in paths if notes.get(path)}
         paths -= decision.confirmed
-        is_trusting = side is Side.LOCAL and not limit.is_strict
-        elsewhere = paths & self._answer.confirmed if is_trusting else set()
+        elsewhere = self._confirmed_elsewhere(side, paths)
         paths -= elsewhere
-        counting = recent.deletions(side, young_since_ms=self._now_ms - _YOUNG_COUNT_MS)
-        earlier = [one for one in counting if one.path not in deleted]
-
-        def count(some: set[str]) -> _Count:
-            return _Count(earlier, [self._deletion(x, deleted[x], decision.total) for x in some])
-
         # If held files have turned out not to count, the limit alone decides about the others.
-        is_recounted = not notes.keys().isdisjoint((*moves, *regenerable, *elsewhere))
+        is_recounted = not notes.keys().isdisjoint(routine | elsewhere)
         was_held = bool(decision.held) or not (is_recounted or paths.isdisjoint(notes))
-        self._apply_limit(decision, count(paths), was_held=was_held)
-        is_reviewed = bool(decision.confirmed) or (
-            bool(elsewhere) and count(paths | elsewhere).exceeded_since(limit, 0) is not None
-        )
-        if is_reviewed and not decision.held:
-            decision.forgotten = earlier
+        planned = self._planned_deletions(paths, deleted, decision.total)
+        count = _Count(self._earlier_deletions(side, deleted), planned)
+        self._apply_limit(decision, count, was_held=was_held)
+        followed = self._planned_deletions(elsewhere, deleted, decision.total)
+        if self._is_reviewed(decision, count, followed):
+            decision.forgotten = count.earlier
         return decision
+
+    def _exempt_routine(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
+        """Return the moved and the regenerable files; set the decision's births and total."""
+        side = decision.side
+        moves = self._moves(side, deleted)
+        decision.births = {new: self._ledger.recent.born_ms(old) for old, new in moves.items()}
+        regenerable = set[str]()
+        if self._options.max_delete.number:
+            paths, written = deleted.keys() - moves.keys(), self._written(side)
+            regenerable = routine_deletions.find_regenerable(self._work, side, paths, written)
+        decision.total = self._total() - len(regenerable)
+        return moves.keys() | regenerable
+
+    def _confirmed_elsewhere(self, side: Side, paths: set[str]) -> set[str]:
+        """Return the paths for which this machine accepts another machine's confirmation."""
+        is_trusting = side is Side.LOCAL and not self._options.max_delete.is_strict
+        return paths & self._answer.confirmed if is_trusting else set()
+
+    def _is_reviewed(self, decision: _Decision, count: _Count, elsewhere: list[Deletion]) -> bool:
+        """Whether a person has seen a mass deletion, so that earlier deletions no longer count.
+
+        A confirmation on another machine shows that only if the deletions exceed the limit.
+        """
+        if decision.held:
+            return False
+        if decision.confirmed:
+            return True
+        both = _Count(count.earlier, [*count.planned, *elsewhere])
+        return bool(elsewhere) and both.exceeded_since(self._options.max_delete, 0) is not None
+
+    def _earlier_deletions(self, side: Side, deleted: Container[str]) -> list[Deletion]:
+        """Return the deletions of earlier passes that still count, except those planned again."""
+        young_since_ms = self._now_ms - _YOUNG_COUNT_MS
+        counting = self._ledger.recent.deletions(side, young_since_ms=young_since_ms)
+        return [one for one in counting if one.path not in deleted]
+
+    def _planned_deletions(
+        self, paths: set[str], deleted: dict[str, bytes], total: int
+    ) -> list[Deletion]:
+        """Return the records of some planned deletions."""
+        return [self._deletion(path, deleted[path], total) for path in paths]
 
     def _deletion(self, path: str, content: bytes, total: int) -> Deletion:
         """Return the record of a planned deletion."""
