@@ -7,14 +7,7 @@
     that is written again with its old stamp         when it is written again
     that is a deletion                               with the version that it deleted
 
-A record is only ever a tombstone, so it replicates and expires like any deletion. It lies among
-the forks because older nodes keep it there without reading it:
-
-    /.aeordb-system/forks/settled/<directory>/arrived.<incarnation>-<last n>
-
-It covers the versions directly in that directory whose dots range from the number in its target to
-the one in its name. So renaming or deleting a directory adds one record for all of its files.
-Entries of the root use their own path instead: the filters of a link do not apply to the root.
+The records are `storage.commit.range_records` of the kind ``arrived``.
 
 Most versions need no record: `default_arrival` is right for them.
 """
@@ -23,16 +16,16 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias
 
-from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import MAX_PATH
 from aeorsync.core.tree.nodes import Finder
-from aeorsync.core.versions import Content, Dot, Kind, Version, decode_entry
+from aeorsync.core.versions import Dot, Version
+from aeorsync.storage.commit import range_records
 from aeorsync.storage.commit.path_state import State
-from aeorsync.storage.tree.snapshot_records import SETTLED
+from aeorsync.storage.commit.range_records import directory_of
 from aeorsync.storage.tree.views import View
 
 _NS_PER_MS: Final = 1_000_000
-_DIGITS: Final = 16
+_KIND: Final = b"arrived"
 
 
 class Arrival(NamedTuple):
@@ -70,11 +63,11 @@ class Arrivals:
         """Return the recorded arrival of a version of a path."""
         start = record_key(key, dot)
         if self._last is None or not self._last[0] <= start <= self._last[1]:
-            found, prefix = self._tombstones.first(start), start[:-_DIGITS]
-            if found is None or found[:-_DIGITS] != prefix:
+            ranges = range_records.next_ranges(self._tombstones, start)
+            if not ranges:
                 return None
-            record = decode_entry(self._tombstones.get(found) or b"").versions[0]
-            self._last = prefix + record.target.encode(), found, arrival_in(record)
+            first_key, last_key, record = ranges[0]
+            self._last = first_key, last_key, arrival_in(record)
         first, _, arrival = self._last
         return arrival if first <= start else None
 
@@ -86,17 +79,17 @@ def arrival_in(record: Version) -> Arrival:
 
 def record_key(key: bytes, last: Dot) -> bytes:
     """Return the key of the record whose range ends with a version of a path."""
-    return b"%s%s\0arrived.%016x-%016x" % (SETTLED, _directory_of(key), *last)
+    return range_records.record_key(_KIND, directory_of(key), last)
 
 
 def is_record(key: bytes) -> bool:
     """Whether a key is that of an arrival record."""
-    return key.startswith(SETTLED) and key.rpartition(b"\0")[2].startswith(b"arrived.")
+    return range_records.is_record(_KIND, key)
 
 
 def records_of(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
     """Yield the keys and states of the records for all versions that one operation has written."""
-    ordered = sorted((_directory_of(key), dot, key, arrival) for key, dot, arrival in versions)
+    ordered = sorted((directory_of(key), dot, key, arrival) for key, dot, arrival in versions)
     for (_, _, arrival), run in groupby(ordered, lambda one: (one[0], one[1][0], one[3])):
         rows = list(run)
         (_, first, _, _), (_, last, key, _) = rows[0], rows[-1]
@@ -106,16 +99,5 @@ def records_of(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
 
 
 def _record(first: Dot, arrival: Arrival) -> State:
-    target = b"%016x" % first[1]
-    return State(
-        kind=Kind.SYMLINK,
-        deleted=True,
-        content=Content(content_hash(target), len(target)),
-        target=target.decode(),
-        executable=arrival.is_first,
-        mtime=arrival.when_ms * _NS_PER_MS,
-    )
-
-
-def _directory_of(key: bytes) -> bytes:
-    return key.rpartition(b"\0")[0] or key
+    mtime = arrival.when_ms * _NS_PER_MS
+    return range_records.record_state(first, executable=arrival.is_first, mtime=mtime)

@@ -1,30 +1,22 @@
 """Records which deletions a person has confirmed, so that no other machine asks again.
 
 A version cannot get a new field, and a deletion may be confirmed long after it was made. So a
-confirmation is a system tombstone of its own, which replicates and expires like any deletion. It
-lies beside the records of `storage.commit.arrivals`, where older nodes keep it without reading it:
-
-    /.aeordb-system/forks/settled/<directory>/confirmed.<incarnation>-<last n>
-
-It covers the deletions directly in that directory whose dots range from the number in its target
-to the one in its name. A range has no gaps, so it covers no deletion that was not confirmed.
+confirmation is a record of its own: one of the `storage.commit.range_records`, of the kind
+``confirmed``. Its range has no gaps, so it covers no deletion that was not confirmed.
 """
 
 from collections.abc import Iterable, Iterator
 from typing import Final
 
 from aeorsync.core import dots
-from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import MAX_PATH
 from aeorsync.core.tree.nodes import Finder
-from aeorsync.core.versions import Content, Dot, Kind, decode_entry
+from aeorsync.core.versions import Dot
+from aeorsync.storage.commit import range_records
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State
-from aeorsync.storage.tree.snapshot_records import SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
 
-_NAME: Final = b"confirmed."
-_DIGITS: Final = 16
+_KIND: Final = b"confirmed"
 
 
 def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
@@ -33,23 +25,21 @@ def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
     The caller has checked that the client may delete these paths.
     """
     deletions = sorted(
-        (_directory_of(key), version.dot)
+        (range_records.directory_of(key), version.dot)
         for key in (draft.edited if keys is None else keys)
         if not is_system_key(key) and (entry := draft.entry(key)) is not None
         for version in entry.versions
         if version.deleted
     )
     for directory, first, last in _ranges(deletions):
-        place, target = _record_key(directory, last), b"%016x" % first[1]
+        place = range_records.record_key(_KIND, directory, last)
         if len(place) < MAX_PATH:
-            content = Content(content_hash(target), len(target))
-            record = State(Kind.SYMLINK, deleted=True, content=content, target=target.decode())
-            draft.set_aside(place, record)
+            draft.set_aside(place, range_records.record_state(first))
 
 
 def is_record(key: bytes) -> bool:
     """Whether a key is that of a confirmation."""
-    return key.startswith(SETTLED) and key.rpartition(b"\0")[2].startswith(_NAME)
+    return range_records.is_record(_KIND, key)
 
 
 class Confirmations:
@@ -60,12 +50,9 @@ class Confirmations:
 
     def has(self, key: bytes, deletion: Dot) -> bool:
         """Whether a deletion of a path was confirmed."""
-        start = _record_key(_directory_of(key), deletion)
-        found = self._tombstones.first(start)
-        if found is None or found[:-_DIGITS] != start[:-_DIGITS]:
-            return False
-        records = decode_entry(self._tombstones.get(found) or b"").versions
-        return any(record.target.encode() <= start[-_DIGITS:] for record in records)
+        start = range_records.record_key(_KIND, range_records.directory_of(key), deletion)
+        ranges = range_records.next_ranges(self._tombstones, start)
+        return any(one.first_key <= start for one in ranges)
 
 
 def _ranges(deletions: list[tuple[bytes, Dot]]) -> Iterator[tuple[bytes, Dot, Dot]]:
@@ -79,12 +66,3 @@ def _ranges(deletions: list[tuple[bytes, Dot]]) -> Iterator[tuple[bytes, Dot, Do
                 continue
         yield directory, deletions[start][1], (incarnation, n)
         start = at + 1
-
-
-def _record_key(directory: bytes, last: Dot) -> bytes:
-    return b"%s%s\0%s%016x-%016x" % (SETTLED, directory, _NAME, *last)
-
-
-def _directory_of(key: bytes) -> bytes:
-    """Entries of the root use their own key: the filters of a link do not apply to the root."""
-    return key.rpartition(b"\0")[0] or key

@@ -1,0 +1,70 @@
+"""The layout of records that say something about a range of versions in one directory.
+
+A record is only ever a tombstone, so it replicates and expires like any deletion. It lies among
+the forks because older nodes keep it there without reading it:
+
+    /.aeordb-system/forks/settled/<directory>/<kind>.<incarnation>-<last n>
+
+It covers the versions directly in that directory whose dots range from the number in its target to
+the one in its name. So renaming or deleting a directory adds one record for all of its files.
+Entries of the root use their own path instead: the filters of a link do not apply to the root.
+"""
+
+from typing import Final, NamedTuple
+
+from aeorsync.core.hashing import content_hash
+from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.versions import Content, Dot, Kind, Version, decode_entry
+from aeorsync.storage.commit.path_state import State
+from aeorsync.storage.tree.snapshot_records import SETTLED
+
+_DIGITS: Final = 16
+
+
+class StoredRange(NamedTuple):
+    """One version of a record, and the first and last record key that it covers."""
+
+    first_key: bytes
+    last_key: bytes
+    record: Version
+
+
+def directory_of(key: bytes) -> bytes:
+    """Return the directory under which the records of a tree key are stored."""
+    return key.rpartition(b"\0")[0] or key
+
+
+def record_key(kind: bytes, directory: bytes, last: Dot) -> bytes:
+    """Return the key of the record whose range ends with a dot."""
+    return b"%s%s\0%s.%016x-%016x" % (SETTLED, directory, kind, *last)
+
+
+def is_record(kind: bytes, key: bytes) -> bool:
+    """Whether a key is that of a record of this kind."""
+    return key.startswith(SETTLED) and key.rpartition(b"\0")[2].startswith(kind + b".")
+
+
+def record_state(first: Dot, *, executable: bool = False, mtime: int = 0) -> State:
+    """Return a record whose range starts with a dot; its mode and date may carry a value."""
+    target = b"%016x" % first[1]
+    return State(
+        kind=Kind.SYMLINK,
+        deleted=True,
+        content=Content(content_hash(target), len(target)),
+        target=target.decode(),
+        executable=executable,
+        mtime=mtime,
+    )
+
+
+def next_ranges(tombstones: Finder, start: bytes) -> list[StoredRange]:
+    """Return the versions of the first record that ends at or after the record key ``start``.
+
+    Only records of the same kind, directory and incarnation count. A range may begin after
+    ``start``.
+    """
+    found, prefix = tombstones.first(start), start[:-_DIGITS]
+    if found is None or found[:-_DIGITS] != prefix:
+        return []
+    records = decode_entry(tombstones.get(found) or b"").versions
+    return [StoredRange(prefix + record.target.encode(), found, record) for record in records]
