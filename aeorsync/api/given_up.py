@@ -16,6 +16,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import PastVersion, place_of
+from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.conflicts import Kept
 
 T = TypeVar("T")
@@ -90,6 +91,14 @@ def _lacking(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
     while batch := list(islice(rest, _BATCH)):
         if node.repository.touch(batch)[0]:
             yield from (content for content in batch if node.repository.lacking([content])[0])
+
+
+def missing_chunks(node: Node, content: Content) -> list[bytes]:
+    """Return the ids of chunks of a file that this node lacks or cannot read. Blocking."""
+    try:
+        return [*node.repository.lacking([content])[0]]
+    except LostChunkError as error:
+        return [*error.chunks]
 
 
 def bytes_not_here() -> UnavailableError:

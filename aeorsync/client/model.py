@@ -296,6 +296,8 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
             files would be deleted: the earliest useful moment.
         unversioned: After a dry run: the path itself, or folders in it, if they keep replaced
             versions for less than an hour. Nodes up to 0.1.1907 do not say.
+        blocked: Those of ``unknown`` that stay because a directory is in their place, and
+            something in it stays.
     """
 
     changed: int
@@ -312,6 +314,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     content_checked: bool = False
     earliest: int | None = None
     unversioned: list[str] = []
+    blocked: list[str] = []
 
     @property
     def is_complete(self) -> bool:
@@ -335,6 +338,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
         snapshot: Name of the first snapshot that has it.
         conflict: Whether other versions wait to be resolved.
         path: Where to read it, if it has been moved since.
+        content_missing: Whether the node lacks its content; another node may still have it.
     """
 
     id: str
@@ -348,6 +352,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
     snapshot: str | None = None
     conflict: bool = False
     path: str | None = None
+    content_missing: bool = False
 
 
 class HistoryRow(msgspec.Struct, frozen=True, kw_only=True):

@@ -75,4 +75,5 @@ def _kept(one: Kept) -> Version:
         size=one.size,
         content_hash=one.content_hash,
         author=one.author,
+        content_missing=one.content_missing is True,
     )

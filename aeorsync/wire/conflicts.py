@@ -148,6 +148,8 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True):
             the other sides of an open conflict, as ``in conflict``.
         restore: The command that brings it back.
         author: Who wrote it; None when unknown, and where it was only just given up.
+        content_missing: In a history: true if this node lacks the content, as after an eviction;
+            else absent. Another node may still have it.
     """
 
     version: str
@@ -160,6 +162,7 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True):
     end: str = "given up"
     restore: str = ""
     author: Author | None = None
+    content_missing: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class ConflictsReply(msgspec.Struct, frozen=True):

@@ -23,6 +23,7 @@ from aeorsync.api.bodies.sending import (
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import Found
+from aeorsync.api.given_up import missing_chunks
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD, Validators
 from aeorsync.api.request.parameters import Query
@@ -213,7 +214,10 @@ async def get_version(call: Call, path: TreePath, version_id: str) -> Response:
 async def _read(node: Node, question: ReadRequest) -> Response:
     """Answer a read, with chunks from peers if some are not here."""
     try:
-        return await with_recovery(node, respond, node, question)
+        response = await with_recovery(node, respond, node, question)
+        # With ``nofollow``, clients ask only for attributes, which outlast the content.
+        if question.is_head and question.follow and question.version is not None:
+            await _require_content(node, question, question.version)
     except LostChunkError as error:
         if question.version is None or not await bridge.run(
             _may_be_evicted, node, question.path, question.version
@@ -224,6 +228,21 @@ async def _read(node: Node, question: ReadRequest) -> Response:
             f" {question.path}, and no node that can be reached has it. Old versions give way"
             " when disk space is short; try another version, or a backup"
         ) from error
+    return response
+
+
+async def _require_content(node: Node, question: ReadRequest, version_id: str) -> None:
+    """Raise `LostChunkError` if a version was evicted, and no peer gives a chunk that it lacks."""
+
+    def evicted_chunks() -> list[bytes]:
+        with node.tree.view() as view:
+            _, _, version = _chosen(node, view, question, version_id)
+        chunks = missing_chunks(node, version.content) if version.kind == Kind.FILE else []
+        return chunks if chunks and _may_be_evicted(node, question.path, version_id) else []
+
+    sample = (await bridge.run(evicted_chunks))[:1]
+    if sample and not await node.member.source.bring(sample):
+        raise LostChunkError(f"version {version_id} lacks a chunk", sample)
 
 
 def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:

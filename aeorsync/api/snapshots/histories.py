@@ -3,7 +3,7 @@
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import kept
+from aeorsync.api.given_up import kept, missing_chunks
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
@@ -143,10 +143,7 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     past = (one for one in found.past if not paging.after or _past_place(one) < past_mark)
     versions, last_past = paging.cut(past, _past_place)
     rows = [_row(call, head, step) for step in page]
-    given_up = [
-        msgspec.structs.replace(kept(path, one), author=node.files.authors.of(one.version))
-        for one in versions
-    ]
+    given_up = [_kept(call, one) for one in versions]
     unseen = [_called(call, one) for one in found.unseen]
     following = None
     if last_step or last_past:
@@ -154,6 +151,16 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     earlier = [EarlierPath(move.source, move.when_ms) for move in found.moves]
     moves = earlier or UNSET, found.moved_to or UNSET
     return HistoryReply(path.removeprefix("/"), rows, unseen, given_up, following, *moves)
+
+
+def _kept(call: Call, one: PastVersion) -> Kept:
+    node, version = call.node, one.version
+    is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
+    return msgspec.structs.replace(
+        kept(call.path, one),
+        author=node.files.authors.of(version),
+        content_missing=is_missing or UNSET,
+    )
 
 
 def _past_place(one: PastVersion) -> str:

@@ -208,6 +208,8 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
     for line, one in zip(lines, versions, strict=False):
         yield line
         yield Text(f"    {one.id}", "dim")
+        if one.content_missing:
+            yield Text("    its content is not on this node; another node may have it", "yellow")
         if one.snapshot is not None:
             yield Text(f"    in snapshot {one.snapshot}", "dim")
     for one in reply.get("earlier_paths", ()):

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from aeorsync.api.snapshots import restores
+from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
 from tests.api.asking import later, listed, pages, put, snapshot
 from tests.api.conftest import Browser
@@ -179,6 +180,24 @@ def test_an_evicted_version_is_not_found_and_a_damaged_current_one_is_corrupt(
     reply = call("GET", f"/files/d/a.txt?version={monday['version']}")
     assert (reply.status_code, "no longer has the content" in reply.text) == (404, True)
     assert call.status("GET", f"/files/d/a.txt?version={current}") == 500
+
+
+@pytest.mark.usefixtures("days")
+def test_head_of_an_evicted_version_is_not_found(call: Browser) -> None:
+    tuesday, monday = (f"/files/d/a.txt?version={one['version']}" for one in kept(call, "d/a.txt"))
+    lose(call.repository.store, [chunk_id(b"monday")])
+    assert (call.status("HEAD", monday), call.status("HEAD", tuesday)) == (404, 200)
+    assert call.status("HEAD", f"{monday}&nofollow=true") == 200
+
+
+@pytest.mark.usefixtures("days")
+def test_the_history_marks_an_evicted_version(call: Browser) -> None:
+    lose(call.repository.store, [chunk_id(b"monday")])
+    reply = call.json("GET", "/versions/history/d/a.txt")
+    assert [one.get("content_missing") for one in reply["kept"]] == [None, True]
+    lines = [line.plain for line in history_lines(reply, 10)]
+    (marked,) = (at for at, line in enumerate(lines) if "content is not on this node" in line)
+    assert lines[marked - 1].strip() == reply["kept"][1]["version"]
 
 
 @pytest.mark.usefixtures("days")
