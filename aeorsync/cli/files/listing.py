@@ -121,21 +121,15 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     moment = moment_of(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)
     if moment is not None:
         field = sort_word(sort)
-        past = _list_past(where, moment)
-        if recursive:
-            shown = [one for one in past.entries if not one.is_folder]
-        else:
-            shown = [one for one in past.entries if _depth(where, one.path) <= 1]
+        past = _list_past(where, moment, recursive=recursive)
+        shown = [one for one in past.entries if not (recursive and one.is_folder)]
         shown = _in_order(shown, field, descending=reverse)
         if caller.as_json:
             say_entries_json(where, shown, is_more=False)
         else:
             say_entries(shown, whole=recursive, long=long)
-        if private := [root for root in past.private if recursive or _depth(where, root) <= 1]:
-            text = f"Private folders that have changed since are not listed: {joined(private)}."
-            say(Text(f"{text} List each by its own path.", "yellow"), err=True)
         require_genuine(shown)
-        _require_known([path for path in past.unknown if recursive or _depth(where, path) <= 1])
+        _require_complete(past)
         return
     if limit is not None and after is None and sort == "name" and not reverse:
         after = ""  # so that --after goes on where this ends
@@ -164,10 +158,12 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     require_genuine(entries)
 
 
-def _list_past(where: ServerPath, moment: int) -> "PastListing":
+def _list_past(where: ServerPath, moment: int, *, recursive: bool) -> "PastListing":
     from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
 
-    return on_paths([where], lambda client: list_at(client, where.path, moment))
+    return on_paths(
+        [where], lambda client: list_at(client, where.path, moment, recursive=recursive)
+    )
 
 
 def _in_order(entries: "list[Entry]", field: str, *, descending: bool) -> "list[Entry]":
@@ -180,16 +176,18 @@ def _in_order(entries: "list[Entry]", field: str, *, descending: bool) -> "list[
     return sorted(reversed(entries) if descending else entries, key=lambda one: not one.is_folder)
 
 
-def _depth(where: ServerPath, path: str) -> int:
-    """Return how many levels a path is below the listed one."""
-    return path.count("/") - where.path.rstrip("/").count("/")
-
-
-def _require_known(unknown: Sequence[str]) -> None:
-    if unknown:
+def _require_complete(past: "PastListing") -> None:
+    """Raise `CommandError` if a listing of the past omits something."""
+    problems = []
+    if unknown := past.unknown:
         more = f" and {len(unknown) - _NAMED:,} more" if len(unknown) > _NAMED else ""
-        text = f"not listed, because no version of that time is kept: {joined(unknown[:_NAMED])}"
-        raise CommandError(text + more, Exit.PROBLEMS, is_told=True)
+        names = joined(unknown[:_NAMED]) + more
+        problems.append(f"not listed, because no version of that time is kept: {names}")
+    if past.private:
+        text = f"private folders that have changed since are not listed: {joined(past.private)}"
+        problems.append(f"{text}. List each by its own path")
+    if problems:
+        raise CommandError("; ".join(problems), Exit.PROBLEMS, is_told=True)
 
 
 def require_genuine(entries: "Sequence[Entry]") -> None:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.folder_then import folder_at
+from aeorsync.cli.files.folder_then import FolderThen, folder_at
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
@@ -15,7 +15,7 @@ from aeorsync.errors import NotFoundError
 
 @dataclass(frozen=True, slots=True)
 class PastListing:
-    """The entries of a folder and of all below it, or the entry of one file.
+    """The entries of a folder or of all below it, or the entry of one file.
 
     Attributes:
         entries: Each folder comes before its contents.
@@ -28,8 +28,10 @@ class PastListing:
     private: list[str]
 
 
-async def list_at(client: AsyncClient, path: str, at_ms: int) -> PastListing:
-    """Return what was at a path and below it.
+async def list_at(
+    client: AsyncClient, path: str, at_ms: int, *, recursive: bool = True
+) -> PastListing:
+    """Return what was at a path and in it; if ``recursive``, also in its subdirectories.
 
     Raises:
         NotFoundError: Nothing was there.
@@ -39,8 +41,14 @@ async def list_at(client: AsyncClient, path: str, at_ms: int) -> PastListing:
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
         return PastListing([_renamed(entry, path)], [], [])
-    found = {entry.path: entry for entry in await _walk(client, path)}
+    found = {entry.path: entry for entry in await _present(client, then, recursive=recursive)}
+    # A folder without an entry of its own existed only while it had contents.
+    implied = {at for at, one in found.items() if one.is_folder and not one.created_at}
     await then.ask(client)  # the walk may include changes made since the first request
+
+    def is_listed(at: str) -> bool:
+        return recursive or at == _child(path, at)
+
     for unknown in then.unknown:
         found.pop(unknown, None)
     if then.private:  # from above, a node does not say what was different in them
@@ -54,25 +62,49 @@ async def list_at(client: AsyncClient, path: str, at_ms: int) -> PastListing:
         if change.version is None:
             found.pop(changed, None)
         elif changed != path:
-            found[changed] = await _entry_of(client, change)
-    # A folder without an entry of its own existed only while it had contents.
-    found = {at: one for at, one in found.items() if not one.is_folder or one.created_at}
+            found[changed] = (
+                await _entry_of(client, change) if is_listed(changed) else Entry(path=changed)
+            )
+    doubtful = implied if recursive else implied & _changed_children(then)
+    found = {at: one for at, one in found.items() if at not in doubtful or one.created_at}
     for inner in list(found):
         for folder in paths.ancestors(paths.TreePath(inner)):
             if len(folder) > len(path) and folder not in found:
                 found[folder] = _renamed(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
-    ordered = [found[at] for at in sorted(found, key=lambda at: at.split("/"))]
-    return PastListing(ordered, sorted(set(then.unknown)), then.private)
+    ordered = sorted(filter(is_listed, found), key=lambda at: at.split("/"))
+    unknown_paths = sorted(filter(is_listed, set(then.unknown)))
+    private = [*filter(is_listed, then.private)]
+    return PastListing([found[at] for at in ordered], unknown_paths, private)
 
 
-async def _walk(client: AsyncClient, path: str) -> list[Entry]:
-    """Return everything below a path; nothing if it is not a folder now."""
+async def _present(client: AsyncClient, then: FolderThen, *, recursive: bool) -> list[Entry]:
+    """Return the present entries that a listing needs; none if the path is not a folder now."""
     try:
-        if (await client.stat(path)).is_folder:
-            return [entry async for entry in client.walk(path)]
+        if not (await client.stat(then.path)).is_folder:
+            return []
     except NotFoundError:
-        pass
-    return []
+        return []
+    if recursive:
+        return [entry async for entry in client.walk(then.path)]
+    children = [entry async for entry in client.list(then.path)]
+    changed, inner = _changed_children(then), list[Entry]()
+    for child in children:
+        change = then.changes.get(child.path)
+        had_entry = child.created_at if change is None else change.version
+        # Only its contents tell whether such a folder existed.
+        if child.is_folder and child.path in changed and not had_entry:
+            inner += [entry async for entry in client.walk(child.path)]
+    return children + inner
+
+
+def _changed_children(then: FolderThen) -> set[str]:
+    """Return the entries of a folder at or below which something was different."""
+    return {_child(then.path, at) for at in (*then.changes, *then.unknown, *then.private)}
+
+
+def _child(folder: str, path: str) -> str:
+    """Return the entry of a folder that is, or contains, a path."""
+    return "/".join(path.split("/")[: folder.rstrip("/").count("/") + 2])
 
 
 async def _entry_of(client: AsyncClient, change: MomentChange) -> Entry:

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final
 
+from aeorsync.config.settings import Exit
 from aeorsync.core.versions import Kind
 from tests.tools.folders.trees import Seen, digest, look, original_of
 from tests.tools.product import syncing
@@ -166,11 +167,15 @@ def list_past(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     path = path.strip(".")
     if (mark := _mark_for(world, laptop, path, age)) is None:
         return
-    output = laptop.account.require(
+    done = laptop.account.run(
         "ls", ".", "--recursive", "--at", mark.text, "--json", cwd=laptop.folder / path
     )
+    output = world.log_command(done)
+    omits_private = b"error: private folders that have changed" in done.stderr
+    if done.returncode != (Exit.PROBLEMS if omits_private else Exit.OK):
+        raise InvariantError("truth", "the exit code of a listing of the past is wrong", output)
     listed: set[Placed] = set()
-    for item in json.loads(output)["items"]:
+    for item in json.loads(done.stdout)["items"]:
         if item["entry_type"] == Kind.FILE:
             one = item["path"].removeprefix(f"{TOP}/")
             # An old version is listed with its id instead of its hash.
