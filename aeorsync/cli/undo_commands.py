@@ -2,12 +2,12 @@
 
 import shlex
 from collections.abc import Iterable
-from datetime import UTC, datetime
 
 from aeorsync.cli.commands import Server
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.config.settings import Target
 from aeorsync.errors import StartupError
+from aeorsync.runtime.clock import exact_time as exact_time  # noqa: PLC0414
 from aeorsync.runtime.redact import printable
 
 
@@ -21,11 +21,6 @@ def path_command(name: str, where: ServerPath, *options: str) -> str:
     if where.local is None:
         return node_command(where.node, name, where.path, *options)
     return printable(shlex.join(("aeorsync", name, str(where.local), *options)))
-
-
-def exact_time(ms: int) -> str:
-    """Return a time to the millisecond, as ``--at`` reads it in any time zone."""
-    return datetime.fromtimestamp(ms / 1000, UTC).astimezone().isoformat(" ", "milliseconds")
 
 
 def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:

@@ -1,7 +1,14 @@
-"""Reads the clocks of this machine; no other module does."""
+"""Reads the clocks of this machine, which no other module does, and formats exact times."""
 
 import time
+from datetime import UTC, datetime, timedelta
 from typing import Protocol
+
+
+def exact_time(ms: int) -> str:
+    """Return a local time to the millisecond, as ``--at`` reads it in any time zone."""
+    moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms)
+    return moment.astimezone().isoformat(" ", "milliseconds")
 
 
 class WallClock(Protocol):

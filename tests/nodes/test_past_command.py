@@ -128,7 +128,7 @@ def test_one_file_is_never_deleted_by_asking_for_its_past(run: Run) -> None:
         assert b"/late was not there then" in done.stderr
     assert run("cat", "/late").stdout == b"late"
     run("restore", "/none", "--at", "yesterday", code=Exit.NOT_FOUND)
-    run("restore", "/late", "--dry-run", code=Exit.USAGE)
+    run("restore", "/late", "--snapshot", "s", "--dry-run", code=Exit.USAGE)
     run("cat", "/late", "--at", "yesterday", "--version", "1-1", code=Exit.USAGE)
 
 

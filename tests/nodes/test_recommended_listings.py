@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from aeorsync.cli.undo_commands import exact_time
+from aeorsync.runtime.clock import exact_time
 from tests.cli.test_errors import COMMANDS
 from tests.house.test_recommended_commands import all_recommended
 from tests.nodes.conftest import Run

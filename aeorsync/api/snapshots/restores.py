@@ -5,7 +5,7 @@ paths in question may make such a decision, and so may take it back. No snapshot
 what is replaced is kept like a version that was given up.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from functools import partial
 from typing import Final
 
@@ -94,6 +94,8 @@ class MomentReply(msgspec.Struct, frozen=True):
             deleted: the earliest time at which the first of them had all arrived.
         unversioned: After a dry run: the path itself, or folders in it, if they keep replaced
             versions for less than an hour. What is replaced there cannot be brought back.
+        blocked: Those of ``unknown`` that were files, and are now directories with entries that
+            stay, such as files hidden from the key; absent without any.
     """
 
     restored: bool
@@ -109,6 +111,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     content_checked: bool | UnsetType = UNSET
     earliest: int | UnsetType = UNSET
     unversioned: list[str] | UnsetType = UNSET
+    blocked: list[str] | UnsetType = UNSET
 
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
@@ -195,17 +198,23 @@ async def restore_at(
             return around, *without_private(view, found)
 
     around, found, private = await call.in_turn(look)
-    tell = partial(_reply, path, when_ms, private)
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
     is_checked = check_content or not is_dry
     absent = frozenset(await bring_here(node, lambda: files) if is_checked else ())
     is_hopeless = bool(absent) and absent.issuperset(files)
+
+    def plan() -> tuple[list[Then], list[Then]]:
+        with node.repository.view() as view:
+            return restorable(view, found, when_ms, absent)
+
+    possible, blocked = await call.in_turn(plan) if is_checked else ([], [])
+    tell = partial(_reply, path, when_ms, private, {one.path for one in blocked})
     stays = [one for one in found if not one.is_known or one.lacks(absent)]
-    unknown = [msgspec.structs.replace(one, is_known=False) for one in stays]
+    unknown = [msgspec.structs.replace(one, is_known=False) for one in (*stays, *blocked)]
     if is_dry:
 
         def preview() -> MomentReply:
-            changes = [] if is_hopeless else restorable(found, absent)
+            changes = [] if is_hopeless else possible
             # Without the check, clients read the past this way: they need every difference.
             listed = _in_order([*changes, *unknown]) if is_checked else found
             rest = [one for one in listed if to_key(one.path) > key_of(after)] if after else listed
@@ -256,6 +265,7 @@ def _reply(
     path: TreePath,
     when_ms: int,
     private: Sequence[str],
+    blocked: Container[str],
     found: Sequence[Then],
     rest: Sequence[Then],
     before: int | None,
@@ -275,6 +285,7 @@ def _reply(
         stays=len(found) - changed,
         next=page[-1].path if len(rest) > len(page) else None,
         private=[*private] or UNSET,
+        blocked=[one.path for one in page if one.path in blocked] or UNSET,
     )
 
 

@@ -41,7 +41,7 @@ def restore(
     version: VersionOption = None,
     snapshot: SnapshotOption = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="With --at: only show what would change.")
+        bool, typer.Option("--dry-run", help="Only show what would change.")
     ] = False,
     yes: YesOption = False,
     caller: Caller,
@@ -57,8 +57,9 @@ def restore(
     if snapshot is not None and version is not None:
         raise CommandError("a snapshot or a version, not both", Exit.USAGE)
     moment = moment_of(at, version=version, snapshot=snapshot)
-    if dry_run and moment is None:
-        raise CommandError("--dry-run goes with --at; nothing was changed", Exit.USAGE)
+    if dry_run and (snapshot is not None or version is not None):
+        text = "--dry-run does not go with --snapshot or --version; nothing was changed"
+        raise CommandError(text, Exit.USAGE)
     if version is None:
         # Of a private folder that was deleted, a node would bring back only the sign.
         where = replace(where, is_folder=True)
@@ -71,6 +72,6 @@ def restore(
 
         restore_version(where, snapshot=snapshot, version=version, as_json=caller.as_json)
     else:
-        from aeorsync.cli.files.undelete import undelete  # noqa: PLC0415
+        from aeorsync.cli.files.undelete import preview_undelete, undelete  # noqa: PLC0415
 
-        undelete(where, as_json=caller.as_json)
+        (preview_undelete if dry_run else undelete)(where, as_json=caller.as_json)

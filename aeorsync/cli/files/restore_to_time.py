@@ -25,15 +25,17 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
 from aeorsync.cli.private.opening import on_paths
-from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import MomentChange, Restored, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import Why
+from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT: Final = "it was changed again meanwhile, or something that stays is in its way"
+_BLOCKED: Final = "a directory is in its place, and has entries that cannot be deleted"
 _NO_VERSIONS: Final = "it was changed here, and the server would not keep that change as a version"
 
 
@@ -76,14 +78,15 @@ def restore_to_time(
 async def _differences(client: AsyncClient, path: str, moment: int) -> Restored:
     """Return everything that a restore would change or leave, from all pages."""
     first = page = await client.restore(path, at=moment, dry_run=True, limit=MAX_RESTORE_PAGE)
-    changes, unknown = [*page.changes], [*page.unknown]
+    changes, unknown, blocked = [*page.changes], [*page.unknown], [*page.blocked]
     while page.next is not None:
         page = await client.restore(
             path, at=moment, dry_run=True, after=page.next, limit=MAX_RESTORE_PAGE
         )
         changes += page.changes
         unknown += page.unknown
-    return replace(first, changes=changes, unknown=unknown, next=None)
+        blocked += page.blocked
+    return replace(first, changes=changes, unknown=unknown, blocked=blocked, next=None)
 
 
 async def _preview(client: AsyncClient, where: ServerPath, moment: int) -> Restored:
@@ -119,7 +122,8 @@ async def _restore(client: AsyncClient, path: str, moment: int) -> tuple[Restore
 
 
 def _shortfall(plan: Restored) -> Shortfall:
-    return Shortfall(dict.fromkeys(plan.unknown, NOT_KEPT), private=plan.private)
+    reasons = dict.fromkeys(plan.unknown, NOT_KEPT) | dict.fromkeys(plan.blocked, _BLOCKED)
+    return Shortfall(reasons, private=plan.private)
 
 
 def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, Shortfall]:

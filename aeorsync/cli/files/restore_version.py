@@ -10,10 +10,11 @@ from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import on_paths
-from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Restored
 from aeorsync.errors import NotFoundError
+from aeorsync.runtime.clock import exact_time
 
 _MAX_VERSIONS: Final = 100_000
 

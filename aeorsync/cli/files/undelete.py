@@ -19,19 +19,21 @@ from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, say, say_json
+from aeorsync.cli.output.text import count, listed, say, say_json
 from aeorsync.cli.private import wholes
-from aeorsync.cli.private.opening import Look, on_paths
-from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.cli.private.opening import Look, as_private, on_paths
+from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Trashed, Undeleted
+from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.core.undeleting import PAUSE_MS
 from aeorsync.errors import ConflictError, NotFoundError
+from aeorsync.runtime.clock import exact_time
+from aeorsync.runtime.redact import printable
 
-_PAUSE_MS: Final = 60_000
-"""Deletions without so long a pause between them count as one, as on a node."""
 _HINT_PAUSE_MS: Final = 5_000
-"""The same for a recommended command, which may take back everything that came later."""
+"""Replaces `PAUSE_MS` for a recommended command, which may undo everything that came later."""
 _MAX_COMMANDS: Final = 5
 _NO_CONTENT: Final = "no reachable node has the content"
 _TAKEN: Final = "something newer is in its place"
@@ -77,6 +79,58 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
     shortfall.require_none(where)
 
 
+def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
+    """List the deletions on the server that `undelete` would undo, the latest first."""
+    path = where.path
+    deleted = on_paths(
+        [replace(where, is_folder=False)], lambda client: _deleted_at(client, path), Look.KEYS
+    ) or on_paths([where], lambda client: _emptied(client, path))
+    if as_json:
+        say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
+        return
+    if deleted:
+        rows = [(name_moment(one.deleted_at), printable(one.path)) for one in deleted]
+        say(Text(f"A restore of {name_of(where)} brings back {count(len(rows), 'path')}:"))
+        say(*listed(("DELETED", "PATH"), rows))
+    else:
+        say(Text(f"A restore of {name_of(where)} brings back nothing on the server."))
+    if where.local is not None:
+        say(Text("It also downloads files that are missing on this disk."))
+
+
+async def _deleted_at(client: AsyncClient, path: str) -> list[Trashed]:
+    """Return what was deleted last at a path, and with it."""
+    trash = await client.trash(path, None)
+    try:
+        there = await client.stat(path)
+    except NotFoundError:
+        if not trash:
+            raise
+        return deleted_together(path, trash, None, recursive=True)
+    # To a node, a directory that exists only through its contents is still deleted.
+    is_implied = path != "/" and not there.created_at and not as_private(client)
+    return deleted_together(path, trash, None if is_implied else there, recursive=True)
+
+
+async def _emptied(client: AsyncClient, path: str) -> list[Trashed]:
+    """Return what `_in_directory` brings back."""
+    if not await is_folder(client, path):
+        return []
+    async for _ in client.list(path):
+        return []
+    trash = await client.trash(path, None)
+    below: dict[str, list[Trashed]] = {
+        top: [] for top in _outermost(_deleted_last(trash, PAUSE_MS))
+    }
+    for one in trash:
+        for top in below.keys() & {one.path, *ancestors(TreePath(one.path))}:
+            below[top].append(one)
+    found: list[Trashed] = []
+    for top, inside in below.items():
+        found += deleted_together(top, inside, None, recursive=True)
+    return sorted(found, key=lambda one: -one.deleted_at)
+
+
 def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
     async def bring_back(client: AsyncClient) -> Undeleted | _NotDeleted:
         try:
@@ -101,7 +155,7 @@ async def _in_directory(
     trash = await client.trash(path, None)
     async for _ in client.list(path):
         return _NotDeleted(error, _deleted_last(trash, _HINT_PAUSE_MS))
-    deleted = _deleted_last(trash, _PAUSE_MS)
+    deleted = _deleted_last(trash, PAUSE_MS)
     if not deleted:
         return _NotDeleted(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0

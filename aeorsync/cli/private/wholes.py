@@ -17,6 +17,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
 from aeorsync.core.private.layout import KDF, SIGN, SIGN_TYPE, SUFFIX
+from aeorsync.core.undeleting import PAUSE_MS
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
@@ -136,8 +137,6 @@ async def _steps_back(client: AsyncClient, store: str) -> dict[str, bool]:
     With a folder a node also brings back what was deleted in it shortly before: here that would be
     slots that were removed, and files that notes say are gone. A store goes in one commit.
     """
-    from aeorsync.client.private.past import PAUSE_MS  # noqa: PLC0415  # loads the ciphers
-
     kdf = f"{store}/{KDF}"
     times = {one.path: one.deleted_at for one in await client.trash(store, None)}
     if kdf not in times:

@@ -7,7 +7,6 @@ only they tell their ids, and back only if the node asks for them.
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Final
 
 from msgspec.structs import replace
@@ -32,6 +31,7 @@ from aeorsync.client.private.pieces import BATCH
 from aeorsync.client.private.store import NOW, SHORT, ForgedEntry, State, each
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.client.private.writing import Change, PrivateWrites, Step, Told, deepest_first
+from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
     BadRequestError,
@@ -40,13 +40,12 @@ from aeorsync.errors import (
     OtherFolderError,
     UnavailableError,
 )
+from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 FORGED: Final = "forged"
 """The kind of a past version whose seal does not hold."""
-PAUSE_MS: Final = 60_000
-"""Deletions without so long a pause between them count as one, as on a node."""
 _Source = tuple[Entry, State]
 """A past version, and where it is read."""
 _Wanted = Mapping[str, _Source | None]
@@ -142,7 +141,8 @@ class PrivatePast(PrivateWrites):
         """Bring back what was deleted last at a path, with new seals."""
         own = self._inside(path)
         there = await self._present(own)
-        some = _together(own, await self._deleted(own, consistency), there, recursive=recursive)
+        deleted = await self._deleted(own, consistency)
+        some = deleted_together(own, deleted, there, recursive=recursive)
         if not some:
             if there is not None:
                 raise ConflictError(f"{own} exists; rename or delete it first")
@@ -357,8 +357,7 @@ class PrivatePast(PrivateWrites):
         found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
         if found.earliest is None:
             return ""
-        moment = datetime.fromtimestamp(found.earliest / 1000, UTC).astimezone()
-        return f". Its history begins at {moment.isoformat(timespec='milliseconds')}"
+        return f". Its history begins at {exact_time(found.earliest)}"
 
     async def _make(
         self,
@@ -482,21 +481,3 @@ def _has_losers(now: Told | None, losers: Sequence[_Source]) -> bool:
     live = [] if now is None else [one for one in now.losers if not one.deleted]
     contents = sorted(one.target or one.content_hash or "" for one in live)
     return contents == sorted(one.target or one.content_hash or "" for one, _ in losers)
-
-
-def _together(
-    path: str, deleted: Sequence[Trashed], there: Entry | None, *, recursive: bool
-) -> list[Trashed]:
-    """Return what was deleted last at a path, and with it; ``deleted`` has the latest first."""
-    own = [one for one in deleted if one.path == path]
-    if not recursive or (own and own[0].entry_type != DIRECTORY):
-        return own
-    if there is not None:
-        # As on a node: what went with the folder that was there before this one.
-        deleted = [one for one in deleted if there.is_folder and one.deleted_at < there.created_at]
-    first = last = next((one.deleted_at for one in (*own, *deleted)), 0)
-    for one in deleted:
-        if first - one.deleted_at > PAUSE_MS:
-            break
-        first = min(first, one.deleted_at)
-    return [one for one in deleted if first <= one.deleted_at <= last]

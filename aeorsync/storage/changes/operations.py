@@ -7,7 +7,7 @@ operation at the path itself; functions that go through a folder check everythin
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -16,6 +16,7 @@ from aeorsync.core import modes
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, missing
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
+from aeorsync.core.undeleting import series_start
 from aeorsync.core.versions import NO_BYTES, Content, Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import identity
@@ -40,9 +41,6 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, is_leaf, sight_of, state_of
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
-
-PAUSE_MS: Final = 60_000
-"""Time without a deletion that separates two deletions of a folder's contents."""
 
 Deleted: TypeAlias = tuple[TreePath, Version]
 """A deleted path, and the version that undeleting would bring back."""
@@ -532,9 +530,7 @@ def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Cond
 def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     """Return what was deleted last at and below a path; folders come before their contents.
 
-    Each path has a tombstone of its own, and a client may need several commits to delete a large
-    folder. So deletions count as one if they follow each other without a pause of `PAUSE_MS`.
-    Paths that were deleted in the folder before that stay deleted.
+    `core.undeleting` says which deletions count as one. Earlier ones in the folder stay.
 
     If somebody has made the folder again since, its tombstone is gone. Then the last deletion in
     it before the new folder came to be counts. A folder that was restored came to be long before
@@ -546,15 +542,11 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     deleted = last_of(entry) if entry is not None and sight_of(entry) is None else None
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
     sight = view.sight(path)
-    times = sorted((version.updated for _, version in _inside(view, path)), reverse=True)
+    times = [version.updated for _, version in _inside(view, path)]
     if sight is not None:
         times = [when for when in times if when < sight.winner.created]
     last = own[0][1].updated if own else max(times, default=0)
-    first = last
-    for when in times:
-        if first - when > PAUSE_MS:
-            break
-        first = min(first, when)
+    first = series_start(last, times)
     inside = (one for one in _inside(view, path) if first <= one[1].updated <= last)
     return [*own, *inside]
 

@@ -280,18 +280,45 @@ def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list
     return [one for one in found if one.path not in left], private
 
 
-def restorable(found: Sequence[Then], absent: AbstractSet[Content]) -> list[Then]:
-    """Return the differences that a restore takes back, if nobody has the ``absent`` contents.
+def restorable(
+    view: View, found: Sequence[Then], when_ms: int, absent: AbstractSet[Content]
+) -> tuple[list[Then], list[Then]]:
+    """Return the differences that a restore takes back, and the files that are blocked. Blocking.
 
-    A directory that came later stays if something in it does.
+    Nobody has the ``absent`` contents. A directory that came later stays if something in it does,
+    such as a file that is hidden from the key. It blocks a file that was in its place.
     """
-    stays = {one.path for one in found if not one.is_known or one.lacks(absent)}
-    kept = {up for one in found if one.path in stays and one.now for up in ancestors(one.path)}
-    return [
-        one
-        for one in found
-        if one.path not in stays and not (one.was is None and one.path in kept)
-    ]
+    possible = [one for one in found if one.is_known and not one.lacks(absent)]
+    staying = _staying(view, possible)
+    staying_or_back = {*staying, *(one.path for one in possible if one.was is not None)}
+    holding = {up for path in staying_or_back for up in ancestors(path)}
+    changes: list[Then] = []
+    blocked: list[Then] = []
+    for one in possible:
+        if one.path not in holding or not _loses_directory(one):
+            changes.append(one)
+        elif one.was is not None:
+            was = {key for key, _, line in timelines(view, one.path, when_ms) if line.present}
+            inside = (key for key, _ in view.walk(one.path, system=True))
+            # Two nodes may have made a file and a directory of one name; then both were there.
+            is_free = all(key in was or from_key(key) not in staying for key in inside)
+            (changes if is_free else blocked).append(one)
+    return changes, blocked
+
+
+def _loses_directory(then: Then) -> bool:
+    """Whether a directory is at a path that had none."""
+    was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (then.was, then.now))
+    return now and not was
+
+
+def _staying(view: View, changes: Sequence[Then]) -> set[TreePath]:
+    """Return what some changes do not delete in the directories that they would remove."""
+    gone = {one.path for one in changes if one.was is None}
+    removed = {one.path for one in changes if _loses_directory(one)}
+    outermost = (path for path in removed if removed.isdisjoint(ancestors(path)))
+    inside = (from_key(key) for path in outermost for key, _ in view.walk(path, system=True))
+    return {path for path in inside if path not in gone}
 
 
 def restore_moment(
@@ -310,7 +337,7 @@ def restore_moment(
     """
     draft.inside(path)  # whatever changes there meanwhile matters
     found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
-    found = restorable(found, absent)
+    found, _ = restorable(draft.view, found, when_ms, absent)
     for then in reversed(found):
         if then.now is not None and (then.was is None or then.was.kind != then.now.kind):
             _remove(draft, then, access, when_ms)

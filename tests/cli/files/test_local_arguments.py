@@ -10,9 +10,9 @@ from aeorsync import Client
 from aeorsync.cli import local_paths
 from aeorsync.cli.commands import Server
 from aeorsync.cli.file_client import place
-from aeorsync.cli.undo_commands import exact_time
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import folder_target
+from aeorsync.runtime.clock import exact_time
 from tests.nodes.conftest import environment, node, run
 
 __all__ = ["environment", "node", "run"]

@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.files import restore_to_time, undelete
-from aeorsync.cli.undo_commands import exact_time
 from aeorsync.client.model import MomentChange, Restored, Undeleted
+from aeorsync.runtime.clock import exact_time
 from tests.support.ports import NOBODY
 
 

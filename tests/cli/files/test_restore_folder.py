@@ -16,10 +16,10 @@ from msgspec.structs import replace
 
 from aeorsync import AsyncClient, Client
 from aeorsync.cli.sync import restoring
-from aeorsync.cli.undo_commands import exact_time
 from aeorsync.client.model import Restored
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.runtime.clock import exact_time
 from tests.cli.conftest import Call
 from tests.support.nodes import NodeProcess
 from tests.support.stretching import quick_stretch

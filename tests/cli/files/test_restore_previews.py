@@ -1,0 +1,129 @@
+"""Previews and listings of the past agree with what a restore does, and say what they omit."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from aeorsync import AsyncClient, Client
+from aeorsync.config.settings import Exit
+from tests.cli.conftest import Call
+from tests.cli.files.test_restore_folder import node, now
+from tests.support.nodes import NodeProcess
+from tests.support.stretching import quick_stretch
+
+__all__ = ["node", "quick_stretch"]
+
+
+@pytest.fixture
+def top(tmp_path: Path) -> str:
+    return f"/{tmp_path.name}"
+
+
+@pytest.fixture
+def client(node: NodeProcess, top: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+    monkeypatch.setenv("AEORSYNC_URL", node.url)
+    monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
+    monkeypatch.setenv("AEORSYNC_PASSPHRASE", "sesame")
+    with Client(node.url, node.key) as client:
+        client.mkdir(top)
+        client.put(f"{top}/a.txt", b"good")
+        yield client
+
+
+@pytest.fixture
+def limited(aeorsync: Call, client: Client, monkeypatch: pytest.MonkeyPatch) -> Client:
+    """Commands use a key from which the files named ``secret`` are hidden."""
+    rules = "--rule", "/**/secret=--------", "--rule", "/**=crudlify"
+    key = aeorsync("keys", "create", "limited", *rules).out.splitlines()[0]
+    monkeypatch.setenv("AEORSYNC_KEY", key)
+    return client
+
+
+def paths(rows: list[dict[str, Any]]) -> list[str]:
+    return [one["path"] for one in rows]
+
+
+def test_a_later_directory_with_hidden_files_stays_in_preview_and_restore(
+    aeorsync: Call, limited: Client, top: str
+) -> None:
+    words = "restore", top, "--at", now(), "--json"
+    for folder in ("later", "later/inner", "later/empty"):
+        limited.mkdir(f"{top}/{folder}")
+    limited.put(f"{top}/later/inner/secret", b"hidden")
+    limited.put(f"{top}/later/inner/seen", b"seen")
+    outputs = aeorsync(*words, "--dry-run").out, aeorsync(*words).out
+    for output in outputs:
+        reply = json.loads(output)
+        assert paths(reply["changes"]) == [f"{top}/later/empty", f"{top}/later/inner/seen"]
+        assert reply["complete"]
+        assert "secret" not in output
+    assert limited.read(f"{top}/later/inner/secret") == b"hidden"
+
+
+def test_a_file_whose_place_a_directory_with_hidden_files_took_is_listed_as_not_restored(
+    aeorsync: Call, limited: Client, top: str
+) -> None:
+    limited.put(f"{top}/b", b"file")
+    words = "restore", top, "--at", now(), "--json"
+    limited.put(f"{top}/a.txt", b"bad")
+    limited.delete(f"{top}/b")
+    limited.mkdir(f"{top}/b")
+    limited.put(f"{top}/b/secret", b"hidden")
+    outputs = aeorsync(*words, "--dry-run").out, aeorsync(*words, code=Exit.FAILED).out
+    for output in outputs:
+        reply = json.loads(output)
+        assert paths(reply["changes"]) == [f"{top}/a.txt"]
+        assert paths(reply["not_restored"]) == [f"{top}/b"]
+        assert "directory" in reply["not_restored"][0]["reason"]
+        assert "secret" not in output
+    assert (limited.read(f"{top}/a.txt"), limited.read(f"{top}/b/secret")) == (b"good", b"hidden")
+
+
+def test_ls_at_fails_if_it_omits_a_changed_private_folder(
+    aeorsync: Call, client: Client, top: str
+) -> None:
+    client.make_private(f"{top}/diary", passphrase="sesame")
+    aeorsync("mkdir", f"{top}/diary/monday")
+    then = now()
+    aeorsync("ls", top, "--at", then)
+    aeorsync("mkdir", f"{top}/diary/tuesday")
+    done = aeorsync("ls", top, "--at", then, code=Exit.PROBLEMS)
+    assert "a.txt" in done.out
+    assert f"{top}/diary" in done.err
+    assert aeorsync("ls", f"{top}/diary", "--at", then).out.split() == ["monday/"]
+
+
+def test_ls_at_lists_no_subdirectory_without_recursive(
+    aeorsync: Call, client: Client, top: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.mkdir(f"{top}/sub")
+    client.put(f"{top}/sub/b.txt", b"b")
+    client.put(f"{top}/implied/c.txt", b"c")
+    before, then = aeorsync("ls", top).out, now()
+    client.put(f"{top}/sub/b.txt", b"changed")
+    monkeypatch.setattr(AsyncClient, "walk", None)
+    assert aeorsync("ls", top, "--at", then).out == before
+
+
+@pytest.mark.parametrize("way", ["deleted", "emptied", "private"])
+def test_the_preview_of_an_undelete_shows_files_that_were_deleted_just_before(
+    aeorsync: Call, client: Client, top: str, tmp_path: Path, way: str
+) -> None:
+    if way == "private":
+        client.make_private(top := f"{top}/diary", passphrase="sesame")
+    folder, source = f"{top}/sub", tmp_path / "source"
+    source.write_text("text")
+    aeorsync("mkdir", folder)
+    for name in ("earlier", "last"):
+        aeorsync("put", source, f"{folder}/{name}")
+    assert "nothing" in aeorsync("restore", folder, "--dry-run").out
+    aeorsync("rm", f"{folder}/earlier")
+    aeorsync("rm", "-r", "--yes", f"{folder}/last" if way == "emptied" else folder)
+    assert f"{folder}/earlier" in aeorsync("restore", folder, "--dry-run").out
+    preview = json.loads(aeorsync("restore", folder, "--dry-run", "--json").out)
+    done = json.loads(aeorsync("restore", folder, "--json").out)
+    assert f"{folder}/earlier" in done["paths"]
+    assert sorted(preview["paths"]) == sorted(done["paths"])
