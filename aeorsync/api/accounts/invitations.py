@@ -250,7 +250,8 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         text = "this code opens a folder, and lets no node join; on the first machine:"
         raise ConflictError(f"{text} aeorsync invite --node")
     if terms.is_for_node and not guest.is_node:
-        raise ConflictError("this code is for a node: aeorsync start --join ADDRESS --join-token")
+        command = "aeorsync start --join ADDRESS --join-token CODE"
+        raise ConflictError(f"this code is for a node: {command}")
 
     async def make() -> Admission:
         kept = await bridge.run(_known_to_maker, node, terms)

@@ -107,8 +107,8 @@ def _keep_key(ready: Ready) -> Path:
         write_once(path, f"{ready.root_key}\n".encode())
     except OSError as error:
         raise StartupError(
-            f"the root key cannot be written to {path}: {error.strerror}. Make room, and a new"
-            f" key: aeorsync emergency-reset -D {shlex.quote(str(ready.data))}",
+            f"the root key cannot be written to {path}: {error.strerror}. The key is not lost:"
+            " free some disk space, then run the same command again",
             Exit.DATA_UNUSABLE,
         ) from error
     return path

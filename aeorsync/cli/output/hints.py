@@ -16,12 +16,12 @@ def unknown_authority(node: Target) -> str:
     if Profiles.find().authority_of(node.url) is None:
         return (
             f"{node.url} shows a certificate of an authority that is not trusted here, and was"
-            f" sent nothing. To look at its fingerprint and decide: aeorsync login {node.url}"
+            f" sent nothing. To look at its fingerprint and decide: {_renewing(node)}"
         )
     return (
         f"{node.url} does not prove that it belongs to the cluster that you logged in to, and was"
         " sent nothing. If the node joined another cluster, or the signing key was replaced, log"
-        f" in again: aeorsync login {node.url}. If not, somebody may pose as it"
+        f" in again: {_renewing(node)}. If not, somebody may pose as it"
     )
 
 
@@ -34,7 +34,7 @@ def shut_out(node: Target) -> str:
 
 
 def _renewing(node: Target) -> str:
-    """Return the command that replaces a refused key, in the profile that has it."""
+    """Return the command that replaces a login, in the profile that has its key."""
     names = Profiles.find().names_of(node.url, node.key)
     flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
     return f"aeorsync login {node.url}{next(flags, '')}"

@@ -6,6 +6,7 @@ to the encrypted sync, and checks at the end that no plaintext remains.
 
 import shlex
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -29,8 +30,9 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import home
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.layout import SUFFIX
-from aeorsync.errors import NotFoundError, PreconditionError
+from aeorsync.errors import AeorError, NotFoundError, PreconditionError
 from aeorsync.folder.disk import identity
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
 from aeorsync.runtime import bridge, private_marker, randomness
@@ -102,7 +104,7 @@ def _record_of(
             if record.is_running and not note.is_private:
                 text = f"a process is syncing {local}; nothing was changed. Stop it first"
                 raise CommandError(printable(text), Exit.DATA_LOCKED)
-            if not identity.is_there(record.ledger, local):
+            if _is_another_folder(record, local):
                 text = f"{local} is not the folder that was synced; is its disk mounted?"
                 raise CommandError(printable(f"{text} Nothing was changed"), Exit.FOLDER_GONE)
             return record
@@ -110,6 +112,14 @@ def _record_of(
         text = f"{local} is synced with {note.url}{note.path}, not with {where.path}"
         raise CommandError(printable(f"{text}; nothing was changed"), Exit.USAGE)
     return registry.new(local, cluster or where.node.url, where.path)
+
+
+def _is_another_folder(record: FolderRecord, local: Path) -> bool:
+    """Whether the record belongs to a folder that is not the one at this path now."""
+    with suppress(AeorError), Ledger(record.ledger) as ledger:
+        if identity.known(ledger) is None:  # the only sync so far failed before it began
+            return False
+    return not identity.is_there(record.ledger, local)
 
 
 def _preview(where: ServerPath, path: str) -> Reply | None:

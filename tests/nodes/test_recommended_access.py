@@ -1,0 +1,192 @@
+"""The commands that messages recommend for keys, logins and private folders work as printed."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from urllib.parse import quote
+
+import httpx
+import pytest
+
+from aeorsync.client.private.conversion import Conversion
+from aeorsync.config.settings import Exit
+from aeorsync.errors import UnavailableError
+from tests.nodes.conftest import COMMAND, Run, aeorsync, told
+from tests.nodes.test_recommended_commands import advice, diary, there
+from tests.nodes.test_recommended_repairs import plain
+from tests.support.advice import command_in
+from tests.support.nodes import NodeProcess
+from tests.support.stretching import quick_stretch
+
+__all__ = ["diary", "plain", "quick_stretch", "there"]
+
+
+def test_only_the_invited_computer_is_shut_out_although_another_has_its_name(
+    run: Run, node: NodeProcess, there: tuple[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node.put("/shared/plan")
+    invite = "invite", f"{node.url}/shared"
+    run("login", node.url, "--key", told(run(*invite, "--json"))["code"], "--profile", "first")
+    with subprocess.Popen([*COMMAND, *invite], stdout=subprocess.PIPE, text=True) as inviting:
+        try:
+            assert inviting.stdout is not None
+            code = command_in(inviting.stdout.readline(), "accept")[2]
+            run("login", node.url, "--key", code, "--profile", "second")
+            printed = inviting.stdout.read()
+        finally:
+            inviting.kill()
+    run(*command_in(printed, "keys revoke"))
+    monkeypatch.delenv("AEORSYNC_KEY")
+    run("cat", "/shared/plan", *there, "--profile", "first")
+    run("cat", "/shared/plan", *there, "--profile", "second", code=Exit.NODE_REFUSED)
+
+
+def test_an_unknown_or_replaced_certificate_authority_is_trusted_after_the_recommended_login(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("AEORSYNC_KEY")
+    monkeypatch.delenv("AEORSYNC_URL")
+    with NodeProcess(tmp_path / "data", "--tls", "auto") as node:
+        listing = "ls", "/", "--url", node.url
+        login = *advice(run(*listing, code=Exit.NODE_UNREACHABLE), "login"), "--key", node.key
+        assert str(node.fingerprint) in aeorsync(*login, typed=b"y\n").stderr
+        run(*listing)
+
+        run("login", node.url, "--key", node.key or "", "--profile", "work")
+        run("logout")
+        node.stop()
+        shutil.rmtree(node.data)
+        node.start()
+        listing = "ls", "/", "--profile", "work"
+        again = advice(run(*listing, code=Exit.NODE_UNREACHABLE), "login")
+        key = f"{node.key}\n".encode()
+        unasked = run(*again, give=key, code=Exit.NODE_UNREACHABLE).stderr.decode()
+        [option] = re.findall(r"give it: (--fingerprint) (\S+)", unasked)
+        run(*again, *option, give=key)
+        run(*listing)
+
+
+def test_an_interrupted_conversion_is_finished_by_the_recommended_command(
+    run: Run, node: NodeProcess, plain: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def interrupt(*_: object) -> None:
+        raise UnavailableError("the connection was lost")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Conversion, "finish", interrupt)
+        run("private", "convert", "my taxes", plain, "--yes", code=Exit.NODE_UNREACHABLE)
+    sync = "sync", "my taxes", node.url + quote(plain), "--private"
+    run(*advice(run(*sync, code=Exit.FOLDER_GONE), "private convert", FOLDER="my taxes"), "--yes")
+    run(*sync)
+    assert Path("my taxes/return").read_text() == plain
+    assert node.read(f"{plain}/return") is None
+
+
+def test_a_fork_that_blocks_a_conversion_is_promoted_by_the_recommended_command(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    run("fork", "create", "my draft")
+    run("put", "-", f"{plain}/draft", "--fork", "my draft", give=b"draft")
+    convert = "private", "convert", "my taxes", plain, "--yes"
+    run(*advice(run(*convert, code=Exit.FAILED), "fork promote"))
+    run(*convert)
+    assert run("cat", f"{plain}/draft").stdout == b"draft"
+    assert node.read(f"{plain}/draft") is None
+
+
+def test_a_changed_passphrase_is_followed_by_a_new_key_by_the_recommended_command(
+    run: Run, diary: str, there: tuple[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = run("private", "path", f"{diary}/monday", *there).stdout
+    monkeypatch.setenv("AEORSYNC_NEW_PASSPHRASE", "barley")
+    changed = run("private", "passphrase", diary, *there)
+    monkeypatch.setenv("AEORSYNC_PASSPHRASE", "barley")
+    run(*advice(changed, "private renew"), "--yes")
+    assert run("private", "path", f"{diary}/monday", *there).stdout != before
+    assert run("cat", f"{diary}/monday", *there).stdout == b"rain"
+
+
+def test_a_missing_private_folder_is_created_by_the_recommended_command(
+    run: Run, node: NodeProcess, diary: str
+) -> None:
+    path = diary.replace("diary", "letters")
+    Path("letters").mkdir()
+    Path("letters/one").write_text("secret")
+    missing = run("private", "list", path, code=Exit.NOT_FOUND)
+    run(*advice(missing, "sync", FOLDER="letters", URL=node.url + quote(path)))
+    assert run("cat", f"{path}/one").stdout == b"secret"
+    assert node.read(f"{path}/one") is None
+
+
+def test_the_first_user_and_a_limited_key_are_created_by_the_recommended_commands(
+    run: Run, node: NodeProcess
+) -> None:
+    user = advice(run("users", "list"), "users add", NAME="ada", PATH="that/folder")
+    for words in (user, advice(run("keys", "create"), "keys create NAME")):
+        [key] = re.findall(r"aeor_k_\w+", run(*words).stdout.decode())
+        assert node.ask("PUT", "/files/that/folder/file", key, content=b"1").is_success
+        assert not node.ask("PUT", "/files/elsewhere", key, content=b"1").is_success
+
+
+def test_the_first_folder_is_synced_by_the_command_in_the_empty_status(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    run(*advice(run("sync", "status"), "sync", LOCAL="taxes", REMOTE_URL=node.url + quote(plain)))
+    assert Path("taxes/return").read_text() == plain
+
+
+def test_a_restore_reaches_an_upload_only_folder_by_the_recommended_command(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    file = Path("my backup/letter")
+    file.parent.mkdir()
+    sync = "sync", "my backup", node.url + quote(plain), "--direction", "push"
+    file.write_text("good")
+    run(*sync)
+    run("snapshots", "create", "good")
+    file.write_text("encrypted by malware")
+    run(*sync)
+    restored = run("restore", "./my backup", "--snapshot", "good", "--yes", code=Exit.FAILED)
+    run(*advice(restored, "get"))
+    assert file.read_text() == "good"
+
+
+def test_a_used_console_link_is_replaced_by_the_recommended_command(
+    run: Run, node: NodeProcess
+) -> None:
+    def sign_in(*words: str) -> httpx.Response:
+        code = told(run(*words, "--json"))["url"].partition("#sign-in=")[2]
+        with httpx.Client(base_url=node.url, trust_env=False, verify=node.trust) as browser:
+            first, second = (
+                browser.post("/console/session", json={"link": code}, headers={"Origin": node.url})
+                for _ in range(2)
+            )
+        assert (first.is_success, second.status_code) == (True, 401), first.text
+        return second
+
+    sign_in(*command_in(sign_in("console").json()["error"], "console"))
+
+
+def test_stale_copies_are_deleted_after_the_recommended_release(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    sync = "sync", "my taxes", node.url + quote(plain), "--max-delete", "1"
+    for name in "abc":
+        node.put(f"{plain}/{name}")
+    run(*sync)
+    run("sync", "forget", "my taxes")
+    for name in "abc":
+        node.delete(f"{plain}/{name}")
+    run(*advice(run(*sync, code=Exit.MASS_DELETION), "sync release"))
+    run(*sync)
+    assert [file.name for file in Path("my taxes").glob("[!.]*")] == ["return"]
+
+
+def test_a_file_is_copied_out_of_a_private_folder_by_the_recommended_commands(
+    run: Run, node: NodeProcess, diary: str, plain: str
+) -> None:
+    refused = run("cp", f"{diary}/monday", f"{plain}/monday", code=Exit.USAGE)
+    run(*advice(refused, "get"), f"{diary}/monday")
+    run(*advice(refused, "put"), "monday", f"{plain}/monday")
+    assert node.read(f"{plain}/monday") == b"rain"

@@ -1,0 +1,171 @@
+"""The commands that messages recommend for starting, moving and joining a node work as printed."""
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from aeorsync import Client
+from aeorsync.cli.output import hints
+from aeorsync.config.settings import Exit
+from aeorsync.errors import CorruptError
+from aeorsync.storage.transfer.moving import Move
+from tests.nodes.conftest import COMMAND, Run, refused_start, told
+from tests.nodes.test_recommended_commands import advice
+from tests.nodes.test_recommended_repairs import refusal
+from tests.nodes.test_shared_store import KEYS, Site, database, site
+from tests.support.advice import command_in
+from tests.support.nodes import NodeProcess, wait_until
+from tests.support.ports import free_port
+
+__all__ = ["database", "site"]
+
+
+@dataclass
+class Started:
+    """A node that was started with exactly the given arguments."""
+
+    url: str
+    banner: str
+
+
+Start = Callable[..., Started]
+
+
+@pytest.fixture
+def start(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    """Starts a node for a user who has no login; only its address comes from the environment."""
+    assert run
+    monkeypatch.delenv("AEORSYNC_KEY")
+    monkeypatch.delenv("AEORSYNC_URL")
+    for name, value in KEYS.items():
+        monkeypatch.setenv(name, value)
+    with ExitStack() as cleanup:
+
+        def launch(words: list[str], port: int = 0) -> Started:
+            address = {"AEORSYNC_HOST": "127.0.0.1", "AEORSYNC_PORT": str(port or free_port())}
+            output = tmp_path / f"output-{address['AEORSYNC_PORT']}"
+            with output.open("wb") as file:
+                process = subprocess.Popen(
+                    [*COMMAND, *words],
+                    stdin=subprocess.DEVNULL,
+                    stdout=file,
+                    stderr=file,
+                    env={**os.environ, **address},
+                )
+            cleanup.enter_context(process)
+            cleanup.callback(process.kill)
+            wait_until(lambda: process.poll() is not None or "is ready on" in output.read_text())
+            banner = output.read_text()
+            found = re.search(r"is ready on (\S+)", banner)
+            assert found, banner
+            return Started(found[1], banner.replace(COMMAND[0], "aeorsync"))
+
+        yield launch
+
+
+def has_file(url: str, key: str | None, path: str) -> bool:
+    with Client(url, key) as client:
+        return client.exists(path)
+
+
+def test_a_user_without_a_server_gets_two_nodes_by_following_the_hint_and_the_banner(
+    run: Run, start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = free_port()
+    monkeypatch.setattr(hints, "DEFAULT_URL", f"http://localhost:{port}")
+    monkeypatch.setenv("AEORSYNC_URL", f"http://localhost:{port}")
+    first = start(advice(run("ls", "/", code=Exit.NODE_UNREACHABLE), "start"), port)
+    [key] = set(re.findall(r"aeor_k_\w+", first.banner))
+    run(*command_in(first.banner, "login"), give=f"{key}\n".encode())
+    run("put", "-", "/plan", give=b"1")
+    second = start(command_in(first.banner, "start", **{"6831": free_port()}))
+    wait_until(lambda: has_file(second.url, key, "/plan"))
+
+
+def test_the_overview_of_a_single_node_shows_how_to_add_a_second_one(
+    run: Run, start: Start, tmp_path: Path
+) -> None:
+    with NodeProcess(tmp_path / "single") as node:
+        node.put("/plan")
+        overview = run("cluster", "status", *node.asking)
+        run(*advice(overview, "login", URL=node.url), give=f"{node.key}\n".encode())
+        second = start(advice(overview, "start", URL=node.url))
+        wait_until(lambda: has_file(second.url, node.key, "/plan"))
+
+
+def test_a_code_for_a_node_that_is_used_for_a_login_still_joins_by_the_recommended_command(
+    run: Run, start: Start, node: NodeProcess
+) -> None:
+    node.put("/plan")
+    code = told(run("invite", "--node", "--json", *node.asking))["code"]
+    refused = run("login", node.url, "--key", code, code=Exit.FAILED)
+    second = start(advice(refused, "start", ADDRESS=node.url, CODE=code))
+    wait_until(lambda: has_file(second.url, node.key, "/plan"))
+
+
+def test_an_interrupted_move_is_finished_and_the_node_starts_by_the_recommended_commands(
+    run: Run, start: Start, site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(*_: object) -> None:
+        raise CorruptError("the connection was lost")
+
+    with NodeProcess(site.folder / "my data") as node:
+        node.put("/plan", b"1")
+        node.stop()
+    move = "move", "-D", str(node.data), "--to", "shared", *site.flags(identity="my identity")[2:]
+    with monkeypatch.context() as patch:
+        patch.setattr(Move, "finish", interrupt)
+        run(*move, code=Exit.DATA_UNUSABLE)
+    node.data, node.flags = site.folder / "too early", site.flags(identity="my identity")
+    node.log_file.touch()
+    assert "run the same aeorsync move again" in refusal(node)
+    moved = start(advice(run(*move), "start", FOLDER="new folder"))
+    assert run("cat", "/plan", "--url", moved.url, "--key", node.key or "").stdout == b"1"
+
+
+@pytest.mark.parametrize("store", ["folder", "shared"])
+def test_a_root_key_that_could_not_be_saved_is_shown_when_the_start_is_repeated(
+    run: Run, start: Start, request: pytest.FixtureRequest, tmp_path: Path, store: str
+) -> None:
+    data = tmp_path / "my data"
+    words = ["start", "-D", str(data)]
+    if store == "shared":
+        words += request.getfixturevalue("site").flags()
+    full_disk = (
+        "from aeorsync.cli.output import banner\n"
+        "def write_once(*_): raise OSError(28, 'No space left on device')\n"
+        "banner.write_once = write_once\n"
+        "from aeorsync.cli.entry import main\n"
+        "raise SystemExit(main())"
+    )
+    failed = subprocess.run(
+        [sys.executable, "-c", full_disk, *words, "--host", "127.0.0.1", "-p", str(free_port())],
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert failed.returncode == Exit.DATA_UNUSABLE, failed.stderr
+    assert "run the same command again" in failed.stderr
+    again = start(words)
+    [key] = re.findall(r"aeor_k_\w+", again.banner)
+    run("users", "add", "ada", "--url", again.url, "--key", key)
+
+
+def test_a_node_that_got_a_code_for_a_folder_joins_by_the_recommended_commands(
+    run: Run, start: Start, node: NodeProcess, tmp_path: Path
+) -> None:
+    node.put("/shared/plan")
+    code = told(run("invite", "/shared", "--json", *node.asking))["code"]
+    refused = refused_start(Exit.JOIN_REFUSED, tmp_path / "b", *node.joining[:3], code)
+    invited = told(run(*command_in(refused, "invite"), "--json", *node.asking))
+    second = start(command_in(invited["command"], "start"))
+    wait_until(lambda: has_file(second.url, node.key, "/shared/plan"))
