@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from rich.cells import cell_len
 from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
@@ -22,6 +23,11 @@ _DAMAGE: Final = {
     "duplicated": "many files got an altered copy with another extension",
 }
 _INDENT: Final = "    "
+_HEADINGS: Final = ("WHEN", "BY", "CHANGES")
+_WIDTH: Final = 80
+_AUTHOR_WIDTH: Final = 26
+_MIN_EXAMPLE_WIDTH: Final = 12
+_ELLIPSIS: Final = "..."
 
 
 def timeline_lines(
@@ -32,11 +38,13 @@ def timeline_lines(
     if not entries:
         yield Text(f"No changes to files in {printable(timeline.path)} are known for that time.")
         return
-    rows = [_row(timeline.path, entry) for entry in entries]
-    heading, *lines = listed(("WHEN", "BY", "CHANGES"), rows)
+    rows = [(name_moment(entry.began_at), _authors(entry), "") for entry in entries]
+    heading, *starts = listed(_HEADINGS, rows)
     yield heading
-    for line, entry in zip(lines, entries, strict=True):
-        yield line
+    for start, entry in zip(starts, entries, strict=True):
+        first, *others = _changes(timeline.path, entry, _WIDTH - start.cell_len)
+        yield start + first
+        yield from (Text(" " * start.cell_len) + line for line in others)
         if entry.damage is not None:
             reason = _DAMAGE.get(entry.damage, printable(entry.damage))
             yield Text(f"{_INDENT}Possible damage: {reason}.", "bold red")
@@ -56,7 +64,14 @@ def timeline_lines(
         yield Text(_INDENT + command + " --commands" * all_commands, "cyan")
 
 
-def _row(directory: str, entry: "TimelineEntry") -> tuple[str, str, Text]:
+def _authors(entry: "TimelineEntry") -> str:
+    names = [author_name(one.username, one.label, one.key_id) for one in entry.authors]
+    others = f" +{len(names) - 1}" if len(names) > 1 else ""
+    return _shortened(names[0], _AUTHOR_WIDTH - len(others)) + others if names else "-"
+
+
+def _changes(directory: str, entry: "TimelineEntry", width: int) -> list[Text]:
+    """Return the counts of an entry and an example, on as many lines as the width requires."""
     counts = {
         "restored": entry.restored,
         "added": entry.added,
@@ -64,12 +79,36 @@ def _row(directory: str, entry: "TimelineEntry") -> tuple[str, str, Text]:
         "renamed": entry.renamed,
         "deleted": entry.deleted,
     }
-    summary = ", ".join(f"{number:,} {action}" for action, number in counts.items() if number)
-    changes = Text(summary, "red" if entry.damage else "green" if entry.restored else "")
+    summary: list[str] = []
+    for part in (f"{number:,} {action}" for action, number in counts.items() if number):
+        if not summary:
+            summary.append(part)
+        elif len(f"{summary[-1]}, {part},") <= width:
+            summary[-1] += f", {part}"
+        else:
+            summary[-1] += ","
+            summary.append(part)
+    style = "red" if entry.damage else "green" if entry.restored else ""
+    lines = [Text(line, style) for line in summary or [""]]
     if entry.examples:
-        name = entry.examples[0].removeprefix(directory.rstrip("/") + "/")
-        more = ", ..." if len(entry.examples) > 1 else ""
-        changes.append(f"  ({printable(name)}{more})", "dim")
-    names = [author_name(one.username, one.label, one.key_id) for one in entry.authors]
-    others = f" +{len(names) - 1}" if len(names) > 1 else ""
-    return name_moment(entry.began_at), names[0] + others if names else "-", changes
+        name = printable(entry.examples[0].removeprefix(directory.rstrip("/") + "/"))
+        end = f", {_ELLIPSIS})" if len(entry.examples) > 1 else ")"
+        start = "  ("
+        room = width - lines[-1].cell_len - len(start + end)
+        if room < min(cell_len(name), _MIN_EXAMPLE_WIDTH):
+            lines.append(Text())
+            start = "("
+            room = width - len(start + end)
+        lines[-1].append(start + _shortened(name, room) + end, "dim")
+    return lines
+
+
+def _shortened(name: str, width: int) -> str:
+    """Return a name that fits into so many columns; of a longer one, the middle is left out."""
+    if cell_len(name) <= width:
+        return name
+    room = width - len(_ELLIPSIS)
+    start, end = name[: room // 3], name[-room:]
+    while cell_len(start + end) > room:
+        end = end[1:]
+    return start + _ELLIPSIS + end
