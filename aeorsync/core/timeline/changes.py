@@ -104,7 +104,9 @@ def _match(
 
 def _take_nearest(alike: list[FileChange], deletion: FileChange) -> FileChange | None:
     """Remove and return the arrival next in time to a deletion that can be its other half."""
-    after = bisect_left(alike, deletion.when + 1, key=time_of)
+    after = len(alike)
+    if alike[-1].when > deletion.when:
+        after = bisect_left(alike, deletion.when + 1, key=time_of)
     for at in (after - 1, after):
         if 0 <= at < len(alike) and _can_follow(deletion, alike[at]):
             return alike.pop(at)
@@ -125,5 +127,5 @@ def _renames(pairs: Iterable[_Pair]) -> Iterator[FileChange]:
         when, key, author = min(deletion.when, arrival.when), deletion.key, deletion.author
         if deletion.content != arrival.content:
             yield FileChange(when, key, "changed", author, "renamed")
-        is_suffixed = without_extension(arrival.key) == key
+        is_suffixed = len(arrival.key) > len(key) and without_extension(arrival.key) == key
         yield FileChange(when, key, "renamed", author, "renamed" if is_suffixed else None)

@@ -136,9 +136,10 @@ def _is_damage(run: Sequence[Step], file_count: int) -> bool:
     """Whether harmful changes affect enough files. Plain edits are common, so they take more."""
     affected: set[bytes] = set()
     for step in run:
-        affected.update([one.key for one in step.changes])
-        if len(affected) >= _ALWAYS_DAMAGE:
-            return True
+        for one in step.changes:
+            affected.add(one.key)
+            if len(affected) >= _ALWAYS_DAMAGE:
+                return True
     lost = {one.key for step in run for one in step.changes if one.harm != "overwritten"}
     return (
         len(lost) >= _MANY_LOST
@@ -168,9 +169,9 @@ def _best_cut(run: Sequence[Step]) -> int | None:
     Of equally good ones it is the last. None if at most half of the files on the smaller side
     are also on the other one.
     """
-    destroyed = [_destroyed(step) for step in run]
-    if sum(map(len, destroyed)) == len(set[bytes]().union(*destroyed)):
+    if len(run) == 1 or not _destroys_twice(run):
         return None
+    destroyed = [_destroyed(step) for step in run]
     last_step = {key: at for at, keys in enumerate(destroyed) for key in keys}
     earlier: set[bytes] = set()
     shared: set[bytes] = set()  # those of `earlier` that a later step destroys
@@ -187,6 +188,17 @@ def _best_cut(run: Sequence[Step]) -> int | None:
     return cut
 
 
+def _destroys_twice(run: Sequence[Step]) -> bool:
+    """Whether two steps destroy the same file."""
+    seen: set[bytes] = set()
+    for step in run:
+        keys = _destroyed(step)
+        if not seen.isdisjoint(keys):
+            return True
+        seen |= keys
+    return False
+
+
 def _destroyed(step: Step) -> set[bytes]:
     """Return the keys of the files whose content a harmful step destroys, or is about to."""
     return {
@@ -198,7 +210,7 @@ def _destroyed(step: Step) -> set[bytes]:
 
 def _without_leading_edits(run: list[Step], steps: Sequence[Step], file_count: int) -> list[Step]:
     """Return a burst without its first edits, if they are few and the rest only deletes."""
-    is_edit = (all(one.harm == "overwritten" for one in step.changes) for step in run)
+    is_edit = ({one.harm for one in step.changes} == {"overwritten"} for step in run)
     first = next((at for at, edit in enumerate(is_edit) if not edit), 0)
     if not first or _is_damage(run[:first], file_count) or not _is_damage(run[first:], file_count):
         return run

@@ -35,7 +35,7 @@ from aeorsync.core.merge import is_purged, replaced, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.tree import merkle
-from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
+from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import Arrivals
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
@@ -63,6 +63,8 @@ _HEX: Final = "[0-9a-f]{1,16}"
 _NAME: Final = re.compile(
     rf"(?P<stamp>{_HEX})\.(?P<node>{_HEX})\.(?P<id>{_HEX}-{_HEX})(?P<deleted>\.deleted)?\Z"
 )
+DELETED_MARK: Final = b".deleted"
+"""Ends the name of a version that was a deletion."""
 MAX_BASE: Final = 1 << 20
 """Bytes of the largest file that is remembered; people combine only texts."""
 _MOST_BASES: Final = 10_000
@@ -221,6 +223,15 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
     if name["deleted"]:
         return PastVersion(version, version.updated, "deleted", since)
     return PastVersion(version, tombstone.updated, "replaced")
+
+
+def dot_in_name(name: bytes) -> Dot | None:
+    """Return the dot of a replaced version by the name of its tombstone; None if it has none."""
+    found = _NAME.match(name.decode("utf-8", "replace"))
+    if found is None:
+        return None
+    incarnation, _, n = found["id"].partition("-")
+    return int(incarnation, 16), int(n, 16)
 
 
 class Bases:

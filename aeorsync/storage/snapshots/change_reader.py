@@ -16,6 +16,7 @@ than its tombstone says. That edit is found only when the past of its path is re
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from functools import cached_property
 from heapq import heappop, heappush
 from itertools import chain
 from operator import attrgetter
@@ -33,8 +34,8 @@ from aeorsync.core.restored import RESTORED
 from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
 from aeorsync.core.tree.nodes import Finder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
-from aeorsync.storage.commit.arrivals import Arrivals, default_arrival
-from aeorsync.storage.snapshots.path_changes import change_of, deletion_of, read_past
+from aeorsync.storage.commit.arrivals import default_arrival
+from aeorsync.storage.snapshots.path_changes import PastReader, change_of, deletion_of
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.views import View
 
@@ -45,6 +46,7 @@ _MAX_OVERHEAD: Final = 4096
 """Bytes that encryption is expected to add to a file, beside a half of its size."""
 _MIN_AGE_MS: Final = 1000
 """Files that arrive closer together than this are not an original and its copy."""
+_DIRECTORY: Final = int(Kind.DIRECTORY)
 _STORE: Final = SUFFIX.encode() + b"\0"
 _STORE_RECORDS: Final = _STORE + RECORDS.encode()
 _STORE_IGNORE_FILE: Final = _STORE + IGNORE_FILE.encode()
@@ -70,12 +72,12 @@ class ChangeReader:
         """Scan the entries of the directory."""
         self.path_count = self.file_count = self.version_count = 0
         self._view, self._before_ms = view, before_ms
-        self._arrivals = Arrivals(view)
+        self._past_reader = PastReader(view, before_ms)
         self._live = Finder(view.head.root, view.cache.read)
         self._tombstones = Finder(view.head.graves, view.cache.read)
-        self._keys: set[bytes] = set()  # of all paths that count
-        self._last: dict[bytes, FileChange] = {}  # of the paths whose past was not read
-        self._past: list[FileChange] = []  # of the others
+        self._keys: list[bytes] = []  # of all paths that count
+        self._last: list[FileChange] = []  # counts only until the past of its path is read
+        self._past: list[FileChange] = []  # of the paths that were read
         self._previous_ms: dict[bytes, int] = {}  # see `PathPast`
         self._dropped_ms = 0  # changes up to this time were dropped from memory
         # Unread paths, sorted by their bound, or for each incarnation by their predecessor's dot.
@@ -98,10 +100,11 @@ class ChangeReader:
 
     def changes(self, since_ms: int) -> list[FileChange]:
         """Return the changes from a time on that are known so far, in no particular order."""
-        known, before_ms = chain(self._last.values(), self._past), self._before_ms
+        read, before_ms = self._previous_ms, self._before_ms
+        self._last = [one for one in self._last if one.key not in read]
         return [
             self._marked_if_copy(one) if one.action == "added" else one
-            for one in known
+            for one in chain(self._last, self._past)
             if since_ms <= one.when < before_ms
         ]
 
@@ -115,6 +118,10 @@ class ChangeReader:
                 self._past.sort(key=time_of)
                 self._dropped_ms = self._past[-most].when
                 del self._past[:-most]
+
+    @cached_property
+    def _key_set(self) -> set[bytes]:
+        return set(self._keys)
 
     def _bounds(self) -> tuple[int, int]:
         """Return the latest bound of the paths in `_by_time`, and of those in `_by_dot`."""
@@ -138,9 +145,8 @@ class ChangeReader:
     def _read_path(self, key: bytes) -> int:
         """Read the past of a path, unless that was done; return `PathPast.previous_ms`."""
         if key not in self._previous_ms:
-            past = read_past(self._view, self._arrivals, key, self._entry(key))
-            self._last.pop(key, None)
-            self._past += [one for one in past.changes if one.when < self._before_ms]
+            past = self._past_reader.read(key, self._entry(key))
+            self._past += past.changes
             self._previous_ms[key] = past.previous_ms
             self.version_count += past.versions
         return self._previous_ms[key]
@@ -148,25 +154,29 @@ class ChangeReader:
     def _scan(self, directory: TreePath, access: Access) -> None:
         is_private = private_root(self._view, directory) is not None
         keys, last, by_dot, edited = self._keys, self._last, self._by_dot, 0
+        author_of = dots.author
         for key, data in self._readable(directory, access):
             versions = decode_entry(data).versions
             version = versions[0]
             if key.find(_STORE) >= 0 and _is_left_out(key, version, is_private=is_private):
                 continue
             base = version.base
-            is_edit = base and base != version.content.hash and base != RESTORED  # noqa: PLR1714  # hot loop
-            if is_edit and version.vector and len(versions) == 1 and not version.deleted:
-                # The most common case is handled here, without further calls.
-                when, author = version.stamp >> TICK_BITS, dots.author(version.n)
-                last[key] = FileChange(when, key, "changed", author, "overwritten")
+            if len(versions) > 1 or version.kind == _DIRECTORY:
+                if all(one.is_purge for one in versions):
+                    continue
+                self._add_conflict_or_directory(key, versions)
+            elif version.deleted:
+                self._add_tombstone(key, version)
+            elif base and base != version.content.hash and base != RESTORED and version.vector:  # noqa: PLR1714  # hot loop
+                # A plain edit, the most common case, is handled here without further calls.
+                when, author = version.stamp >> TICK_BITS, author_of(version.n)
+                last.append(FileChange(when, key, "changed", author, "overwritten"))
                 for incarnation, n in version.vector:
                     by_dot[incarnation].append(_Predecessor(n, key))
                 edited += 1
-            elif version.deleted and all(one.is_purge for one in versions):
-                continue
             else:
-                self._add_entry(key, versions)
-            keys.add(key)
+                self._add_file(key, version)
+            keys.append(key)
         self.path_count = len(keys)
         self.file_count += edited
         self._by_time.sort()
@@ -176,41 +186,36 @@ class ChangeReader:
             heappush(self._incarnations, (-successor.updated, incarnation))
 
     def _readable(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
-        rows = chain(self._view.walk(directory), self._view.tombstones(directory))
+        rows = self._view.all_entries(directory)
         if access.is_everything:
             return rows
         return (row for row in rows if access.may(from_key(row[0]), Op.READ))
 
-    def _add_entry(self, key: bytes, versions: tuple[Version, ...]) -> None:
+    def _add_conflict_or_directory(self, key: bytes, versions: tuple[Version, ...]) -> None:
         version = versions[0]
         if len(versions) > 1:
             self.file_count += not all(one.deleted for one in versions)
             self._by_time.append((max(one.updated for one in versions), key))
-        elif version.kind == Kind.DIRECTORY:
-            if version.vector and not version.deleted:  # it may have been a file before
-                self._by_time.append((version.updated, key))
-        elif version.deleted:
-            self._add_tombstone(key, version)
-        else:
-            self._add_file(key, version)
+        elif version.vector and not version.deleted:  # it may have been a file before
+            self._by_time.append((version.updated, key))
 
     def _entry(self, key: bytes) -> Entry:
         """Return the entry of one of the scanned paths."""
         return decode_entry(self._live.get(key) or self._tombstones.get(key) or b"")
 
     def _add_tombstone(self, key: bytes, version: Version) -> None:
-        arrival = self._arrivals.find(key, version.dot)
+        arrival = self._past_reader.arrival(key, version)
         since = arrival.when_ms if arrival else default_arrival(version, is_deletion=True)
         if deletion := deletion_of(key, version, since):
-            self._last[key] = deletion
+            self._last.append(deletion)
         self._by_time.append((max(1, since), key))
 
     def _add_file(self, key: bytes, version: Version) -> None:
         """Add a live file whose last change was not a plain edit."""
         self.file_count += 1
-        when, base = version.updated, version.base
+        when, base = version.stamp >> TICK_BITS, version.base
         if not version.vector:
-            self._last[key] = change_of(key, version, when, "added")
+            self._last.append(change_of(key, version, when, "added"))
             return
         if base == version.content.hash:  # only its date or mode was changed
             self._by_time.append((when, key))
@@ -218,23 +223,22 @@ class ChangeReader:
         for incarnation, n in version.vector:
             self._by_dot[incarnation].append(_Predecessor(n, key))
         if base == RESTORED:
-            self._last[key] = change_of(key, version, when, "restored")
+            self._last.append(change_of(key, version, when, "restored"))
         else:
-            self._add_without_base(key, version)
+            self._add_without_base(key, version, when)
 
-    def _add_without_base(self, key: bytes, version: Version) -> None:
+    def _add_without_base(self, key: bytes, version: Version, when: int) -> None:
         """Add a version that is new, restored or moved here: only the path's past says which.
 
         One path of each commit is read, and stands for the others until they are read, too.
         """
-        when = version.updated
         if when not in self._samples and len(self._samples) < _MAX_SAMPLES:
             known = len(self._past)
             self._read_path(key)
             own = (one for one in self._past[known:] if one.when == when)
             self._samples[when] = next(own, None)
         elif sample := self._samples.get(when):
-            self._last[key] = change_of(key, version, when, sample.action, sample.harm)
+            self._last.append(change_of(key, version, when, sample.action, sample.harm))
         else:
             self._by_time.append((when, key))
 
@@ -244,7 +248,7 @@ class ChangeReader:
         Ransomware leaves these, and the deletions of the originals may be held back.
         """
         stem = without_extension(added.key)
-        if stem == added.key or stem not in self._keys:
+        if stem == added.key or stem not in self._key_set:
             return added
         original, copy = (self._entry(key).versions[0] for key in (stem, added.key))
         size = original.content.size

@@ -57,6 +57,8 @@ def timeline_page(
     if not reader.path_count and not _is_directory(view, directory, access):
         return None
     reader.read_more(FIRST_VERSIONS, check)
+    while reader.horizon >= before_ms and not reader.is_finished:  # no entry can be complete yet
+        reader.read_more(FIRST_VERSIONS, check)
     while True:
         horizon = reader.horizon
         paired = pair_renames(reader.changes(horizon - PAUSE_MS))

@@ -1,23 +1,26 @@
 """Derives the changes of one path from its entry and its past versions."""
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from operator import attrgetter
+from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from aeorsync.core import dots, scratch_names
+from aeorsync.core.hlc import MAX_STAMP, TICK_BITS, make_stamp
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.restored import RESTORED
 from aeorsync.core.timeline.changes import Action, FileChange, Harm
 from aeorsync.core.tree import merkle
+from aeorsync.core.tree.nodes import Finder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.identity import SAVING_MS
-from aeorsync.storage.commit.arrivals import Arrivals
+from aeorsync.storage.commit.arrivals import Arrival, Arrivals, record_key
 from aeorsync.storage.commit.given_up import PastVersion, sides_inside
-from aeorsync.storage.commit.past import parse
-from aeorsync.storage.tree.snapshot_records import REPLACED
+from aeorsync.storage.commit.past import DELETED_MARK, dot_in_name, parse
+from aeorsync.storage.tree.snapshot_records import REPLACED, SETTLED
 from aeorsync.storage.tree.views import View
 
 _SAME_COMMIT_MS: Final = 1000
@@ -25,29 +28,122 @@ _SAME_COMMIT_MS: Final = 1000
 _OLDER_NS: Final = 60 * 1_000_000_000
 """How much earlier a file's date must become for it to count as backdated."""
 _COARSE_SIZE_BITS: Final = 16
+_STAMP: Final = b"%016x"
+"""How the name of a replaced version begins; see `past.place_of`."""
+_LAST_DOT: Final = (2**64 - 1, 2**64 - 1)
+
+_Row: TypeAlias = tuple[bytes, bytes]
+"""The name and the encoded entry of a tombstone that keeps a replaced version."""
 
 
 class PathPast(NamedTuple):
     """The changes of a path, and what reading them has shown."""
 
     changes: list[FileChange]
-    versions: int  # how many were read
+    versions: int  # how many the path has
     # No version that the entry replaced was written later than this.
     previous_ms: int
 
 
-def read_past(view: View, arrivals: Arrivals, key: bytes, entry: Entry) -> PathPast:
-    """Return the changes of the path with this key and entry. Blocking."""
-    replaced = list(_replaced(view, arrivals, key))
-    sight = visible_versions(entry)
-    versions = [*replaced, *_present(arrivals, key, entry, replaced)]
-    if sight.winner.kind != Kind.DIRECTORY:
-        sides = sides_inside(view, from_key(key), arrivals)
-        versions += [side for side_key, side in sides if side_key == key]
-    files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
-    files.sort(key=lambda one: one.written)
-    previous_ms = _previous_ms(sight.winner, replaced)
-    return PathPast(list(_changes(key, files)), len(versions), previous_ms)
+class PastReader:
+    """Reads the past of paths, fastest in the order of their keys. Blocking; for one thread."""
+
+    def __init__(self, view: View, before_ms: int) -> None:
+        """Prepare to read the changes before a time."""
+        self._view, self._before_ms = view, before_ms
+        self._first_late_name = _STAMP % min(make_stamp(before_ms), MAX_STAMP)
+        self._arrivals = Arrivals(view)
+        self._records = Finder(view.head.graves, view.cache.read)
+        self._directory, self._has_arrivals = b"", False
+
+    def read(self, key: bytes, entry: Entry) -> PathPast:
+        """Return the changes of the path with this key and entry."""
+        rows = self._rows(key)
+        sight = visible_versions(entry)
+        sides = [] if sight.winner.kind == Kind.DIRECTORY else self._sides(key)
+        is_plain = not sides and len(entry.versions) == 1 and sight.is_live
+        may_stop = is_plain and self._arrived_in_order(key, sight.winner, rows)
+        replaced, skipped = self._replaced(key, rows, may_stop=may_stop)
+        # Versions after the first one that is too late have no effect on the earlier changes.
+        versions = (
+            replaced if skipped else [*replaced, *self._present(key, entry, replaced), *sides]
+        )
+        files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
+        files.sort(key=attrgetter("written"))
+        return PathPast(
+            [one for one in _changes(key, files) if one.when < self._before_ms],
+            len(versions) + (skipped + 1 if skipped else 0),
+            sight.winner.updated if skipped else _previous_ms(sight.winner, replaced),
+        )
+
+    def arrival(self, key: bytes, version: Version) -> Arrival | None:
+        """Return the recorded arrival of a version of a path."""
+        return self._arrivals.find(key, version.dot) if self._may_have_arrival(key) else None
+
+    def _may_have_arrival(self, key: bytes) -> bool:
+        """Whether the directory of a path has any arrival records."""
+        directory = key.rpartition(b"\0")[0]
+        if not directory or directory != self._directory:  # in the root, each path has its own
+            found = self._records.first(record_key(key, (0, 0)))
+            self._directory = directory
+            self._has_arrivals = found is not None and found <= record_key(key, _LAST_DOT)
+        return self._has_arrivals
+
+    def _rows(self, key: bytes) -> list[_Row]:
+        """Return the tombstones that keep the replaced versions of a path, oldest first."""
+        view, prefix = self._view, REPLACED + key + b"\0"
+        rows = merkle.scan(view.head.graves, view.cache.read, prefix + b"0", prefix + b"1")
+        start = len(prefix)
+        return [(name, data) for place, data in rows if 0 not in (name := place[start:])]
+
+    def _sides(self, key: bytes) -> list[PastVersion]:
+        """Return the sides of the resolved conflicts of a path."""
+        prefix = SETTLED + key + b"\0"
+        if not (self._records.first(prefix) or b"").startswith(prefix):
+            return []
+        sides = sides_inside(self._view, from_key(key), self._arrivals)
+        return [side for side_key, side in sides if side_key == key]
+
+    def _arrived_in_order(self, key: bytes, present: Version, rows: list[_Row]) -> bool:
+        """Whether some versions have stamps that are too late, and all arrived at their stamps."""
+        late = [name for name, _ in rows if name >= self._first_late_name]
+        if not late or late[-1] > _STAMP % present.stamp or DELETED_MARK in b"/".join(late):
+            return False
+        if not self._may_have_arrival(key):
+            return True
+        late_dots = (present.dot, *map(dot_in_name, late))
+        return not any(dot and self._arrivals.find(key, dot) for dot in late_dots)
+
+    def _replaced(
+        self, key: bytes, rows: list[_Row], *, may_stop: bool
+    ) -> tuple[list[PastVersion], int]:
+        """Return the versions that rows keep, and how many rows were skipped as too late."""
+        versions, since = [], 0
+        has_arrivals = self._may_have_arrival(key)
+        for count, (name, data) in enumerate(rows, 1):
+            if (one := parse(name, data, since)) is None:
+                continue
+            since = max(since, one.until)
+            arrival = self._arrivals.find(key, one.version.dot) if has_arrivals else None
+            versions.append(one if arrival is None else replace(one, arrival=arrival))
+            is_late = may_stop and name >= self._first_late_name and one.written >= self._before_ms
+            if is_late and one.version.kind != Kind.DIRECTORY:
+                return versions, len(rows) - count
+        return versions, 0
+
+    def _present(
+        self, key: bytes, entry: Entry, replaced: list[PastVersion]
+    ) -> Iterator[PastVersion]:
+        """Yield the versions of an entry; a deletion that lost to an edit has deleted nothing."""
+        sight = visible_versions(entry)
+        since = max((one.until for one in replaced), default=0)
+        for version in entry.versions:
+            arrival = self.arrival(key, version)
+            is_shown = version == sight.winner or version in sight.losers
+            if version.deleted and not (is_shown and sight.is_live):
+                yield PastVersion(version, version.updated, "deleted", since, arrival)
+            elif is_shown and not version.deleted:
+                yield PastVersion(version, version.updated, "replaced", arrival=arrival)
 
 
 def _previous_ms(present: Version, replaced: list[PastVersion]) -> int:
@@ -77,7 +173,7 @@ def change_of(
 ) -> FileChange:
     """Return the change by which a version arrived."""
     # A restored version keeps its author, and so does not say who restored it.
-    author = dots.NOBODY if action == "restored" else version.author
+    author = dots.NOBODY if action == "restored" else dots.author(version.n)
     return FileChange(
         when, key, action, author, harm, fingerprint(version), version.created, version.mtime
     )
@@ -85,38 +181,13 @@ def change_of(
 
 def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
     """Return the change that a tombstone stands for; None for the temporary file of a save."""
-    when = version.updated
+    when = version.stamp >> TICK_BITS
     if when - since < SAVING_MS and scratch_names.is_temporary(from_key(key)):
         return None
-    facts = fingerprint(version), version.created, version.mtime, since
-    return FileChange(when, key, "deleted", version.author, "deleted", *facts)
-
-
-def _replaced(view: View, arrivals: Arrivals, key: bytes) -> Iterator[PastVersion]:
-    prefix, since = REPLACED + key + b"\0", 0
-    # Their names begin with a stamp; see `past.place_of`.
-    for place, data in merkle.scan(
-        view.head.graves, view.cache.read, prefix + b"0", prefix + b"1"
-    ):
-        if b"\0" not in place[len(prefix) :] and (one := parse(place, data, since)):
-            since = max(since, one.until)
-            arrival = arrivals.find(key, one.version.dot)
-            yield one if arrival is None else replace(one, arrival=arrival)
-
-
-def _present(
-    arrivals: Arrivals, key: bytes, entry: Entry, replaced: list[PastVersion]
-) -> Iterator[PastVersion]:
-    """Yield the versions of an entry; a deletion that lost to an edit has deleted nothing."""
-    sight = visible_versions(entry)
-    since = max((one.until for one in replaced), default=0)
-    for version in entry.versions:
-        arrival = arrivals.find(key, version.dot)
-        is_shown = version == sight.winner or version in sight.losers
-        if version.deleted and not (is_shown and sight.is_live):
-            yield PastVersion(version, version.updated, "deleted", since, arrival)
-        elif is_shown and not version.deleted:
-            yield PastVersion(version, version.updated, "replaced", arrival=arrival)
+    author, content = dots.author(version.n), fingerprint(version)
+    return FileChange(
+        when, key, "deleted", author, "deleted", content, version.created, version.mtime, since
+    )
 
 
 def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:

@@ -76,14 +76,24 @@ class NodeCache:
             self._hold(name, *known)
         return known[0]
 
+    def read_once(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
+        """Return a node as `read` does, but do not add it to the cache."""
+        if name == EMPTY:
+            return EMPTY_NODE
+        known = self._new.nodes.get(name) or self._old.nodes.get(name)
+        if known is not None:
+            return known[0]
+        return decode_node(checked(name, self._store.node(name, following())))
+
     def view(self) -> "View":
         """Open a consistent view of the current trees; use it in a ``with`` block."""
         pins = self._store.pins
         return View(pins.take(self._store.head), self, pins.release)
 
-    def reader(self) -> Reader:
-        """Return what reads the nodes of one scan."""
-        return ReadAhead(self.read) if self._store.is_shared else self.read
+    def reader(self, *, once: bool = False) -> Reader:
+        """Return what reads the nodes of one scan; with ``once``, it does not cache them."""
+        read = self.read_once if once else self.read
+        return ReadAhead(read) if self._store.is_shared else read
 
     def add(self, made: Edited) -> None:
         """Add the nodes of an edited tree, which the next readers need."""
@@ -286,6 +296,14 @@ class View:
         root, ranges = self.head.graves, _ranges(folder, after, system=system)
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(), *part) for part in ranges
+        )
+
+    def all_entries(self, folder: TreePath) -> Iterator[tuple[bytes, bytes]]:
+        """Yield what `walk` and then `tombstones` do, without filling the cache."""
+        return chain.from_iterable(
+            merkle.scan(root, self.cache.reader(once=True), *part)
+            for root in (self.head.root, self.head.graves)
+            for part in _ranges(folder, b"", system=False)
         )
 
     def count(self) -> int:

@@ -1,6 +1,8 @@
 """The reader of changes never claims to know more than it has read, whichever node wrote."""
 
 import random
+import sys
+from collections import Counter
 from contextlib import closing, suppress
 
 import pytest
@@ -48,6 +50,33 @@ def test_all_changes_after_the_horizon_are_known_before_the_rest_is_read(node, c
         assert len(claims) > 3
         for horizon, known in claims.items():
             assert known == {(one.when, one.key) for one in reader.changes(horizon + 1)}
+
+
+def all_changes(view, before_ms: int) -> Counter:
+    reader = ChangeReader(view, ROOT, EVERYTHING, before_ms)
+    reader.read_more(sys.maxsize)
+    return Counter(reader.changes(0))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_the_changes_before_a_time_are_the_same_as_in_the_whole_past(node, clock, seed):
+    chance, times = random.Random(seed), []
+    with closing(memory_repository(8, clock)) as peer:
+        for number in range(120):
+            change_something([node, peer], clock, chance)
+            times.append(clock.now + chance.choice([0, 1, 2000]))
+            clock.now += chance.choice([10, 5000])
+            # Frequent edits, changes of only the date, and conflicts.
+            path = chance.choice(["/f0", "/f1", "/edited/a", "/touched/a", "/touched/b"])
+            content = number if path == "/edited/a" else number // 20
+            for writer in [node, peer][: 1 + (chance.random() < 0.05)]:
+                put(writer, path, b"%d %d" % (content, writer is node), mtime=number + 1)
+    with node.view() as view:
+        whole = all_changes(view, sys.maxsize)
+        assert len(whole) > 50
+        for before_ms in times[::3]:
+            expected = Counter(one for one in whole.elements() if one.when < before_ms)
+            assert all_changes(view, before_ms) == expected
 
 
 def test_reading_a_page_stops_when_the_client_has_left(node, clock):

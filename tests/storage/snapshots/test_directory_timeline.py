@@ -14,8 +14,9 @@ from aeorsync.storage.changes.operations import FileState, delete, put_file, ren
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import change_reader, directory_timeline
+from aeorsync.storage.snapshots import directory_timeline, path_changes
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
+from aeorsync.storage.snapshots.path_changes import PastReader
 from tests.storage.maintenance.test_purging import purge
 from tests.storage.snapshots.test_moment import go_back
 from tests.support.clock import FakeClock
@@ -294,14 +295,29 @@ def test_the_first_page_reads_few_past_versions_after_a_change_to_all_files(
     for round_number in range(10):
         clock.now += pause_ms
         rewrite_all(node, 200, str(round_number))
-    read, read_past = [], change_reader.read_past
-    monkeypatch.setattr(change_reader, "read_past", lambda *it: read.append(it) or read_past(*it))
+    read, read_past = [], PastReader.read
+    monkeypatch.setattr(PastReader, "read", lambda *it: read.append(it) or read_past(*it))
     with node.view() as view:
         [newest] = timeline_page(view, parse("/d"), EVERYTHING, 20).groups
     assert clock.now - newest.began < 100
     assert len(newest.changes) == 200
     assert len(read) < 10
     assert summary(node) == [("overwritten", {"changed": 200})] * 9 + [(None, {"added": 200})]
+
+
+def test_an_old_page_decodes_only_the_first_of_the_later_versions_of_a_file(
+    node, clock, monkeypatch
+) -> None:
+    began = clock.now
+    for round_number in range(10):
+        clock.now += DAY_MS
+        rewrite_all(node, 50, str(round_number))
+    decoded, decode = [], path_changes.parse
+    monkeypatch.setattr(path_changes, "parse", lambda *it: decoded.append(it) or decode(*it))
+    with node.view() as view:
+        page = timeline_page(view, parse("/d"), EVERYTHING, 20, began + 3 * DAY_MS // 2)
+    assert [one.action for group in page.groups for one in group.changes] == ["added"] * 50
+    assert len(decoded) == 2 * 50
 
 
 def test_short_pages_list_the_same_entries_as_one_long_page(node, clock, ada, request) -> None:
