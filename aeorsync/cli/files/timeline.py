@@ -9,7 +9,8 @@ from rich.text import Text
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.output.text import author_name, listed
-from aeorsync.cli.undo_commands import exact_time, path_command
+from aeorsync.cli.undo_commands import path_command
+from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
