@@ -26,7 +26,7 @@ import msgspec
 
 from aeorsync.core import dots, modes
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.hlc import MAX_STAMP, wall_ms
+from aeorsync.core.hlc import MAX_STAMP, TICK_BITS
 from aeorsync.errors import UNREADABLE, BadRequestError
 
 Dot: TypeAlias = tuple[int, int]
@@ -142,7 +142,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def updated(self) -> int:
         """When it was accepted, in milliseconds since the Unix epoch."""
-        return wall_ms(self.stamp)
+        return self.stamp >> TICK_BITS
 
     @property
     def is_purge(self) -> bool:

@@ -193,9 +193,10 @@ def _destroys_twice(run: Sequence[Step]) -> bool:
     seen: set[bytes] = set()
     for step in run:
         keys = _destroyed(step)
-        if not seen.isdisjoint(keys):
-            return True
+        expected = len(seen) + len(keys)
         seen |= keys
+        if len(seen) < expected:
+            return True
     return False
 
 

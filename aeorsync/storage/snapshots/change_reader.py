@@ -65,7 +65,7 @@ class ChangeReader:
     Attributes:
         path_count: Entries in the directory, live or deleted.
         file_count: Live files and symlinks among them.
-        version_count: Versions that `read_more` has read.
+        version_count: Versions of the paths whose past was read.
     """
 
     def __init__(self, view: View, directory: TreePath, access: Access, before_ms: int) -> None:
@@ -213,7 +213,7 @@ class ChangeReader:
     def _add_file(self, key: bytes, version: Version) -> None:
         """Add a live file whose last change was not a plain edit."""
         self.file_count += 1
-        when, base = version.stamp >> TICK_BITS, version.base
+        when, base = version.updated, version.base
         if not version.vector:
             self._last.append(change_of(key, version, when, "added"))
             return

@@ -118,6 +118,8 @@ def _with_moves_out(
         )
 
     result = [one for one in changes if one.action != "deleted"]
+    if len(result) == len(changes):
+        return changes
     periods: defaultdict[int, list[FileChange]] = defaultdict(list)
     for one in changes:
         if one.action == "deleted":

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from aeorsync.core import dots, scratch_names
-from aeorsync.core.hlc import MAX_STAMP, TICK_BITS, make_stamp
+from aeorsync.core.hlc import MAX_STAMP, make_stamp
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
@@ -57,7 +57,7 @@ class PastReader:
         self._directory, self._has_arrivals = b"", False
 
     def read(self, key: bytes, entry: Entry) -> PathPast:
-        """Return the changes of the path with this key and entry."""
+        """Return the changes before that time of the path with this key and entry."""
         rows = self._rows(key)
         sight = visible_versions(entry)
         sides = [] if sight.winner.kind == Kind.DIRECTORY else self._sides(key)
@@ -181,7 +181,7 @@ def change_of(
 
 def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
     """Return the change that a tombstone stands for; None for the temporary file of a save."""
-    when = version.stamp >> TICK_BITS
+    when = version.updated
     if when - since < SAVING_MS and scratch_names.is_temporary(from_key(key)):
         return None
     author, content = dots.author(version.n), fingerprint(version)

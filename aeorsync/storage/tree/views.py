@@ -299,7 +299,10 @@ class View:
         )
 
     def all_entries(self, folder: TreePath) -> Iterator[tuple[bytes, bytes]]:
-        """Yield what `walk` and then `tombstones` do, without filling the cache."""
+        """Yield the live entries, then the tombstones below a folder; not for views of forks.
+
+        The nodes are not cached, which makes one scan of a large folder faster.
+        """
         return chain.from_iterable(
             merkle.scan(root, self.cache.reader(once=True), *part)
             for root in (self.head.root, self.head.graves)
