@@ -7,7 +7,6 @@ from aeorsync.cli.commands import Server
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.config.settings import Target
 from aeorsync.errors import StartupError
-from aeorsync.runtime.clock import exact_time as exact_time  # noqa: PLC0414
 from aeorsync.runtime.redact import printable
 
 

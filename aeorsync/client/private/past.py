@@ -5,6 +5,7 @@ and writes it with a new seal, as made from what is there now. Its pieces travel
 only they tell their ids, and back only if the node asks for them.
 """
 
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -357,7 +358,7 @@ class PrivatePast(PrivateWrites):
         found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
         if found.earliest is None:
             return ""
-        return f". Its history begins at {exact_time(found.earliest)}"
+        return f". Its history begins at {shlex.quote(exact_time(found.earliest))}"
 
     async def _make(
         self,

@@ -9,7 +9,6 @@ right one. It belongs to the local side. Blocking.
 """
 
 from collections.abc import Container, Iterable
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
@@ -20,12 +19,12 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.remote import Scope
+from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import Held
 
 WHERE: Final = {Side.LOCAL: "here", Side.REMOTE: "on the server"}
 _OPPOSITE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
-_EPOCH: Final = datetime.fromtimestamp(0, UTC)
 
 
 def held_paths(ledger: Ledger) -> dict[Side, dict[str, bool]]:
@@ -99,9 +98,8 @@ def release_command(root: Path, side: Side) -> str:
 
 def restore_command(root: Path, hold: Hold) -> str:
     """Return the command that brings back the files of a hold, on both sides."""
-    moment = (_EPOCH + timedelta(milliseconds=hold.before_ms)).astimezone()
     # After a restore the server is as the user wants it, and only this disk lacks the files.
-    at = "now" if hold.is_restored else moment.isoformat(timespec="milliseconds")
+    at = "now" if hold.is_restored else exact_time(hold.before_ms)
     return command_line("restore", root / hold.directory, "--at", at)
 
 

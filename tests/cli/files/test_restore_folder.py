@@ -390,7 +390,7 @@ def test_restore_to_before_the_first_sync_is_refused_and_names_the_earliest_time
     refused = ada.run("restore", path, "--at", "yesterday", "--yes", code=Exit.NOT_FOUND)
     assert ada.files() == laptop().files() == FILES | {"tax/f1.txt": "bad"}
     if "--private" in ada.options:
-        ada.run("restore", path, "--at", refused.err.split()[-1])
+        ada.run("restore", path, "--at", shlex.split(refused.err.rpartition("begins at")[2])[0])
     else:
         ada.follow(refused.err)
     assert ada.files() == FILES
