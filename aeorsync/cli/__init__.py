@@ -1,1 +1,1 @@
-"""The command line, for people."""
+"""The ``aeorsync`` command-line interface."""

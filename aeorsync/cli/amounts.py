@@ -1,7 +1,7 @@
-"""Reads sizes and times as people type them: ``10M``, ``1.5 GiB``, ``2h``, ``yesterday 15:00``.
+"""Parses sizes and times such as ``10M``, ``1.5 GiB``, ``2h`` or ``yesterday 15:00``.
 
-Sizes count by thousands, as all that commands print, unless the unit has an ``i``. Days and hours
-are those of this machine; an hour without a day is the last one that has begun.
+Sizes are decimal, as in all command output, unless the unit contains an ``i``. Dates and times are
+local. A time without a date means its most recent occurrence.
 """
 
 import re
@@ -47,16 +47,17 @@ def parse_size(text: str, flag: str) -> int:
 
 
 def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
-    """Return the time that was given for a flag, in milliseconds since the Unix epoch.
+    """Parse the time given for a flag into milliseconds since the Unix epoch.
 
     Args:
-        text: What was given.
-        flag: The flag.
-        is_last: Of a day, a minute or a second return the end, not the beginning. So what was
-            there "yesterday" is what was there last on that day.
+        text: The value of the flag.
+        flag: The name of the flag, for error messages.
+        is_last: Return the end of the named day, minute or second instead of its start.
+            "yesterday" then selects the last state of that day.
 
     Raises:
-        CommandError: It is no time; or with ``is_last``, it is still to come.
+        CommandError: The text is not a valid time, or ``is_last`` is set and the time is in the
+            future.
     """
     now = _local(SystemClock().now_ms())
     try:

@@ -45,13 +45,13 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 class Commands(typer.Typer):
-    """Commands of one module, or of one group."""
+    """The commands of one module or command group."""
 
     def __init__(self, **facts: Any) -> None:  # noqa: ANN401  # typer's
         super().__init__(cls=Group, **facts)
 
     def command(self, name: str | None = None, **facts: Any) -> Callable[[F], F]:  # noqa: ANN401
-        """Declare a command, with what typer may be told of it."""
+        """Declare a command. Keyword arguments are passed to typer."""
         declare = super().command(name, cls=Command, **facts)
 
         def declared(function: F) -> F:
@@ -100,7 +100,7 @@ def _with_plain_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
 class Server:
-    """The options of a command that say which server it talks to, and with which key."""
+    """The options that select a server and an API key."""
 
     url: UrlOption = None
     key: KeyOption = None
@@ -108,31 +108,31 @@ class Server:
 
     @cached_property
     def node(self) -> Target:
-        """The server that these options name, or else the usual one.
+        """The server that these options select, or the default server.
 
         Raises:
-            StartupError: The URL, the key or the profile cannot be used.
+            StartupError: The URL, the key or the profile is invalid.
         """
         given = usual.get() if self.url is None and self.profile is None else self
         return settings.target(given.url, self.key or given.key, profile=given.profile)
 
 
 usual: ContextVar[Server] = ContextVar("usual", default=Server())  # noqa: B039  # it is frozen
-"""What `aeorsync shell` was given, for commands that name no server."""
+"""The options given to `aeorsync shell`, used by commands that specify no server."""
 
 
 @dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
 class Caller(Server):
-    """The options of a command that asks a server, and tells the answer to people or programs."""
+    """The options of a command that sends a request and prints the response."""
 
     as_json: JsonOption = False
 
     def ask(
         self, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
     ) -> Reply:
-        """Make one call to the server; see `node_call.ask`."""
+        """Send one request to the server."""
         return ask(self.node, method, path, body, deadline_s=deadline_s)
 
     def show(self, reply: Reply, draw: "Callable[[Reply], Iterable[RenderableType]]") -> None:
-        """Print an answer; see `node_call.show`."""
+        """Print a response as text or as JSON."""
         show(reply, draw, as_json=self.as_json)

@@ -1,9 +1,9 @@
-"""Begins the process: sees to it that names are read and printed the same, however it is started.
+"""Process entry point: makes file names decode the same way under every locale.
 
-The name of a file is bytes, and on a server it is UTF-8. Python reads names by the locale, so a
-run under ``LANG=en_US`` (ISO-8859-1), as from cron, would see other names than the one before it:
-files renamed, or deleted. Python's UTF-8 mode has to be on when the interpreter starts. So where
-it is needed the process begins anew, before it has loaded or done anything.
+File names are bytes on disk and UTF-8 on a server. Python decodes names using the locale. A run
+under ``LANG=en_US`` (ISO-8859-1), for example from cron, would therefore see different names and
+treat files as renamed or deleted. Python's UTF-8 mode must be enabled at interpreter startup, so
+the process re-executes itself if necessary, before loading anything else.
 """
 
 import gc
@@ -34,9 +34,9 @@ def main() -> int:
 
 
 def _open_all_streams() -> None:
-    """Begin this process anew if it was started without a standard stream, as by ``>&-``.
+    """Re-execute this process if a standard stream is closed, for example by ``>&-``.
 
-    Else the next file that is opened would take its place, and be given what is printed.
+    Otherwise the next opened file would get the stream's descriptor and receive the output.
     """
     closed = [at for at, one in enumerate((sys.stdin, sys.stdout, sys.stderr)) if one is None]
     if closed and sys.executable:
@@ -48,7 +48,7 @@ def _open_all_streams() -> None:
 
 
 def _read_names_as_utf8() -> None:
-    """Begin this process anew in UTF-8 mode if its locale has another encoding."""
+    """Re-execute this process in UTF-8 mode if its locale uses another encoding."""
     if sys.getfilesystemencoding() != "utf-8" and not sys.flags.utf8_mode and sys.executable:
         # The locale that decoded these words encodes them again: the new process gets their bytes.
         os.execv(sys.executable, [sys.executable, *_UTF_8_MODE, *sys.orig_argv[1:]])  # noqa: S606

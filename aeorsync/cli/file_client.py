@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _GRACE_S: Final = 2.0
-"""How long work may take to end after Ctrl-C."""
+"""The time allowed for cleanup after Ctrl-C."""
 
 ForkOption = Annotated[
     str | None,
@@ -61,7 +61,7 @@ AtOption = Annotated[
 
 @dataclass(slots=True, repr=False)
 class Secrets:
-    """What opens the private folder of a path, so that a command asks for it only once."""
+    """The cached passphrase and key of a private folder, so that a command prompts once."""
 
     passphrase: str | None = None
     key: bytes | None = None
@@ -147,7 +147,7 @@ def _has_synced_folders() -> bool:
 
 
 def say_pending(changed: Sequence[ServerPath]) -> None:
-    """After a change on the server, say what has to happen before the local paths show it."""
+    """Report when a change on the server will not reach the local paths right away."""
     if local := [one.local for one in changed if one.local is not None]:
         from aeorsync.cli.local_paths import say_unless_syncing  # noqa: PLC0415  # loaded by now
 
@@ -193,13 +193,13 @@ def parse_server_path(text: str, server: Server) -> ServerPath:
 
 
 def moment_of(at: str | None, **others: object) -> int | None:
-    """Return the moment that ``--at`` names, in ms since the Unix epoch; None without it.
+    """Return the time of ``--at`` in ms since the Unix epoch, or None if it is omitted.
 
-    ``others`` are the values of flags that name another state.
+    ``others`` holds the values of flags that select a different state.
 
     Raises:
-        CommandError: It is no time, or still to come.
-        StartupError: Another state was named, too.
+        CommandError: The time is invalid or in the future.
+        StartupError: A different state was also selected.
     """
     if at is None:
         return None
@@ -232,12 +232,12 @@ def on(
     work: "Callable[[AsyncClient], Awaitable[T]]",
     consistency: str | None = None,
 ) -> T:
-    """Run work on a server and return its result.
+    """Run ``work`` with a client for a server and return its result.
 
-    ``consistency`` says which nodes must hold what is written; None: as the server has it.
+    ``consistency`` selects which nodes must acknowledge writes. None uses the server's default.
 
     Raises:
-        CommandError: The work failed; see the top of this module.
+        CommandError: The work failed. See the module docstring.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     import asyncio  # noqa: PLC0415

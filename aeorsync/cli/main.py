@@ -81,7 +81,7 @@ _MODULES: Final = {
 
 
 class _Listed(Command):
-    """Stands in for a command, and loads the real one when it is called."""
+    """A placeholder that loads the real command when it is called."""
 
     def __init__(self, name: str, module: str, **facts: Any) -> None:  # noqa: ANN401  # typer's
         super().__init__(name, **facts)
@@ -157,4 +157,4 @@ def root(
         typer.Option("--version", callback=_show_version, is_eager=True, help="Show the version."),
     ] = False,
 ) -> None:
-    """A content-addressed file sync server: any node takes writes, nothing is lost."""
+    """A content-addressed file sync server: any node accepts writes, nothing is lost."""

@@ -1,7 +1,7 @@
-"""Lets commands call a running node; see `cli.commands.Caller`.
+"""Sends requests from commands to a running node. See `cli.commands.Caller`.
 
-`ask` makes one call, and turns errors into a sentence and an exit code. `show` prints the answer:
-unchanged for programs, and as ``draw`` renders it for people.
+`request` sends one request and converts errors to a message and an exit code. `show` prints the
+response, either as JSON or as rendered by ``draw``.
 """
 
 import json
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 Reply = dict[str, Any]
-"""The JSON object that a node answered."""
+"""The JSON object in a node's response."""
 
 UrlOption = Annotated[
     str | None,
@@ -74,7 +74,7 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.
 
 DEADLINE_S: Final = 30.0
 _ANSWERS: Final = FailedError | FullError | QuorumError
-"""Errors of a server that can be reached."""
+"""Errors that come from a reachable server."""
 _CODES: Final = {
     NotFoundError: Exit.NOT_FOUND,
     ForgedError: Exit.PROBLEMS,
@@ -100,7 +100,7 @@ class CommandError(AeorError):
 
 
 def refused(node: Target, error: AeorError) -> CommandError:
-    """Return the error of a command whose call was refused by a node or did not reach it."""
+    """Convert the error of a rejected or failed request into a `CommandError`."""
     if isinstance(error, UntrustedError) and error.is_unknown:
         return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
@@ -130,10 +130,10 @@ def words(error: AeorError | OSError) -> str:
 def ask(
     node: Target, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
 ) -> Reply:
-    """Make one call; see `remote.admin.ask`.
+    """Send one request to a node.
 
     Raises:
-        CommandError: The node cannot be reached, does not know the key, or says no.
+        CommandError: The node is unreachable, or it rejects the key or the request.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     import asyncio  # noqa: PLC0415
@@ -160,7 +160,7 @@ def ask(
 def show(
     reply: Reply, draw: "Callable[[Reply], Iterable[RenderableType]]", *, as_json: bool
 ) -> None:
-    """Print an answer: as ``draw`` renders it, or as one line of JSON."""
+    """Print a response as rendered by ``draw``, or as one line of JSON."""
     if as_json:
         print(json.dumps(reply), flush=True)  # noqa: T201 - this line is the product
         return

@@ -1,4 +1,4 @@
-"""Tells what a command on several paths had done before it failed."""
+"""Reports which paths a command had finished before it failed."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -27,7 +27,7 @@ def ask_new_passphrase(root: str) -> str:
 
 
 def _type(root: str, variable: str, *, is_new: bool) -> str:
-    """Ask at the terminal, without echo; ``variable`` is where programs give it. Blocking."""
+    """Prompt without echo. ``variable`` is the alternative for scripts. Blocking."""
     what = "new passphrase" if is_new else "passphrase"
     if not _has_terminal():
         raise StartupError(

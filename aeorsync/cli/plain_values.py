@@ -33,7 +33,7 @@ class _AsItIs:
 
 
 def begin() -> None:
-    """Use it for all commands of this process."""
+    """Enable the fast conversion for all commands in this process."""
     usual: Callable[[Any], Any] | None = getattr(typer.core, "build_runtime_param", None)
     if usual is None:
         # Another version of typer, which converts values elsewhere: slower, with the same result.

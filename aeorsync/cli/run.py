@@ -45,7 +45,7 @@ def run(words: Sequence[str], name: str | None = None) -> int:
 
 
 def _flush() -> None:
-    """Write what was printed last, while somebody can still say that it failed."""
+    """Flush standard output while a write error can still be reported."""
     try:
         sys.stdout.flush()
     except BrokenPipeError:

@@ -1,4 +1,4 @@
-"""Declares the option of a command that is a setting of a node, as the table of settings says."""
+"""Builds command options from the table of node settings."""
 
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -10,7 +10,7 @@ from aeorsync.config.settings import SETTINGS
 DataFolderOption = Annotated[
     Path, typer.Option("-D", "--database", metavar="FOLDER", help="The data folder.")
 ]
-"""For what is done to a certain folder, never to the usual one."""
+"""A required data folder, for commands that must never fall back to the default."""
 _SETTINGS: Final = {setting.name: setting for setting in SETTINGS}
 
 

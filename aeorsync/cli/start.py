@@ -31,7 +31,7 @@ A node joins with the root key of aeorsync login URL, or with that in AEORSYNC_J
 """
 
 _AGAIN_S: Final = 5.0
-"""Pause before a service looks again whether what it needs is there."""
+"""The delay before a service retries a start whose dependencies are not ready."""
 
 commands = Commands()
 
@@ -93,10 +93,10 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
     ] = False,
     config: Annotated[str | None, option("config")] = None,
 ) -> None:
-    """Run a node until it is told to stop (Ctrl-C or SIGTERM).
+    """Run a node until it is stopped with Ctrl-C or SIGTERM.
 
-    A flag wins over its environment variable (in brackets), that over the
-    file of --config, and that over the default.
+    Settings are taken from flags, then environment variables (in parentheses), then the --config
+    file, then the defaults.
     """
     flags = locals()
     settings = msgspec.structs.replace(load(flags), merge=merge)
@@ -131,7 +131,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
             confirm("\n".join((*error.lines, "Make one cluster of the two?")), is_agreed=False)
             settings = msgspec.structs.replace(settings, merge=True)
         except NotYetError as error:
-            # Machines and volumes come in any order, and a service manager soon gives up.
+            # Machines and volumes start in any order, and a service manager soon stops retrying.
             if not is_service():
                 raise
             log.get_logger(__name__).warning("goes on trying", reason=error.message)
@@ -141,7 +141,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
 
 
 def _kept_around(data: Path) -> Iterator[str]:
-    """Yield a warning if the data folder lies in a folder that this user keeps on a server."""
+    """Yield a warning if the data folder is inside one of this user's synced folders."""
     from aeorsync.config.xdg import home  # noqa: PLC0415
     from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
 

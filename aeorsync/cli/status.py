@@ -21,7 +21,7 @@ _TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_ver
 
 @commands.command("status")
 def status(*, caller: Caller) -> None:
-    """Show how a running node stands: its peers, why some are not in sync, its conflicts."""
+    """Show the status of a running node: peers, sync problems and conflicts."""
     reply = caller.ask("GET", "/sync/status")
     conflicts = caller.ask("GET", "/sync/conflicts")
     facts = {
@@ -80,13 +80,13 @@ def _draw_absence(absence: Reply | None, node: Target) -> list[RenderableType]:
 
 
 def _draw_search(search: Reply | None) -> list[RenderableType]:
-    """Say so if nothing can be found, and why."""
+    """Render the reason why search is unavailable, if it is."""
     problem = (search or {}).get("problem")
     return [Text(f"  the search does not run: {printable(problem)}", "yellow")] if problem else []
 
 
 def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
-    """Render where keys lie among the files, and what to do about them, in the right order."""
+    """Render the paths of keys found among the synced files, and the steps to take."""
     if not keys:
         return []
     gone = " (deleted, but it can be restored)"

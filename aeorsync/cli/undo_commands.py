@@ -11,7 +11,7 @@ from aeorsync.runtime.redact import printable
 
 
 def undo_command(node: Target, path: str, version: str) -> str:
-    """Return the command that brings back a version that was given up on a server."""
+    """Return the command that restores a discarded version on a server."""
     return node_command(node, "restore", path, "--version", version)
 
 
@@ -23,7 +23,7 @@ def path_command(name: str, where: ServerPath, *options: str) -> str:
 
 
 def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:
-    """Return the command that brings settled conflicts back."""
+    """Return the command that reopens resolved conflicts."""
     which = () if version is None else ("--version", version)
     return node_command(node, "conflicts", "undo", *paths, *which)
 

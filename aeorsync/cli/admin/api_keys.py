@@ -53,7 +53,7 @@ commands = Commands()
 
 @commands.group("keys", EPILOG)
 def keys() -> None:
-    """Make, list and revoke API keys."""
+    """Create, list and revoke API keys."""
 
 
 @keys.command("list")
@@ -64,7 +64,7 @@ def list_keys(
     ] = False,
     caller: Caller,
 ) -> None:
-    """List the keys, oldest first: with a root key of everybody, else your own."""
+    """List your keys, oldest first. A root key lists the keys of all users."""
     reply = known(caller.node)
     now = SystemClock().now_ms()
     if not revoked:
@@ -89,9 +89,10 @@ def create(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Make a key and show it, once. It may never do more than the key it is made with.
+    """Create an API key and show it once.
 
-    Without any rule it may do what its user may do; one of root's everything, so say --root.
+    The new key never has more permissions than the key that creates it. A key without rules has
+    all of its user's permissions. For root that means full access, so confirm with --root.
     """
     stated = rules.stated() or []
     if root and (stated or user is not None):
@@ -131,9 +132,10 @@ def revoke(
     yes: YesOption = False,
     caller: Caller,
 ) -> None:
-    """Revoke a key for ever; it is refused at once, on other nodes as soon as they hear of it.
+    """Revoke a key permanently.
 
-    Asks at a terminal, and always when it is the very key that you are using.
+    This node rejects the key immediately, and other nodes do so after they sync. Asks for
+    confirmation in a terminal, and always if you revoke the key you are using.
     """
     found = _find(caller.node, name)
     if found["is_current"]:
@@ -153,7 +155,7 @@ def rename(
     *,
     caller: Caller,
 ) -> None:
-    """Give a key another label."""
+    """Change the label of a key."""
     found = _find(caller.node, name)
     reply = caller.ask("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is called {it['label']} now")])

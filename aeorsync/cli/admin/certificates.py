@@ -1,4 +1,4 @@
-"""``aeorsync certificates``: shows who signs for a cluster, and shuts out a node."""
+"""``aeorsync certificates``: shows a cluster's certificates and revokes them."""
 
 import asyncio
 from typing import Final
@@ -33,18 +33,18 @@ commands = Commands()
 
 @commands.group("certificates", EPILOG)
 def certificates() -> None:
-    """Show the certificates of a cluster, and revoke one."""
+    """List and revoke the certificates of a cluster."""
 
 
 @certificates.command("list")
 def list_certificates(*, caller: Caller) -> None:
-    """Show the fingerprint of the authority, and the certificates that it signed."""
+    """Show the certificate authority's fingerprint and the certificates it has signed."""
     caller.show(caller.ask("GET", "/sync/certificates"), _drawn)
 
 
 @certificates.command("authority")
 def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
-    """Print the certificate of the authority (PEM), for programs that are to trust the nodes."""
+    """Print the CA certificate (PEM) for programs that need to trust the nodes."""
     node = Server(url).node
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.remote.authorities import read_authority  # noqa: PLC0415
@@ -63,7 +63,10 @@ def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
 
 @certificates.command("revoke", epilog=EPILOG)
 def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> None:
-    """Shut out a node until somebody gives it a new key; its files stay on it."""
+    """Revoke a node's certificate. The node keeps its files.
+
+    The node is excluded from the cluster until it is given a new key.
+    """
     node_id = find(caller.node, node, MEMBERS)["node_id"]
     confirm_at_terminal(f"Shut out node {node_id} from the cluster?", is_agreed=yes)
     reply = caller.ask("DELETE", f"/sync/certificates/{node_id}")

@@ -38,9 +38,8 @@ def console(
 ) -> None:
     """Open the web console in a browser, signed in.
 
-    The link works once, and signs in with the key of the login. Without a
-    screen here, it is only printed, and opens in any browser that reaches
-    the node.
+    The link works once and signs in with your stored key. On a machine without a display, the link
+    is only printed. You can open it in any browser that can reach the node.
     """
     node = Server(url, key, profile).node
     try:

@@ -33,7 +33,7 @@ commands = Commands()
 
 @commands.group("fork", EPILOG)
 def fork() -> None:
-    """Try changes, then apply or forget them."""
+    """Try changes in a fork, then apply or discard them."""
 
 
 @fork.command("list")
@@ -53,7 +53,7 @@ def create(
     ] = None,
     caller: Caller,
 ) -> None:
-    """Begin a fork; then use --fork with ls, cat, get, put and rm."""
+    """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
     made = on(caller.node, lambda client: client.fork(name, base))
     called = printable(made.name)
     text = f"fork {called} is made; try changes in it with --fork {called}"
@@ -69,7 +69,7 @@ def changes(fork: ForkArgument, *, caller: Caller) -> None:
 
 @fork.command("promote")
 def promote(fork: ForkArgument, *, caller: Caller) -> None:
-    """Apply what a fork changed, and end it; what was changed on both sides is kept."""
+    """Apply a fork's changes and delete the fork. Conflicting changes are both kept."""
     done = on(caller.node, lambda client: client.promote(fork))
     text = f"{count(done.changed, 'path')} changed"
     if done.conflicts:
@@ -84,7 +84,7 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
 
 @fork.command("abandon")
 def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: Caller) -> None:
-    """End a fork and forget what it changed, for good."""
+    """Delete a fork and discard its changes permanently."""
     confirm_at_terminal(
         f"End the fork {printable(fork)}? What it changed cannot be brought back.", is_agreed=yes
     )

@@ -60,9 +60,9 @@ def export_key(
     ],
     as_json: JsonOption = False,
 ) -> None:
-    """Write the signing key to a new file that only you can read; a node may be running.
+    """Write the signing key to a new file that only you can read.
 
-    Whoever has the key is the cluster: they can read and write everything.
+    The node may be running. Anyone who has the key can read and write everything in the cluster.
     """
     # Imported here: help and refusals need not wait for it.
     from aeorsync.runtime.disk.durable import write_once  # noqa: PLC0415
@@ -120,10 +120,11 @@ def import_key(  # noqa: PLR0913  # one flag a setting
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Replace the signing key of a stopped node; a new data folder is made if there is none.
+    """Replace the signing key of a stopped node.
 
-    What was signed or sealed with the old key is void: tokens (log in again), ETags
-    and bases (read again), and links to nodes that still have the old key.
+    The data folder is created if it does not exist. Everything signed with the old key becomes
+    invalid: tokens (log in again), ETags and bases (read the files again), and connections to
+    nodes that still have the old key.
     """
     given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
     settings = load({**given, "data": str(data)})
@@ -160,11 +161,10 @@ def leave(
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Have a stopped node leave its cluster, and go on alone with all that it has.
+    """Detach a stopped node from its cluster, keeping all of its data.
 
-    It gets a signing key of its own and forgets its links. The other nodes keep what
-    they have. To bring to them what only this node has, before it is switched off:
-    aeorsync cluster leave.
+    The node gets a new signing key and forgets its peers. The other nodes keep their data. To copy
+    this node's changes to them before shutting it down, use aeorsync cluster leave instead.
     """
     # Imported here: help and refusals need not wait for it.
     from aeorsync.cluster.members.join import contents_of_cluster  # noqa: PLC0415
@@ -214,11 +214,11 @@ def emergency_reset(
     yes: Annotated[bool, typer.Option("-y", "--yes", "--force", help="Do not ask.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Revoke all root keys of a stopped node and make a new one, which is shown once.
+    """Revoke all root keys of a stopped node and create a new one.
 
-    Once the node runs again, the same holds on every node of its cluster: the old
-    keys and all tokens from them are refused everywhere. If the folder has a
-    file root.key, the new key is in it, too.
+    The new key is shown once. After the node restarts, every node in its cluster rejects the old
+    keys and their tokens. If the data folder has a root.key file, the new key is also written
+    there.
     """
     # Imported here: help and refusals need not wait for it.
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415

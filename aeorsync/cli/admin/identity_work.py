@@ -1,4 +1,4 @@
-"""Does the work of `cli.admin.identity`, which must not wait for the stores to load."""
+"""Implements `cli.admin.identity`. A separate module, since the stores load slowly."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -37,10 +37,10 @@ from aeorsync.storage.store.lock import FolderLock
 
 
 def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json: bool) -> None:
-    """Have a stopped node begin with another signing key.
+    """Replace the signing key of a stopped node. Fails if the node is running.
 
-    The data learns first which key comes, and at the end that it came: after a crash in between,
-    the node can start with what is there. A node that runs is refused.
+    The repository records the new key before the replacement and confirms it afterwards, so the
+    node can still start after a crash in between.
     """
     log.set_up("pretty")  # else warnings of the stores would go to standard output
     folder, file = DataFolder(settings.data), settings.identity_file

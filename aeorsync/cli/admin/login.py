@@ -88,7 +88,7 @@ def login(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Store a server and the key for it, once both are seen to work."""
+    """Verify a server URL and API key, and store them for later commands."""
     if list_all:
         others = {"URL": url, "--key": key, "--profile": profile, "--cluster-ca": cluster_ca}
         others["--fingerprint"] = fingerprint
@@ -125,7 +125,7 @@ def login(
 def _with_key(
     address: str, secret: str, cluster_ca: Path | None, fingerprint: str | None
 ) -> Target:
-    """Return a server with its key, and whom to trust there."""
+    """Return a server with its key and its trusted certificate authorities."""
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         raise CommandError("that is not an API key; nothing was stored", Exit.CONFIG)
     if address.startswith("https:") and fingerprint_given(fingerprint) is None:
@@ -144,7 +144,7 @@ def _named(flag: str | None) -> str:
 
 
 def _version_of(node: Target) -> str:
-    """Return the version of a server, once it is seen to take the key."""
+    """Check that a server accepts the key, and return the server's version."""
     try:
         return on(node, _check)
     except CommandError as error:
@@ -187,7 +187,7 @@ def _set_aside(taken: str, new: Target) -> None:
 
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
-    """Forget a stored key. The key itself stays valid: see aeorsync keys."""
+    """Remove a stored login. The key stays valid (see aeorsync keys)."""
     name, profiles = _named(profile), Profiles.find()
     old = profiles.get(name)
     if old is None or not profiles.remove(name):
