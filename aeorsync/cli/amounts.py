@@ -41,7 +41,10 @@ def parse_size(text: str, flag: str) -> int:
     """
     found = _SIZE.fullmatch(text.strip())
     if found is None:
-        raise CommandError(f"{flag}: {text!r} is no size, like 500k, 10M or 1.5GiB", Exit.USAGE)
+        raise CommandError(
+            f"{flag}: {text!r} is not a valid size; use a value like 500k, 10M or 1.5GiB",
+            Exit.USAGE,
+        )
     power = _POWERS.index((found[2] or " ").lower())
     return int(float(found[1]) * (1024 if found[3] else 1000) ** power)
 
@@ -64,12 +67,12 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
         begin, end = _span(text, now)
     except (ValueError, OverflowError) as error:
         raise CommandError(
-            f"{flag}: {text!r} is no time, like 2h, 3d, 15:00, 'yesterday 9am', 'last friday' or"
-            " '2026-12-01 14:30'",
+            f"{flag}: {text!r} is not a valid time; use a value like 2h, 3d, 15:00, "
+            "'yesterday 9am', 'last friday' or '2026-12-01 14:30'",
             Exit.USAGE,
         ) from error
     if is_last and begin > now:
-        raise CommandError(f"{flag}: {text!r} is still to come", Exit.USAGE)
+        raise CommandError(f"{flag}: {text!r} is in the future", Exit.USAGE)
     return _in_ms(min(end, now) if is_last else begin)
 
 

@@ -39,14 +39,14 @@ _GRACE_S: Final = 2.0
 
 ForkOption = Annotated[
     str | None,
-    typer.Option("--fork", metavar="NAME", help="In this fork, not in what everybody sees."),
+    typer.Option("--fork", metavar="NAME", help="Use this fork instead of the main tree."),
 ]
 SnapshotOption = Annotated[
-    str | None, typer.Option("--snapshot", metavar="NAME", help="As it was in this snapshot.")
+    str | None, typer.Option("--snapshot", metavar="NAME", help="Use the state in this snapshot.")
 ]
 VersionOption = Annotated[
     str | None,
-    typer.Option("--version", metavar="ID", help="This version; see aeorsync history."),
+    typer.Option("--version", metavar="ID", help="Use this version (see aeorsync history)."),
 ]
 
 AtOption = Annotated[
@@ -54,7 +54,8 @@ AtOption = Annotated[
     typer.Option(
         "--at",
         metavar="WHEN",
-        help="As it was then: 15:00, 'yesterday 15:00', 2h, 3d, friday, 2026-12-20, ...",
+        help="Use the state at this time: 15:00, 'yesterday 15:00', 2h, 3d, friday, "
+        "2026-12-20, ...",
     ),
 ]
 
@@ -94,7 +95,7 @@ def require_path(text: str, server: Server | None = None) -> str:
     file: inside a private folder, a relative path must then begin with a name that the server has.
     """
     if not text:
-        raise CommandError("a path is empty; say / for everything", Exit.USAGE)
+        raise CommandError("a path is empty; use / for the root folder", Exit.USAGE)
     if starts_with_dot(text):
         raise CommandError(
             f"{text!r} is a local path, and this command takes a path on the server, like"
@@ -215,7 +216,9 @@ def places(texts: Sequence[str], server: Server) -> list[ServerPath]:
     """
     found = [place(text, server) for text in texts]
     if len({one.node for one in found}) > 1:
-        raise CommandError("these paths are on several servers; one at a time", Exit.USAGE)
+        raise CommandError(
+            "these paths are on several servers; run one command per server", Exit.USAGE
+        )
     return found
 
 

@@ -203,9 +203,11 @@ def say_unless_syncing(local: Path) -> None:
     for synced in find_synced(str(local))[:1]:
         folder = printable(synced.note.local)
         if synced.note.direction == "push":
-            pending = f"{folder} only uploads, so this disk stays as it is."
+            pending = f"{folder} is upload-only, so the local files are unchanged."
         elif not synced.record.is_running:
-            pending = f"No client is syncing {folder} now. Its next sync changes this disk."
+            pending = (
+                f"No client is syncing {folder} now. The next sync will update the local files."
+            )
         else:
             return
         say(Text(f"The server was changed. {pending}"), err=True)

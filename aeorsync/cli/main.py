@@ -46,13 +46,13 @@ _MODULES: Final = {
         "snapshots": "admin.snapshots",
         "private": "private.command",
     },
-    "Folders of this machine": {
+    "Local folders": {
         "invite": "devices.invite",
         "accept": "devices.accept",
         "sync": "sync.command",
         "hash": "files.hashes",
     },
-    "A running node": {
+    "Running nodes": {
         "start": "start",
         "console": "admin.console",
         "shell": "shell.command",
@@ -66,7 +66,7 @@ _MODULES: Final = {
         "keys": "admin.api_keys",
         "users": "admin.users",
     },
-    "A data folder": {
+    "Data folders": {
         "verify": "admin.maintenance",
         "gc": "admin.maintenance",
         "export": "admin.maintenance",

@@ -48,7 +48,7 @@ UrlOption = Annotated[
     typer.Option(
         "--url",
         metavar="URL",
-        help=f"The node to ask. ({URL_VARIABLE}, default: the login, {DEFAULT_URL})",
+        help=f"URL of the node. ({URL_VARIABLE}, default: the stored login, or {DEFAULT_URL})",
         show_default=False,
     ),
 ]
@@ -57,7 +57,7 @@ KeyOption = Annotated[
     typer.Option(
         "--key",
         metavar="KEY",
-        help=f"API key; better stored by aeorsync login, as flags show in ps. ({KEY_VARIABLE})",
+        help=f"API key. Prefer aeorsync login, because flags are visible in ps. ({KEY_VARIABLE})",
         show_default=False,
     ),
 ]
@@ -66,7 +66,7 @@ ProfileOption = Annotated[
     typer.Option(
         "--profile",
         metavar="NAME",
-        help=f"Which stored login to use; see aeorsync login. ({PROFILE_VARIABLE})",
+        help=f"Stored login to use (see aeorsync login). ({PROFILE_VARIABLE})",
         show_default=False,
     ),
 ]

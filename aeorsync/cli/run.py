@@ -59,7 +59,10 @@ def _report(error: Exception, *, as_json: bool) -> int:
         message = error.message
     elif isinstance(error, OSError) and error.errno in _NO_ROOM:
         place = error.filename or "the output"
-        message = f"{place} cannot be written: {error.strerror}. Make room, then say it again"
+        message = (
+            f"{place} cannot be written: {error.strerror}. Free some space, then run the "
+            "command again"
+        )
         if error.filename is None:
             write_nowhere()
     elif isinstance(error, OSError) and error.filename:
@@ -100,5 +103,5 @@ def _bug(error: Exception) -> str:
     log.get_logger(__name__).error(
         "unexpected error", error=repr(error), exc_info=error if wants_traceback else None
     )
-    hint = "" if wants_traceback else f"; {settings.DEBUG_VARIABLE}=1 shows where"
+    hint = "" if wants_traceback else f"; set {settings.DEBUG_VARIABLE}=1 for a traceback"
     return f"{type(error).__name__}: {error} (this is a bug{hint})"

@@ -27,7 +27,7 @@ aeorsync start -D nodeB.aeorsync -p 6831 --join http://localhost:6830
 
 aeorsync start -D trial.aeorsync -p 6832 --auth disabled --host 127.0.0.1
 
-A node joins with the root key of aeorsync login URL, or with that in AEORSYNC_JOIN_TOKEN.
+--join uses the root key stored by aeorsync login URL, or AEORSYNC_JOIN_TOKEN.
 """
 
 _AGAIN_S: Final = 5.0
@@ -88,7 +88,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
         bool,
         typer.Option(
             "--merge",
-            help="With --join, this once: make one cluster of that and of this node's own.",
+            help="With --join, for this start only: merge this node's cluster with the other one.",
         ),
     ] = False,
     config: Annotated[str | None, option("config")] = None,
@@ -128,13 +128,13 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
         except MergeError as error:
             if not sys.stdin.isatty():
                 raise
-            confirm("\n".join((*error.lines, "Make one cluster of the two?")), is_agreed=False)
+            confirm("\n".join((*error.lines, "Merge the two clusters?")), is_agreed=False)
             settings = msgspec.structs.replace(settings, merge=True)
         except NotYetError as error:
             # Machines and volumes start in any order, and a service manager soon stops retrying.
             if not is_service():
                 raise
-            log.get_logger(__name__).warning("goes on trying", reason=error.message)
+            log.get_logger(__name__).warning("retrying", reason=error.message)
             asyncio.run(asyncio.sleep(_AGAIN_S))
         else:
             raise typer.Exit(code)
@@ -150,8 +150,8 @@ def _kept_around(data: Path) -> Iterator[str]:
         for place in dict.fromkeys((data.absolute(), data.resolve())):
             for _, note in known.around(place)[:1]:
                 yield (
-                    f"the data folder {place} lies in {note.local}, which aeorsync sync keeps. It"
-                    " takes no part there; but clients of earlier versions upload it, with the"
-                    " keys of this node. Choose a place outside, by -D"
+                    f"the data folder {place} is inside the synced folder {note.local}. It is "
+                    "excluded from syncing, but older clients upload it, including this "
+                    "node's keys. Use -D to choose a location outside the synced folder"
                 )
                 return

@@ -49,7 +49,7 @@ def _draw(reply: Reply, node: Target) -> list[RenderableType]:
     if reply["peers"]:
         return [*lines, peers_table(reply["peers"])]
     link = node_command(node, "peers", "add", "http://host:6830")
-    return [*lines, Text(f"No peers. Link one: {link}", "dim")]
+    return [*lines, Text(f"No peers. To add one: {link}", "dim")]
 
 
 def _named(reply: Reply) -> str:
@@ -62,27 +62,27 @@ def _draw_absence(absence: Reply | None, node: Target) -> list[RenderableType]:
     if absence is None:
         return []
     day = when(absence["since"]).partition(" ")[0]
-    since = "was in a cluster of its own" if absence.get("apart") else f"away since {day}"
+    since = "was in a cluster of its own" if absence.get("apart") else f"offline since {day}"
     if absence["files"] is None:
-        text = f"{since}: waits for another node to say what was deleted since"
+        text = f"{since}: waiting for another node to report deletions"
         return [Text(f"  {text}", "yellow")]
     shown = absence["examples"][:_MOST_SHOWN]
     left = absence["files"] - len(shown)
     delete, keep = (node_command(node, "peers", "decide", word) for word in ("delete", "keep"))
     return [
-        Text(f"  {since}; meanwhile the others deleted what is still here:", "yellow"),
+        Text(f"  {since}; other nodes deleted these files in the meantime:", "yellow"),
         *(Text(f"    {printable(path)}") for path in shown),
         *([Text(f"    and {left:,} more")] if left else []),
-        Text("  Nothing is exchanged until somebody decides:", "yellow"),
-        Text(f"    {delete}    delete them here, too", "cyan"),
-        Text(f"    {keep}      bring them back on all nodes", "cyan"),
+        Text("  Syncing is paused until you decide:", "yellow"),
+        Text(f"    {delete}    also delete them on this node", "cyan"),
+        Text(f"    {keep}      restore them on all nodes", "cyan"),
     ]
 
 
 def _draw_search(search: Reply | None) -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
     problem = (search or {}).get("problem")
-    return [Text(f"  the search does not run: {printable(problem)}", "yellow")] if problem else []
+    return [Text(f"  search is unavailable: {printable(problem)}", "yellow")] if problem else []
 
 
 def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
@@ -95,15 +95,15 @@ def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
     purges = [node_command(node, "purge", place) for place in places]
     if not any(one["is_valid"] for one in keys):
         return [
-            Text("  Keys that open nothing here lie among the files:", "yellow"),
+            Text("  The synced files contain keys that are not valid for this cluster:", "yellow"),
             *(Text(line, "yellow") for line in lines),
             *(Text(f"    {purge}", "cyan") for purge in purges),
         ]
     return [
-        Text("  A KEY OF THIS CLUSTER LIES AMONG ITS FILES.", "bold red"),
-        Text("  Who may read it can read and change everything:", "red"),
+        Text("  THE SYNCED FILES CONTAIN A KEY OF THIS CLUSTER.", "bold red"),
+        Text("  Anyone who can read it can read and change everything:", "red"),
         *(Text(line, "red") for line in lines),
-        Text("  1. Upgrade aeorsync on all machines that keep that folder.", "yellow"),
+        Text("  1. Upgrade aeorsync on all machines that sync that folder.", "yellow"),
         Text("  2. Give all nodes a new signing key, and revoke the root key:", "yellow"),
         Text("     docs/install.md, Keys among the files", "yellow"),
         Text("  3. Remove the files with all their versions:", "yellow"),
@@ -116,6 +116,6 @@ def _draw_conflicts(reply: Reply, node: Target) -> Text:
     if not count:
         return Text("  no conflicts", "green")
     more = "more than " if reply["more_conflicts"] else ""
-    noun = "conflict waits" if count == 1 else "conflicts wait"
+    noun = "unresolved conflict" if count == 1 else "unresolved conflicts"
     command = node_command(node, "conflicts", "list")
-    return Text(f"  {more}{count} {noun} for somebody to decide: {command}", "yellow")
+    return Text(f"  {more}{count} {noun}: {command}", "yellow")

@@ -16,5 +16,5 @@ def refuse_with_others(what: str, others: Mapping[str, object]) -> None:
     """
     said = [name for name, value in others.items() if value not in (None, False, [])]
     if said:
-        text = f"{what} takes no {' and no '.join(said)}; nothing was done"
+        text = f"{what} cannot be combined with {' or '.join(said)}; nothing was done"
         raise StartupError(text, Exit.USAGE)

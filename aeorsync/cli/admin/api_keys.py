@@ -44,9 +44,7 @@ aeorsync keys revoke guest
 _LEAST: Final = 8
 _ROOT: Final = str(UUID(int=0))
 
-KeyArgument = Annotated[
-    str, typer.Argument(metavar="KEY", help="Its id, the beginning of it, or its label.")
-]
+KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="Key id, id prefix or label.")]
 
 commands = Commands()
 
@@ -60,7 +58,7 @@ def keys() -> None:
 def list_keys(
     *,
     revoked: Annotated[
-        bool, typer.Option("--revoked", help="Also those that do not work any more.")
+        bool, typer.Option("--revoked", help="Include revoked and expired keys.")
     ] = False,
     caller: Caller,
 ) -> None:
@@ -75,17 +73,21 @@ def list_keys(
 
 @keys.command("create", epilog=EPILOG)
 def create(
-    label: Annotated[str | None, typer.Argument(metavar="LABEL", help="What to call it.")] = None,
+    label: Annotated[
+        str | None, typer.Argument(metavar="LABEL", help="Label for the key.")
+    ] = None,
     *,
     user: Annotated[
-        str | None, typer.Option(metavar="USER", help="Whom it is for: a name or id; else you.")
+        str | None,
+        typer.Option(metavar="USER", help="Name or id of the key's owner. (default: you)"),
     ] = None,
     days: Annotated[
-        int | None, typer.Option(min=1, max=3650, help="How long it works; 730 if not given.")
+        int | None,
+        typer.Option(min=1, max=3650, help="Days until the key expires. (default: 730)"),
     ] = None,
     rules: Rules,
     root: Annotated[
-        bool, typer.Option("--root", help="Make a root key, which may do everything.")
+        bool, typer.Option("--root", help="Create a root key, which has full access.")
     ] = False,
     caller: Caller,
 ) -> None:
@@ -96,14 +98,16 @@ def create(
     """
     stated = rules.stated() or []
     if root and (stated or user is not None):
-        raise CommandError("--root is for a key without rules, of nobody else", Exit.USAGE)
+        raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node
     is_asked = not (stated or user is not None or root) and sys.stdin.isatty()
     if (root or is_asked) and _everybodys(node) is not None:
-        question = "Without --read, --write or another rule it may do everything. Make a root key?"
+        question = (
+            "Without --read, --write or another rule, the key has full access. Create a root key?"
+        )
         confirm(question, is_agreed=root)
     elif root:
-        raise CommandError("only a root key without rules makes root keys", Exit.NODE_REFUSED)
+        raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
     body: dict[str, Any] = {"rules": stated}
     if label is not None:
         body["label"] = label
@@ -117,9 +121,9 @@ def create(
         say(Text(printable(f"warning: {text}")), err=True)
     warn_of_unmatched_denials(node, stated)
     if _is_root_key(made) and not (root or is_asked):
-        text = "warning: a root key was made, as no rule was given; say --root if meant"
+        text = "warning: a root key was created because no rule was given; pass --root to confirm"
         undo = node_command(node, "keys", "revoke", made["key_id"])
-        say(Text(f"{text}. To take it back: {undo}"), err=True)
+        say(Text(f"{text}. To revoke it: {undo}"), err=True)
 
 
 @keys.command("revoke", epilog=EPILOG)
@@ -127,7 +131,7 @@ def revoke(
     name: KeyArgument,
     *,
     with_made: Annotated[
-        bool, typer.Option("--with-made", help="Also all keys that were made with it.")
+        bool, typer.Option("--with-made", help="Also revoke all keys created with this key.")
     ] = False,
     yes: YesOption = False,
     caller: Caller,
@@ -141,7 +145,7 @@ def revoke(
     if found["is_current"]:
         confirm("This is the key you are using. Revoke it?", is_agreed=yes)
     else:
-        confirm_at_terminal(f"Revoke the key {printable(name)} for ever?", is_agreed=yes)
+        confirm_at_terminal(f"Revoke the key {printable(name)} permanently?", is_agreed=yes)
     query = urlencode({"with_made": str(with_made).lower()})
     reply = caller.ask("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _draw_revoked)
@@ -151,27 +155,29 @@ def revoke(
 @keys.command("rename", epilog=EPILOG)
 def rename(
     name: KeyArgument,
-    label: Annotated[str, typer.Argument(metavar="LABEL", help="What to call it from now on.")],
+    label: Annotated[str, typer.Argument(metavar="LABEL", help="The new label.")],
     *,
     caller: Caller,
 ) -> None:
     """Change the label of a key."""
     found = _find(caller.node, name)
     reply = caller.ask("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
-    caller.show(reply, lambda it: [Text(f"key {it['key_id']} is called {it['label']} now")])
+    caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 
 def _draw_made(reply: Reply) -> list[RenderableType]:
     until = _when(reply["expires_at"])
     parts: list[RenderableType] = [
         Text(str(reply["key"]), "bold"),
-        Text(f"shown only now: keep it safe. It works until {until}"),
+        Text(f"shown only once: keep it safe. It is valid until {until}"),
         Text(f"id {reply['key_id']}", "dim"),
     ]
     if _is_root_key(reply):
-        parts.append(Text("a root key without rules: it may do whatever yours may", "yellow"))
         parts.append(
-            Text("for a program that keeps one folder, AeorDB's desktop client above all, make a")
+            Text("a root key without rules: it has the same permissions as your key", "yellow")
+        )
+        parts.append(
+            Text("for a program that syncs one folder, such as AeorDB's desktop client, create a")
         )
         parts.append(Text("limited one instead: aeorsync keys create NAME --write /that/folder"))
     return parts
@@ -213,7 +219,7 @@ def _find(node: Target, name: str) -> dict[str, Any]:
     if found:
         ids = ", ".join(str(one["key_id"]) for one in found)
         raise CommandError(
-            f"{name} names {len(found)} keys; nothing was changed. Give a whole id instead: {ids}"
+            f"{name} matches {len(found)} keys; nothing was changed. Give a full id instead: {ids}"
         )
     text = f"there is no key {name}; see aeorsync keys list --revoked"
     raise CommandError(text, Exit.NOT_FOUND)
@@ -246,15 +252,15 @@ def _may(key: dict[str, Any]) -> str:
     """Return the rules of a key, one on each line."""
     lines = [shown(key["rules"])] if key["rules"] else []
     if key["bounds"]:
-        lines.append("within the rules of the key it was made with")
+        lines.append("limited by the rules of the key that created it")
     if lines:
         return "\n".join(lines)
-    return "everything" if key["user_id"] == _ROOT else "what its user may"
+    return "everything" if key["user_id"] == _ROOT else "same as its user"
 
 
 def _draw_revoked(reply: Reply) -> list[RenderableType]:
     others = reply["others"]
-    more = f", and {others} made with it" if others else ""
+    more = f", along with {others} created with it" if others else ""
     return [Text(f"key {reply['key_id']} is revoked{more}")]
 
 

@@ -68,9 +68,9 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     The node is excluded from the cluster until it is given a new key.
     """
     node_id = find(caller.node, node, MEMBERS)["node_id"]
-    confirm_at_terminal(f"Shut out node {node_id} from the cluster?", is_agreed=yes)
+    confirm_at_terminal(f"Exclude node {node_id} from the cluster?", is_agreed=yes)
     reply = caller.ask("DELETE", f"/sync/certificates/{node_id}")
-    caller.show(reply, lambda _: [Text(f"{node} is shut out of the cluster")])
+    caller.show(reply, lambda _: [Text(f"{node} is excluded from the cluster")])
     warn_of_disconnected_peers(caller.node, besides=node_id)
 
 
@@ -80,7 +80,7 @@ def _drawn(reply: Reply) -> list[RenderableType]:
             Text(item["name"] or str(item["node_id"]), "bold"),
             when(item["signed_at"] or 0)[:10],
             Text(when(item["revoked_at"] or 0), "yellow"),
-            item["serial"] or Text("none shown since the start", "dim"),
+            item["serial"] or Text("not seen since startup", "dim"),
         )
         for item in reply["items"]
     ]

@@ -26,13 +26,15 @@ commands = Commands()
 def console(
     url: Annotated[
         str | None,
-        typer.Argument(metavar="[URL]", help=f"The node. (default: the login, {DEFAULT_URL})"),
+        typer.Argument(
+            metavar="[URL]", help=f"URL of the node. (default: the stored login, or {DEFAULT_URL})"
+        ),
     ] = None,
     *,
     key: KeyOption = None,
     profile: ProfileOption = None,
     no_open: Annotated[
-        bool, typer.Option("--no-open", help="Only print the link; open no browser.")
+        bool, typer.Option("--no-open", help="Print the link without opening a browser.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -47,7 +49,7 @@ def console(
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise
-        text = f"{node.url} has no web console: it is turned off there, or the node is older"
+        text = f"{node.url} has no web console: the console is disabled, or the node is too old"
         raise CommandError(text, Exit.NOT_FOUND) from error
     link = link_to(node.url, made["url"])
     if as_json:
@@ -55,7 +57,7 @@ def console(
         return
     say(Text(link))
     if "#" in link:
-        say(Text(f"signs in once, until {when(made['expires_at'])}", "dim"))
+        say(Text(f"single-use sign-in link, valid until {when(made['expires_at'])}", "dim"))
     if has_screen() and not no_open:
         typer.launch(link)
 

@@ -45,18 +45,22 @@ def list_forks(*, caller: Caller) -> None:
 
 @fork.command("create", epilog=EPILOG)
 def create(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="A new name.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new fork.")],
     *,
     base: Annotated[
         str | None,
-        typer.Option("--from", metavar="SNAPSHOT", help="Begin with this, not with the present."),
+        typer.Option(
+            "--from",
+            metavar="SNAPSHOT",
+            help="Start from this snapshot instead of the current state.",
+        ),
     ] = None,
     caller: Caller,
 ) -> None:
     """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
     made = on(caller.node, lambda client: client.fork(name, base))
     called = printable(made.name)
-    text = f"fork {called} is made; try changes in it with --fork {called}"
+    text = f"created fork {called}; try changes in it with --fork {called}"
     caller.show(_plain(made), lambda _: [Text(text)])
 
 
@@ -76,7 +80,7 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
         command = node_command(caller.node, "conflicts", "list")
         text += f", {count(done.conflicts, 'conflict')}: {command}"
     if done.private:
-        text += "; the fork stays, with what it changed in private folders"
+        text += "; the fork is kept because it has changes in private folders"
     caller.show(_plain(done), lambda _: [Text(text), *left_private(done.private)])
     if done.private:
         raise CommandError(f"changes not applied: {joined(done.private)}", is_told=True)
@@ -86,10 +90,10 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
 def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: Caller) -> None:
     """Delete a fork and discard its changes permanently."""
     confirm_at_terminal(
-        f"End the fork {printable(fork)}? What it changed cannot be brought back.", is_agreed=yes
+        f"Delete the fork {printable(fork)}? Its changes cannot be restored.", is_agreed=yes
     )
     on(caller.node, lambda client: client.abandon(fork))
-    caller.show({"abandoned": fork}, lambda it: [Text(f"fork {it['abandoned']} is gone")])
+    caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
 
 
 def _draw_list(reply: Reply) -> list[RenderableType]:
@@ -98,7 +102,7 @@ def _draw_list(reply: Reply) -> list[RenderableType]:
     rows = table("NAME", "MADE", "FROM", "ID")
     for one in reply["items"]:
         rows.add_row(
-            Text(one["name"]), when(one["created_at"]), one["base"] or "what was then", one["id"]
+            Text(one["name"]), when(one["created_at"]), one["base"] or "the main tree", one["id"]
         )
     return [rows]
 

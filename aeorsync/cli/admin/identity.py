@@ -34,16 +34,16 @@ _MAX_KEY: Final = 1024
 
 _LEFT: Final = """\
 {data} has left cluster {old}.
-It is cluster {new} now, alone, with {has}.
-Start it without --join; or with --join URL --merge, to be in a cluster again
-with its files, as a new node. Keys and users are valid here as before; to have
-a new root key, and only that:
+It is now the only node of cluster {new}, with {has}.
+Start it without --join. To join a cluster as a new node and keep its files,
+use --join URL --merge. Existing keys and users remain valid on this node.
+To replace all root keys with a new one:
     aeorsync emergency-reset -D {quoted}
-Folders that are synced with this node stop, and say so; to go on with it:
+Folders synced with this node stop with an error. To continue syncing one:
     aeorsync sync forget FOLDER
-The others keep what they have. So that they do not wait for this node, tell one:
+The other nodes keep their data. To stop them from waiting for this node:
     aeorsync cluster remove {node} --url URL
-unless another machine still runs as that node, from a copy of this folder."""
+Skip this if another machine still runs as that node from a copy of this folder."""
 
 
 @commands.group("key")
@@ -56,7 +56,10 @@ def export_key(
     *,
     data: DataFolderOption,
     output: Annotated[
-        str, typer.Option("-o", "--output", metavar="FILE", help="A new file; - prints the key.")
+        str,
+        typer.Option(
+            "-o", "--output", metavar="FILE", help="File to create, or - for standard output."
+        ),
     ],
     as_json: JsonOption = False,
 ) -> None:
@@ -72,8 +75,9 @@ def export_key(
     if not folder.has_key:
         folder.check_lived_in()
         text = (
-            f"{data} has no signing.key. If the node has an identity file (--auth file://PATH),"
-            " the key is in there: copy that file. Else export it on another node of the cluster"
+            f"{data} has no signing.key. If the node has an identity file (--auth "
+            "file://PATH), copy that file, which contains the key. Otherwise export the key "
+            "on another node of the cluster"
         )
         raise StartupError(text, Exit.DATA_UNUSABLE)
     key = folder.kept_key()
@@ -102,7 +106,7 @@ def export_key(
 def import_key(  # noqa: PLR0913  # one flag a setting
     *,
     source: Annotated[
-        str, typer.Argument(metavar="FILE", help="The exported file; - reads standard input.")
+        str, typer.Argument(metavar="FILE", help="The exported file, or - for standard input.")
     ],
     data: DataFolderOption,
     auth: Annotated[
@@ -110,7 +114,7 @@ def import_key(  # noqa: PLR0913  # one flag a setting
         typer.Option(
             "--auth",
             metavar="file://PATH",
-            help="The identity file, if the node has its keys there. (AEORSYNC_AUTH)",
+            help="The identity file, if the node stores its keys in one. (AEORSYNC_AUTH)",
         ),
     ] = None,
     store: Annotated[str | None, option("store")] = None,
@@ -150,7 +154,7 @@ def _read_key(source: str) -> "SigningKey":
     except BadRequestError as error:
         # The content is not shown, because it may be a key all the same.
         raise StartupError(
-            f"{source} holds no signing key (one line of base64)", Exit.USAGE
+            f"{source} does not contain a signing key (one line of base64)", Exit.USAGE
         ) from error
 
 
@@ -189,8 +193,8 @@ def leave(
         if yes and lines:
             typer.echo("\n".join(lines), err=True)
         question = (
-            f"Leave cluster {old} with {data}? It keeps its files, keys and users, and goes on"
-            " alone; what is written on either side from now on does not reach the other."
+            f"Leave cluster {old} with {data}? It keeps its files, keys and users and runs "
+            "standalone. Future changes will not sync in either direction."
         )
         confirm("\n".join((*lines, question)), is_agreed=yes)
         new = go_alone(folder, repository).fingerprint
@@ -211,7 +215,9 @@ def leave(
 def emergency_reset(
     *,
     data: DataFolderOption,
-    yes: Annotated[bool, typer.Option("-y", "--yes", "--force", help="Do not ask.")] = False,
+    yes: Annotated[
+        bool, typer.Option("-y", "--yes", "--force", help="Do not ask for confirmation.")
+    ] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Revoke all root keys of a stopped node and create a new one.
@@ -239,7 +245,7 @@ def emergency_reset(
     lines = (
         Text(f"{keys} revoked. New root key, shown only this once. Keep it safe:"),
         Text(f"  {text}", "bold yellow"),
-        Text("Start the node: the other nodes of its cluster hear of it when they are linked."),
+        Text("Start the node. The other nodes receive the change when they connect."),
     )
     show({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
     if folder.root_key.exists():

@@ -54,10 +54,10 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
             return
         meaning = "" if is_agreed or repository is None else _meaning(repository, key)
         if old is not None or meaning:
-            known = "that is gone" if old is None else old.fingerprint
+            known = "(missing)" if old is None else old.fingerprint
             confirm(
-                f"{meaning}Replace the signing key {known} of {place} by"
-                f" {key.fingerprint}? All tokens, ETags and bases it signed become void.",
+                f"{meaning}Replace the signing key {known} of {place} with {key.fingerprint}? "
+                "All tokens, ETags and bases it signed become invalid.",
                 is_agreed=is_agreed,
             )
         if repository is not None:
@@ -75,8 +75,9 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     text = f"{place} has the signing key {key.fingerprint} now"
     if old is not None:
         text += (
-            f"; {old.fingerprint} is gone. Void from now on: tokens (log in again), ETags and"
-            " bases (read again), links to nodes with another key (import it there, too)"
+            f"; {old.fingerprint} was removed. No longer valid: tokens (log in again), ETags "
+            "and bases (read the files again), connections to nodes with another key (import "
+            "the key there, too)"
         )
     facts = {"fingerprint": key.fingerprint, "replaced": old is not None}
     if root_key is not None:
@@ -113,9 +114,9 @@ def _meaning(repository: Repository, key: SigningKey) -> str:
     if has.is_nothing or is_last_key(repository, key):
         return ""
     return (
-        f"This node has {has}. If the new key is that of another cluster, then once they are"
-        " linked all files, keys and users of either come to all nodes of both, for good; nodes"
-        " with the old key are cut off. "
+        f"This node has {has}. If the new key belongs to another cluster, all files, keys and "
+        "users of both clusters are merged permanently once they connect. Nodes with the old "
+        "key are cut off. "
     )
 
 
@@ -126,8 +127,8 @@ def _stopped(settings: Settings, folder: DataFolder) -> Iterator[Repository | No
         with closing(open_place(settings.shared)) as store:
             if others := store.others():
                 text = (
-                    f"the node still runs: {', '.join(others)}. Stop all its processes; one that"
-                    " crashed counts for another minute"
+                    f"the node is still running: {', '.join(others)}. Stop all its processes. "
+                    "A crashed process counts as running for another minute"
                 )
                 raise StartupError(text, Exit.DATA_LOCKED)
             with closing(Repository(store, SystemClock())) as repository:

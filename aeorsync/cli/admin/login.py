@@ -40,8 +40,8 @@ aeorsync login http://localhost:6830 --profile work < key.txt
 
 aeorsync ls / --profile work
 
-The key is asked for, or read from standard input; a code from aeorsync invite
-does, too. It is kept in ~/.config/aeorsync, for you alone.
+The key is read from a prompt or from standard input. A code from aeorsync
+invite also works. The key is stored in ~/.config/aeorsync, readable only by you.
 """
 LOGOUT_EPILOG: Final = """\
 Examples:
@@ -64,7 +64,9 @@ def login(
     key: Annotated[
         str | None,
         typer.Option(
-            "--key", metavar="KEY", help="Better not: flags show in ps. It is asked for."
+            "--key",
+            metavar="KEY",
+            help="API key. Prefer the prompt, because flags are visible in ps.",
         ),
     ] = None,
     profile: ProfileOption = None,
@@ -73,18 +75,19 @@ def login(
         typer.Option(
             "--cluster-ca",
             metavar="FILE",
-            help=f"PEM file of the authorities to believe. ({CA_VARIABLE})",
+            help=f"PEM file of certificate authorities to trust. ({CA_VARIABLE})",
         ),
     ] = None,
     fingerprint: Annotated[
         str | None,
         typer.Option(
             metavar="SHA256",
-            help=f"Of the authority of its cluster; else you are asked. ({FINGERPRINT_VARIABLE})",
+            help="Fingerprint of the cluster's certificate authority. If omitted, you are "
+            f"asked to confirm it. ({FINGERPRINT_VARIABLE})",
         ),
     ] = None,
     list_all: Annotated[
-        bool, typer.Option("--list", help="Show the stored logins instead, without their keys.")
+        bool, typer.Option("--list", help="List the stored logins, without their keys.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -97,7 +100,7 @@ def login(
         return
     name = _named(profile)
     if cluster_ca is not None and fingerprint is not None:
-        say(Text("--fingerprint is not compared: --cluster-ca decides", "yellow"), err=True)
+        say(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
     given = values.Given(DEFAULT_URL if url is None else url, "URL")
     if "://" in given.text or not given.text:  # with a code, a host does
         values.parse_url(given)
@@ -105,7 +108,7 @@ def login(
     # Imported here: HTTP takes a while to load, and refusals need not wait for it.
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
-        refuse_with_others("a code, which proves who the node is,", others)
+        refuse_with_others("an invitation code, which already authenticates the node,", others)
         from aeorsync.cli.admin.trusting import parse_code, redeem  # noqa: PLC0415
 
         node = redeem(given.text, parse_code(secret)).node
@@ -119,7 +122,7 @@ def login(
         say_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
     say(Text(f"logged in to {node.url} (aeorsync {version})"))
-    say(Text(f"the key is profile {name} in {file}", "dim"))
+    say(Text(f"the key is stored as profile {name} in {file}", "dim"))
 
 
 def _with_key(
@@ -150,10 +153,10 @@ def _version_of(node: Target) -> str:
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise
-        said = f"does not take this key: {words(error.__cause__)}" if node.key else "wants a key"
+        said = f"rejected this key: {words(error.__cause__)}" if node.key else "requires a key"
         text = (
-            f"{node.url} {said}; nothing was stored. The first start of a node shows its root key,"
-            " or the file that has it; aeorsync keys create makes others"
+            f"{node.url} {said}; nothing was stored. A node prints its root key, or the path "
+            "of the key file, on first start. Use aeorsync keys create for additional keys"
         )
         raise CommandError(text, error.exit_code) from error
 
@@ -178,7 +181,7 @@ def _set_aside(taken: str, new: Target) -> None:
     copies = [name for name in profiles.names_of(old.url, old.key) if name != taken]
     name = copies[0] if copies else profiles.unused(urlsplit(old.url).hostname or "node")
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
-    say(Text(f"the login to {old.url} is profile {name} from now on", "yellow"), err=True)
+    say(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
     try:
         folders.rename_profile(folders.find(None), old.url, old.name, name)
     except StartupError as error:
@@ -193,17 +196,17 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
     if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
     for other in profiles.names_of(old.url, old.key) if old.key else ():
-        text = f"another profile has the same key; to forget it: aeorsync logout --profile {other}"
+        text = f"another profile has the same key; to remove it: aeorsync logout --profile {other}"
         say(Text(text, "yellow"), err=True)
     if as_json:
         say_json({"removed": name})
         return
-    say(Text(f"profile {name} is forgotten; its key stays valid until it is revoked"))
+    say(Text(f"removed profile {name}; its key stays valid until it is revoked"))
 
 
 def _asked() -> str:
     if sys.stdin.isatty():
-        prompt = "API key or code (not shown; empty if the server wants none)"
+        prompt = "API key or code (not shown; leave empty if none is required)"
         typed: str = typer.prompt(
             prompt, hide_input=True, default="", show_default=False, err=True
         )
