@@ -47,12 +47,12 @@ F = TypeVar("F", bound=Callable[..., Any])
 class Commands(typer.Typer):
     """The commands of one module or command group."""
 
-    def __init__(self, **facts: Any) -> None:  # noqa: ANN401  # typer's
-        super().__init__(cls=Group, **facts)
+    def __init__(self, **options: Any) -> None:  # noqa: ANN401  # typer's
+        super().__init__(cls=Group, **options)
 
-    def command(self, name: str | None = None, **facts: Any) -> Callable[[F], F]:  # noqa: ANN401
+    def command(self, name: str | None = None, **options: Any) -> Callable[[F], F]:  # noqa: ANN401
         """Declare a command. Keyword arguments are passed to typer."""
-        declare = super().command(name, cls=Command, **facts)
+        declare = super().command(name, cls=Command, **options)
 
         def declared(function: F) -> F:
             declare(_with_plain_options(function))
