@@ -83,8 +83,8 @@ _MODULES: Final = {
 class _Listed(Command):
     """A placeholder that loads the real command when it is called."""
 
-    def __init__(self, name: str, module: str, **facts: Any) -> None:  # noqa: ANN401  # typer's
-        super().__init__(name, **facts)
+    def __init__(self, name: str, module: str, **options: Any) -> None:  # noqa: ANN401  # typer's
+        super().__init__(name, **options)
         self._name = name
         self._module = module
 
@@ -118,8 +118,8 @@ class _Listed(Command):
 class _Commands(Group):
     """All commands."""
 
-    def __init__(self, **facts: Any) -> None:  # noqa: ANN401  # typer's
-        super().__init__(**facts)
+    def __init__(self, **options: Any) -> None:  # noqa: ANN401  # typer's
+        super().__init__(**options)
         for panel, modules in _MODULES.items():
             for name, module in modules.items():
                 self.add_command(_Listed(name, module, rich_help_panel=panel))
