@@ -119,7 +119,7 @@ def starts_with_dot(text: str) -> bool:
     return text.partition("/")[0] in {".", ".."}
 
 
-def place(text: str, server: Server) -> ServerPath:
+def resolve_path(text: str, server: Server) -> ServerPath:
     """Return the server and path that an argument means, also for a path in a synced folder.
 
     Raises as `parse_server_path` does.
@@ -214,7 +214,7 @@ def places(texts: Sequence[str], server: Server) -> list[ServerPath]:
     Raises:
         CommandError: They are on several servers, or one cannot be a path.
     """
-    found = [place(text, server) for text in texts]
+    found = [resolve_path(text, server) for text in texts]
     if len({one.node for one in found}) > 1:
         raise CommandError(
             "these paths are on several servers; run one command per server", Exit.USAGE

@@ -19,7 +19,7 @@ from rich.text import Text
 from aeorsync.cli.admin.api_keys import known
 from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import explaining_unsynced, place
+from aeorsync.cli.file_client import explaining_unsynced, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask
 from aeorsync.cli.output.text import count, listed, say
@@ -116,7 +116,7 @@ def share(
         items = [_item(one) for one in known(caller.node)["items"] if "public_link" in one]
         caller.show({"items": items}, _draw_list)
         return
-    what = place(path, caller)
+    what = resolve_path(path, caller)
     require_plain(what, "nodes cannot show it to anybody; see aeorsync private invite")
     with explaining_unsynced(what):
         made = ask(what.node, "POST", "/auth/keys", wish.request(what.path))

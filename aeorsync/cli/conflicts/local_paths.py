@@ -49,7 +49,7 @@ def place(text: str, server: Server) -> ServerPath:
     is_url = text.startswith(("http://", "https://"))
     found = None if is_url or server.url is not None or not text.isprintable() else spot(text)
     if found is None:
-        return file_client.place(text, server)
+        return file_client.resolve_path(text, server)
     node = node_of(found.note, server)
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 

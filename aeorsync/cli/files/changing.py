@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, place, places, say_pending
+from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, resolve_path, places, say_pending
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, words
@@ -210,7 +210,7 @@ def ln(
     caller: Caller,
 ) -> None:
     """Make a symbolic link: relative to its folder, or absolute in the tree."""
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     made = on_paths([where], lambda client: client.link(where.path, target), Look.KEYS)
     if caller.as_json:
         say_json({"path": made.path, "target": target, "etag": made.etag})

@@ -8,7 +8,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, Server
 from aeorsync.cli.file_client import (
     moment_of,
-    place,
+    resolve_path,
 )
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
@@ -62,7 +62,7 @@ def diff(
     """
     from aeorsync.cli.files import comparing  # noqa: PLC0415
 
-    where = place(path, server)
+    where = resolve_path(path, server)
     moments = [moment for text in at or [] if (moment := moment_of(text)) is not None]
     ids = version or []
     if len(moments) + len(ids) > 2:  # noqa: PLR2004  # two sides

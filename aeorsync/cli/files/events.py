@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import on, place
+from aeorsync.cli.file_client import on, resolve_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, missed
 from aeorsync.cli.output.text import joined, say, say_json, when
@@ -71,7 +71,7 @@ def events(
         raise CommandError(f"--kind: {no_such('event', word, KINDS)}", Exit.USAGE)
     node, folder = caller.node, None
     if prefix is not None:
-        where = place(prefix, caller)
+        where = resolve_path(prefix, caller)
         require_plain(where, "nodes tell events by encrypted paths; see aeorsync private path")
         node, folder = where.node, where.path
 

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption, place
+from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption, resolve_path
 from aeorsync.cli.files.listing import (
     FolderArgument,
     entry_name,
@@ -90,7 +90,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
     caller: Caller,
 ) -> None:
     """Find files, links and folders at any depth."""
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     sizes = (
         None if larger is None else parse_size(larger, "--larger"),
         None if smaller is None else parse_size(smaller, "--smaller"),

@@ -17,7 +17,7 @@ from aeorsync.cli.file_client import (
     ServerPath,
     explaining_unsynced,
     is_folder,
-    place,
+    resolve_path,
 )
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
@@ -89,7 +89,7 @@ def history(
     A timeline says when files were added, changed, renamed or deleted, and by whom.
     It marks possible damage, and prints the command that returns to just before it.
     """
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     before_ms = None if before is None else parse_moment(before, "--before")
     try:
         with explaining_unsynced(where):

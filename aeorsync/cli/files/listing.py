@@ -18,7 +18,7 @@ from aeorsync.cli.file_client import (
     SnapshotOption,
     VersionOption,
     moment_of,
-    place,
+    resolve_path,
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
@@ -111,7 +111,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     caller: Caller,
 ) -> None:
     """List a folder, or show a file."""
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     if deleted:
         others = {"--glob": glob, "--reverse": reverse, "--after": after, "--limit": limit}
         others |= {"--sort": sort != "name", "--snapshot": snapshot, "--fork": fork, "--at": at}
@@ -223,7 +223,7 @@ def tree(
     caller: Caller,
 ) -> None:
     """Show a folder and all below it as a tree."""
-    where = place(path, caller)
+    where = resolve_path(path, caller)
 
     async def look(client: "AsyncClient") -> "list[Entry]":
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
@@ -250,7 +250,7 @@ def stat(
     caller: Caller,
 ) -> None:
     """Show all that is known of one path."""
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     entry = on_paths(
         [where],
         lambda client: client.stat(

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, moment_of, place
+from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, moment_of, resolve_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import YesOption
@@ -53,7 +53,7 @@ def restore(
     deleted can be brought back. If anything cannot be restored, it is listed and the exit
     code is 1.
     """
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     if snapshot is not None and version is not None:
         raise CommandError("a snapshot or a version, not both", Exit.USAGE)
     moment = moment_of(at, version=version, snapshot=snapshot)

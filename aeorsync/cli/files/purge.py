@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ServerPath, on, place
+from aeorsync.cli.file_client import ServerPath, on, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -93,7 +93,7 @@ def purge(
         return
     if path is None:
         raise CommandError("say what to purge, or --status", Exit.USAGE)
-    where = place(path, caller)
+    where = resolve_path(path, caller)
     there, is_root = _located(where)
     is_inside = there != where.path
     if old_versions and is_root:
@@ -136,7 +136,7 @@ def purge(
 
 def _show_status(path: str | None, caller: Caller) -> None:
     """Show all purges, or those that concern a path; fail while a node has not done one."""
-    where = None if path is None else place(path, caller)
+    where = None if path is None else resolve_path(path, caller)
     reply = ask(caller.node if where is None else where.node, "GET", PURGES)
     if where is not None:
         there, is_root = _located(where)

@@ -6,7 +6,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import place
+from aeorsync.cli.file_client import resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.output.text import name, say, say_json
 from aeorsync.cli.private.opening import on_plain
@@ -57,7 +57,7 @@ def search(
     caller: Caller,
 ) -> None:
     """Find files by their names and by what is in them."""
-    where = place(folder, caller)
+    where = resolve_path(folder, caller)
     found = on_plain(
         where,
         lambda client: client.search_texts(

@@ -7,7 +7,7 @@ import typer
 from rich.console import RenderableType
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ForkOption, SnapshotOption, place
+from aeorsync.cli.file_client import ForkOption, SnapshotOption, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.text import listed, name, size
@@ -41,7 +41,7 @@ def du(
 
     Equal files take room on a server only once, and are counted each time here.
     """
-    where = place(path, caller)
+    where = resolve_path(path, caller)
 
     async def add_up(client: "AsyncClient") -> Reply:
         top = where.path.rstrip("/") + "/"

@@ -16,7 +16,7 @@ from aeorsync.cli.file_client import (
     SnapshotOption,
     VersionOption,
     moment_of,
-    place,
+    resolve_path,
     places,
     say_pending,
 )
@@ -90,7 +90,7 @@ def cat(
     """Print a file, or a part of it."""
     from aeorsync.cli.files import get  # noqa: PLC0415
 
-    where = place(path, server)
+    where = resolve_path(path, server)
     moment = moment_of(at, version=version, snapshot=snapshot, fork=fork)
     get.cat(where, part, get.State(version, snapshot, fork), moment)
 
@@ -175,7 +175,7 @@ def put(
     if not all(sources):  # as from an unset variable of a script
         raise CommandError("a name is empty; say . for the whole working folder", Exit.USAGE)
     wish = put.WriteOptions(content_type=content_type, fork=fork, base="" if keep else None)
-    target = place(to, caller)
+    target = resolve_path(to, caller)
     put.put(
         [Path(source) for source in sources],
         target,

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import parse_server_path, place
+from aeorsync.cli.file_client import parse_server_path, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import JsonOption
@@ -55,7 +55,7 @@ def list_passphrases(root: RootArgument, *, caller: Caller) -> None:
     """List whose passphrases open a private folder."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.tell_names(place(root, caller), as_json=caller.as_json)
+    work.tell_names(resolve_path(root, caller), as_json=caller.as_json)
 
 
 @private.command("passphrase")
@@ -79,7 +79,7 @@ def passphrase(
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.change_passphrase(place(root, caller), name, as_json=caller.as_json)
+    work.change_passphrase(resolve_path(root, caller), name, as_json=caller.as_json)
 
 
 @private.command("invite")
@@ -95,7 +95,7 @@ def invite(
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.invite(place(root, caller), name, as_json=caller.as_json)
+    work.invite(resolve_path(root, caller), name, as_json=caller.as_json)
 
 
 @private.command("remove")
@@ -113,7 +113,7 @@ def remove(
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.remove(place(root, caller), name, is_agreed=yes, as_json=caller.as_json)
+    work.remove(resolve_path(root, caller), name, is_agreed=yes, as_json=caller.as_json)
 
 
 @private.command("renew")
@@ -125,7 +125,7 @@ def renew(root: RootArgument, *, yes: YesOption = False, caller: Caller) -> None
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.renew(place(root, caller), is_agreed=yes, as_json=caller.as_json)
+    work.renew(resolve_path(root, caller), is_agreed=yes, as_json=caller.as_json)
 
 
 @private.command("convert")
@@ -176,7 +176,7 @@ def path(path: PathArgument, *, caller: Caller) -> None:
     """Print a path as nodes have it, for policies and the rules of keys."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.tell_path(place(path, caller), as_json=caller.as_json)
+    work.tell_path(resolve_path(path, caller), as_json=caller.as_json)
 
 
 @private.command("decrypt")
