@@ -208,7 +208,7 @@ def moment_of(at: str | None, **others: object) -> int | None:
     return parse_moment(at, "--at", is_last=True)
 
 
-def places(texts: Sequence[str], server: Server) -> list[ServerPath]:
+def resolve_paths(texts: Sequence[str], server: Server) -> list[ServerPath]:
     """Return the server and paths that several arguments mean.
 
     Raises:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, resolve_path, places, say_pending
+from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, resolve_path, resolve_paths, say_pending
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, words
@@ -74,7 +74,7 @@ commands = Commands()
 @commands.command("mkdir", epilog=MKDIR_EPILOG)
 def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
     """Make folders, and those above them."""
-    wanted = places(paths, caller)
+    wanted = resolve_paths(paths, caller)
 
     async def make(client: "AsyncClient") -> list[dict[str, object]]:
         return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
@@ -232,7 +232,7 @@ def rm(
 
     To remove something for good, with its past: aeorsync purge.
     """
-    wanted = places(paths, caller)
+    wanted = resolve_paths(paths, caller)
     if recursive:
         shown = joined(one.path for one in wanted)
         confirm(
@@ -289,7 +289,7 @@ async def _delete(
 def _several(paths: list[str], server: Server) -> list[ServerPath]:
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal
         raise CommandError("say what, and where to", Exit.USAGE)
-    return places(paths, server)
+    return resolve_paths(paths, server)
 
 
 @contextmanager

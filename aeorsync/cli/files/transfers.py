@@ -17,7 +17,7 @@ from aeorsync.cli.file_client import (
     VersionOption,
     moment_of,
     resolve_path,
-    places,
+    resolve_paths,
     say_pending,
 )
 from aeorsync.cli.files.completing import complete_path
@@ -121,7 +121,7 @@ def get(  # noqa: PLR0913  # one parameter a flag
     """Fetch files and folders; what is there already is not fetched again."""
     from aeorsync.cli.files import get  # noqa: PLC0415
 
-    wanted = places(paths, caller)
+    wanted = resolve_paths(paths, caller)
     moment = moment_of(at, version=version, snapshot=snapshot, fork=fork)
     state = get.State(version, snapshot, fork)
     if output == "-":
