@@ -111,7 +111,7 @@ def _top_names(server: Server) -> set[str]:
     async def names(client: "AsyncClient") -> set[str]:
         return {one.path.removeprefix("/") async for one in client.list("/")}
 
-    return on(server.node, names)
+    return run_with_client(server.node, names)
 
 
 def starts_with_dot(text: str) -> bool:
@@ -230,7 +230,7 @@ async def is_folder(client: "AsyncClient", path: str) -> bool:
         return False
 
 
-def on(
+def run_with_client(
     node: Target,
     work: "Callable[[AsyncClient], Awaitable[T]]",
     consistency: str | None = None,

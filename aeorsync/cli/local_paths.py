@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from aeorsync.cli.commands import Server, usual
-from aeorsync.cli.file_client import ServerPath, on, starts_with_dot
+from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import enclosing_private_folder
@@ -164,7 +164,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     if is_private:  # its node must not receive the name
         return True
     first = synced.path.rsplit("/", len(names) - 1)[0]
-    return not on(node, lambda client: _is_known(client, first))
+    return not run_with_client(node, lambda client: _is_known(client, first))
 
 
 def _has_key_of_other(node: Target, note: Note, server: Server) -> bool:
@@ -187,7 +187,7 @@ def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
             return False
         return True
 
-    return on(node, has)
+    return run_with_client(node, has)
 
 
 async def _is_known(client: "AsyncClient", path: str) -> bool:

@@ -7,7 +7,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import on
+from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import count, joined, left_private, table, when
@@ -39,7 +39,7 @@ def fork() -> None:
 @fork.command("list")
 def list_forks(*, caller: Caller) -> None:
     """List the forks, oldest first."""
-    forks = on(caller.node, lambda client: client.forks())
+    forks = run_with_client(caller.node, lambda client: client.forks())
     caller.show({"items": _plain(forks)}, _draw_list)
 
 
@@ -58,7 +58,7 @@ def create(
     caller: Caller,
 ) -> None:
     """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
-    made = on(caller.node, lambda client: client.fork(name, base))
+    made = run_with_client(caller.node, lambda client: client.fork(name, base))
     called = printable(made.name)
     text = f"created fork {called}; try changes in it with --fork {called}"
     caller.show(_plain(made), lambda _: [Text(text)])
@@ -67,14 +67,14 @@ def create(
 @fork.command("changes")
 def changes(fork: ForkArgument, *, caller: Caller) -> None:
     """Show what was changed in a fork."""
-    found = on(caller.node, lambda client: client.changes(fork=fork))
+    found = run_with_client(caller.node, lambda client: client.changes(fork=fork))
     caller.show({"items": _plain(found)}, _draw_changes)
 
 
 @fork.command("promote")
 def promote(fork: ForkArgument, *, caller: Caller) -> None:
     """Apply a fork's changes and delete the fork. Conflicting changes are both kept."""
-    done = on(caller.node, lambda client: client.promote(fork))
+    done = run_with_client(caller.node, lambda client: client.promote(fork))
     text = f"{count(done.changed, 'path')} changed"
     if done.conflicts:
         command = node_command(caller.node, "conflicts", "list")
@@ -92,7 +92,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: Caller) -> No
     confirm_at_terminal(
         f"Delete the fork {printable(fork)}? Its changes cannot be restored.", is_agreed=yes
     )
-    on(caller.node, lambda client: client.abandon(fork))
+    run_with_client(caller.node, lambda client: client.abandon(fork))
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
 
 

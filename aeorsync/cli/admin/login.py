@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, usual
-from aeorsync.cli.file_client import on
+from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, words
 from aeorsync.cli.output.text import say, say_json, table
 from aeorsync.cli.useless_flags import refuse_with_others
@@ -149,7 +149,7 @@ def _named(flag: str | None) -> str:
 def _version_of(node: Target) -> str:
     """Check that a server accepts the key, and return the server's version."""
     try:
-        return on(node, _check)
+        return run_with_client(node, _check)
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise

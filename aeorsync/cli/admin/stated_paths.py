@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rich.text import Text
 
-from aeorsync.cli.file_client import on
+from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.settings import Target
@@ -42,7 +42,7 @@ def warn_of_unmatched(node: Target, what: str, globs: Iterable[str]) -> None:
 
 
 def _check(node: Target, path: TreePath) -> str | None:
-    found = on(node, lambda client: _find(client, path))
+    found = run_with_client(node, lambda client: _find(client, path))
     if found.private_root is not None:
         return (
             f"for {path} has no effect: names in the private folder {found.private_root} are"

@@ -17,7 +17,7 @@ from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import words
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import on
+from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
@@ -360,7 +360,7 @@ def _await_ready(node: Target) -> None:
             else:
                 return
 
-    on(node, wait)
+    run_with_client(node, wait)
 
 
 def _key_for(url: str, secret: str | None) -> str | None:

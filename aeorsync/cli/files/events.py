@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import on, resolve_path
+from aeorsync.cli.file_client import run_with_client, resolve_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, missed
 from aeorsync.cli.output.text import joined, say, say_json, when
@@ -84,7 +84,7 @@ def events(
                 return
 
     try:
-        on(node, listen)
+        run_with_client(node, listen)
     except CommandError as error:
         # Ctrl-C is the normal end of this command.
         if error.exit_code != Exit.INTERRUPTED:
@@ -110,7 +110,7 @@ def trigger(
     async def ask(client: "AsyncClient") -> Reply:
         return await client.trigger(direction=way, force=force)
 
-    report = on(caller.node, ask)
+    report = run_with_client(caller.node, ask)
     caller.show(report, lambda answer: [cycles_table(answer, direction)])
     if text := missed(report, direction):
         raise CommandError(text, is_told=True)

@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ServerPath, on, resolve_path
+from aeorsync.cli.file_client import ServerPath, run_with_client, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -119,7 +119,7 @@ def purge(
     if is_root:
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loaded by now
 
-        on(where.node, lambda client: wholes.put_sign(client, where.path))
+        run_with_client(where.node, lambda client: wholes.put_sign(client, where.path))
     state = await_nodes(where.node, str(done["id"]))
     # The marker file of a private folder was put back on purpose.
     entries = 0 if old_versions or is_root else state["entries"]
@@ -188,7 +188,7 @@ def _located(where: ServerPath) -> tuple[str, bool]:
 def _was_root(where: ServerPath) -> bool:
     from aeorsync.client.private.roots import Roots  # noqa: PLC0415  # loads HTTP
 
-    return on(where.node, lambda client: Roots(client).was_root(where.path))
+    return run_with_client(where.node, lambda client: Roots(client).was_root(where.path))
 
 
 def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Reply:

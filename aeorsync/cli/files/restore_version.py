@@ -5,7 +5,7 @@ from typing import Final
 from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE, latest_pre_restore
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
@@ -24,7 +24,7 @@ def restore_version(
 ) -> None:
     """Make a path what it is in a snapshot, or what one of its versions is."""
     if snapshot == PRE_RESTORE:
-        known = on(where.node, lambda client: client.snapshots())
+        known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore([one.name for one in known])
 
     async def restore(client: AsyncClient) -> tuple[Restored, bool]:

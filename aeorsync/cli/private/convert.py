@@ -13,7 +13,7 @@ from typing import Final
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import bar
 from aeorsync.cli.node_call import CommandError, Reply, ask
@@ -56,13 +56,13 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
     root, registry = where.path, FolderRegistry(home("XDG_STATE_HOME"))
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was changed", Exit.USAGE)
-    is_new = on(where.node, lambda client: _conversion(client, root).check())
-    cluster = on(where.node, lambda client: client.blob_config()).cluster
+    is_new = run_with_client(where.node, lambda client: _conversion(client, root).check())
+    cluster = run_with_client(where.node, lambda client: client.blob_config()).cluster
     record = _record_of(registry, local, where, cluster)
     before = _preview(where, root)
     _confirm(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
-    key, recovery = on(where.node, lambda client: _conversion(client, root).open(passphrase))
+    key, recovery = run_with_client(where.node, lambda client: _conversion(client, root).open(passphrase))
     if recovery is not None:
         show_recovery(root, recovery, state="is being converted to a private folder")
     purges: list[Reply] = []
@@ -76,7 +76,7 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
             await conversion.finish(key, _purge(where, purges))
             return conversion.files
 
-        files = on(where.node, work)
+        files = run_with_client(where.node, work)
     # The deleted staging copy would outlive later purges in the private folder.
     for path in (root + STAGING + SUFFIX, root + STAGING):
         if _preview(where, path) is not None:
@@ -203,7 +203,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[Reply]) -> Iterator[str
         files = count(left["files"] - 1, "unencrypted file")
         yield f"{where.path} has {files} again; run the same command again"
     copies = dict.fromkeys(copy for one in purges for copy in one["copies"])
-    for copy in on(where.node, lambda client: _without_marker_files(client, copies)):
+    for copy in run_with_client(where.node, lambda client: _without_marker_files(client, copies)):
         command = node_command(where.node, "purge", copy)
         yield f"{copy} has or had the content of one of the files: {command}"
     if any(len(one["copies"]) >= _MAX_COPIES for one in purges):

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
 from typing import TYPE_CHECKING, TypeVar, cast
 
-from aeorsync.cli.file_client import ServerPath, explaining_unsynced, on
+from aeorsync.cli.file_client import ServerPath, explaining_unsynced, run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.passphrases import ask_passphrase
 
@@ -49,7 +49,7 @@ def on_paths(
     goal: ServerPath | None = None,
     consistency: str | None = None,
 ) -> T:
-    """Run work on some paths, and on the ``goal`` that they are moved or copied to; see `on`.
+    """Run work on some paths, and on the ``goal`` that they are moved or copied to; see `run_with_client`.
 
     Raises:
         CommandError: Some are in a private folder, and others are not in that one.
@@ -63,11 +63,11 @@ def on_paths(
 
     with explaining_unsynced(first):
         try:
-            return on(first.node, routed, consistency)
+            return run_with_client(first.node, routed, consistency)
         except LockedOutError as locked:
             root = locked.root
         first.secrets.passphrase = ask_passphrase(root)
-        return on(first.node, routed, consistency)
+        return run_with_client(first.node, routed, consistency)
 
 
 def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str) -> T:
@@ -81,7 +81,7 @@ def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", w
             raise CommandError(f"{root} is private: {why}")
         return await work(client)
 
-    return on(where.node, checked)
+    return run_with_client(where.node, checked)
 
 
 def require_plain(where: ServerPath, why: str) -> None:

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from rich.text import Text
 
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
@@ -117,7 +117,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
     if name is None:
         _require_root(where)
         old = ask_passphrase(where.path)
-        key, member = on(where.node, lambda client: vault.unlock(client, where.path, old))
+        key, member = run_with_client(where.node, lambda client: vault.unlock(client, where.path, old))
         where.secrets.key = key.secret
         name = vault.owner(member.label(key))
     else:
@@ -146,7 +146,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     root = where.path
     _require_root(where)
     old = ask_passphrase(root)
-    begun = on(where.node, lambda client: renewal.begin(client, root, old))
+    begun = run_with_client(where.node, lambda client: renewal.begin(client, root, old))
     confirm(
         f"Send all of {printable(root)} again with a new key? All passphrases end, and every"
         " machine that syncs it has to begin anew.",
@@ -167,7 +167,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
             shown.end()
             tell(done)
 
-        on(where.node, lambda client: renewal.renew(client, begun, new, shown.told(root), finish))
+        run_with_client(where.node, lambda client: renewal.renew(client, begun, new, shown.told(root), finish))
 
 
 def _tell_renewed(where: ServerPath, done: renewal.Renewed) -> None:
@@ -229,7 +229,7 @@ def _opened(where: ServerPath, act: Callable[[Store], Awaitable[T]], *, is_root:
 
 
 def _require_root(where: ServerPath) -> None:
-    root = on(where.node, lambda client: root_of(Roots(client), where, Look.KEYS))
+    root = run_with_client(where.node, lambda client: root_of(Roots(client), where, Look.KEYS))
     if root != where.path:
         raise _no_root(where, root)
 

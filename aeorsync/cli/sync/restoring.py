@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from aeorsync.cli.file_client import ServerPath, on
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.local_paths import find_synced
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import console
@@ -197,7 +197,7 @@ class LocalFolder:
                 await bridge.run(complete, ledger, outcome)
 
         with console(err=True).status(_ACTIVITIES[RestoreStep.COMPARE]):
-            on(self._node, dry_run)
+            run_with_client(self._node, dry_run)
         return found
 
     @contextmanager
@@ -213,7 +213,7 @@ class LocalFolder:
         with ExitStack() as held:
             try:
                 held.enter_context(pause.requested(self._record.folder))
-                on(self._node, lambda _: self._wait_until_closed())
+                run_with_client(self._node, lambda _: self._wait_until_closed())
                 place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
                 held.callback(KeeperLock(self.folder.local, place).release)
             except BusyError as error:
@@ -248,7 +248,7 @@ class LocalFolder:
             if not (path in kept and one.act is Act.DELETE_LOCAL)
         }
         if found.is_all_equal and not planned:
-            on(self._node, self._update_status)
+            run_with_client(self._node, self._update_status)
         return planned | problems
 
     async def _wait_until_closed(self) -> None:
@@ -268,7 +268,7 @@ class LocalFolder:
                 return await sync.run_once()
 
         with console(err=True).status(_ACTIVITIES[step]):
-            self._outcome = outcome = on(self._node, passes)
+            self._outcome = outcome = run_with_client(self._node, passes)
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
 

@@ -22,7 +22,7 @@ A, B = "http://a.example:1", "http://b.example:1"
 
 @pytest.fixture(autouse=True)
 def _every_key_works(aeorsync: Call, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(login, "on", lambda *_: "0.1.0")
+    monkeypatch.setattr(login, "run_with_client", lambda *_: "0.1.0")
     aeorsync("login", A, give=b"first")
 
 

@@ -197,7 +197,7 @@ def test_a_script_is_told_that_a_relative_path_no_longer_means_the_root(run, roo
 @pytest.mark.usefixtures("docs")
 def test_a_path_with_dots_is_not_looked_up_on_the_server(monkeypatch, node, root):
     monkeypatch.setenv("AEORSYNC_URL", node.url)
-    monkeypatch.setattr(local_paths, "on", lambda *_: pytest.fail("a name was sent"))
+    monkeypatch.setattr(local_paths, "run_with_client", lambda *_: pytest.fail("a name was sent"))
     assert resolve_path("sub/../a.txt", Server()).path == f"{root}/a.txt"
 
 
