@@ -193,7 +193,7 @@ def parse_server_path(text: str, server: Server) -> ServerPath:
         raise CommandError(f"{text!r}: {error.message}", Exit.USAGE) from error
 
 
-def moment_of(at: str | None, **others: object) -> int | None:
+def parse_at_option(at: str | None, **others: object) -> int | None:
     """Return the time of ``--at`` in ms since the Unix epoch, or None if it is omitted.
 
     ``others`` holds the values of flags that select a different state.

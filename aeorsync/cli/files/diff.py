@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, Server
 from aeorsync.cli.file_client import (
-    moment_of,
+    parse_at_option,
     resolve_path,
 )
 from aeorsync.cli.files.listing import PathArgument
@@ -63,7 +63,7 @@ def diff(
     from aeorsync.cli.files import comparing  # noqa: PLC0415
 
     where = resolve_path(path, server)
-    moments = [moment for text in at or [] if (moment := moment_of(text)) is not None]
+    moments = [moment for text in at or [] if (moment := parse_at_option(text)) is not None]
     ids = version or []
     if len(moments) + len(ids) > 2:  # noqa: PLR2004  # two sides
         raise CommandError("at most two versions can be compared", Exit.USAGE)

@@ -17,7 +17,7 @@ from aeorsync.cli.file_client import (
     ServerPath,
     SnapshotOption,
     VersionOption,
-    moment_of,
+    parse_at_option,
     resolve_path,
 )
 from aeorsync.cli.files.completing import complete_path
@@ -118,7 +118,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         refuse_with_others("aeorsync ls --deleted", others)
         _list_deleted(where, as_json=caller.as_json)
         return
-    moment = moment_of(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)
+    moment = parse_at_option(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)
     if moment is not None:
         field = sort_word(sort)
         past = _list_past(where, moment, recursive=recursive)

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, moment_of, resolve_path
+from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option, resolve_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import YesOption
@@ -56,7 +56,7 @@ def restore(
     where = resolve_path(path, caller)
     if snapshot is not None and version is not None:
         raise CommandError("a snapshot or a version, not both", Exit.USAGE)
-    moment = moment_of(at, version=version, snapshot=snapshot)
+    moment = parse_at_option(at, version=version, snapshot=snapshot)
     if dry_run and (snapshot is not None or version is not None):
         text = "--dry-run does not go with --snapshot or --version; nothing was changed"
         raise CommandError(text, Exit.USAGE)

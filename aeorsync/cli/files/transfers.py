@@ -15,7 +15,7 @@ from aeorsync.cli.file_client import (
     ForkOption,
     SnapshotOption,
     VersionOption,
-    moment_of,
+    parse_at_option,
     resolve_path,
     resolve_paths,
     say_pending,
@@ -91,7 +91,7 @@ def cat(
     from aeorsync.cli.files import get  # noqa: PLC0415
 
     where = resolve_path(path, server)
-    moment = moment_of(at, version=version, snapshot=snapshot, fork=fork)
+    moment = parse_at_option(at, version=version, snapshot=snapshot, fork=fork)
     get.cat(where, part, get.State(version, snapshot, fork), moment)
 
 
@@ -122,7 +122,7 @@ def get(  # noqa: PLR0913  # one parameter a flag
     from aeorsync.cli.files import get  # noqa: PLC0415
 
     wanted = resolve_paths(paths, caller)
-    moment = moment_of(at, version=version, snapshot=snapshot, fork=fork)
+    moment = parse_at_option(at, version=version, snapshot=snapshot, fork=fork)
     state = get.State(version, snapshot, fork)
     if output == "-":
         for one in wanted:
