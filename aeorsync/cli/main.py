@@ -80,7 +80,7 @@ _MODULES: Final = {
 """The module of each command, in the order of the help."""
 
 
-class _Listed(Command):
+class _LazyCommand(Command):
     """A placeholder that loads the real command when it is called."""
 
     def __init__(self, name: str, module: str, **options: Any) -> None:  # noqa: ANN401  # typer's
@@ -122,13 +122,13 @@ class _Commands(Group):
         super().__init__(**options)
         for panel, modules in _MODULES.items():
             for name, module in modules.items():
-                self.add_command(_Listed(name, module, rich_help_panel=panel))
-        self.add_command(_Listed("snapshot", "admin.snapshots", hidden=True))
+                self.add_command(_LazyCommand(name, module, rich_help_panel=panel))
+        self.add_command(_LazyCommand("snapshot", "admin.snapshots", hidden=True))
 
     def list_commands(self, ctx: Any) -> list[str]:  # noqa: ANN401
         """Return the names; the caller shows them with their summaries."""
         for command in self.commands.values():
-            if isinstance(command, _Listed) and not command.hidden:
+            if isinstance(command, _LazyCommand) and not command.hidden:
                 command.help = command.summary()
         return super().list_commands(ctx)
 
