@@ -99,7 +99,7 @@ class CommandError(AeorError):
         self.is_told = is_told
 
 
-def refused(node: Target, error: AeorError) -> CommandError:
+def to_command_error(node: Target, error: AeorError) -> CommandError:
     """Convert the error of a rejected or failed request into a `CommandError`."""
     if isinstance(error, UntrustedError) and error.is_unknown:
         return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
@@ -154,7 +154,7 @@ def ask(
     except StartupError:
         raise
     except AeorError as error:
-        raise refused(node, error) from error
+        raise to_command_error(node, error) from error
 
 
 def show(

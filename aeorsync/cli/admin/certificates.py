@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, refused
+from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import listed, say_json, when
 from aeorsync.core.auth.fingerprints import fingerprint
@@ -54,7 +54,7 @@ def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
     except StartupError:
         raise
     except AeorError as error:
-        raise refused(node, error) from error
+        raise to_command_error(node, error) from error
     if as_json:
         say_json({"certificate": text, "fingerprint": fingerprint(text)})
     else:

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.cli.node_call import CommandError, refused
+from aeorsync.cli.node_call import CommandError, to_command_error
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
 from aeorsync.config.profiles import Profiles
@@ -139,7 +139,7 @@ async def _redeemed(urls: list[str], code: Code) -> Arrival:
             if url == urls[-1]:
                 raise _nobody(url, error) from error
         except AeorError as error:
-            raise refused(Target(url, None), error) from error
+            raise to_command_error(Target(url, None), error) from error
         else:
             return await _settled(url, welcome)
     raise AssertionError(urls)
