@@ -20,7 +20,7 @@ import typer
 
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import Server
-from aeorsync.cli.node_call import CommandError, to_command_error, words
+from aeorsync.cli.node_call import CommandError, to_command_error, error_text
 from aeorsync.cli.private.local import require_no_private_names
 from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config import values
@@ -278,4 +278,4 @@ def _explained(node: Target) -> Iterator[None]:
     except AeorError as error:
         raise to_command_error(node, error) from error
     except OSError as error:
-        raise CommandError(words(error)) from error
+        raise CommandError(error_text(error)) from error

@@ -110,8 +110,8 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
     if isinstance(error, UnconfirmedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnauthorizedError | DeniedError):
-        return CommandError(hints.refusal(node, error, words(error)), Exit.NODE_REFUSED)
-    return CommandError(words(error), exit_code_of(error))
+        return CommandError(hints.refusal(node, error, error_text(error)), Exit.NODE_REFUSED)
+    return CommandError(error_text(error), exit_code_of(error))
 
 
 def exit_code_of(error: Exception) -> int:
@@ -119,7 +119,7 @@ def exit_code_of(error: Exception) -> int:
     return next((code for kind, code in _CODES.items() if isinstance(error, kind)), Exit.FAILED)
 
 
-def words(error: AeorError | OSError) -> str:
+def error_text(error: AeorError | OSError) -> str:
     """Return the text of an error: that of the server if there is one, else our own."""
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""

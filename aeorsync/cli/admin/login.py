@@ -11,7 +11,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, usual
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, words
+from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
 from aeorsync.cli.output.text import say, say_json, table
 from aeorsync.cli.useless_flags import refuse_with_others
 from aeorsync.config import values
@@ -153,7 +153,7 @@ def _version_of(node: Target) -> str:
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise
-        said = f"rejected this key: {words(error.__cause__)}" if node.key else "requires a key"
+        said = f"rejected this key: {error_text(error.__cause__)}" if node.key else "requires a key"
         text = (
             f"{node.url} {said}; nothing was stored. A node prints its root key, or the path "
             "of the key file, on first start. Use aeorsync keys create for additional keys"

@@ -22,7 +22,7 @@ from aeorsync.cli.admin.console import link_to
 from aeorsync.cli.cluster.overview import COLOURS, THIS, called, lag, name_cell, nodes, role
 from aeorsync.cli.conflicts.work import version_line, what_happened
 from aeorsync.cli.files.events import event_lines
-from aeorsync.cli.node_call import Reply, words
+from aeorsync.cli.node_call import Reply, error_text
 from aeorsync.cli.output.tables import terms
 from aeorsync.cli.output.text import count
 from aeorsync.client import AsyncClient
@@ -226,7 +226,7 @@ class ClusterView(App[None]):
             members = await self._client.call("GET", "/sync/members")
             found = await self._client.call("GET", "/sync/conflicts", query={"limit": 100})
         except AeorError as error:
-            self._trouble = printable(words(error))
+            self._trouble = printable(error_text(error))
             self._draw_note()
         else:
             self._trouble = ""
@@ -308,7 +308,7 @@ class ClusterView(App[None]):
                 if outcome := await work():
                     self.notify(outcome, markup=False)
             except AeorError as error:
-                self.notify(printable(words(error)), severity="error", markup=False)
+                self.notify(printable(error_text(error)), severity="error", markup=False)
             self._news.set()
 
         self.run_worker(careful())
@@ -440,7 +440,7 @@ class ConflictList(Screen[None]):
             try:
                 await work()
             except AeorError as error:
-                self.notify(printable(words(error)), severity="error", markup=False)
+                self.notify(printable(error_text(error)), severity="error", markup=False)
                 if work != self._load:
                     self._start(self._load)
 

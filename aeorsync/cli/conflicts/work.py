@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.conflicts.local_paths import version_shown
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
-from aeorsync.cli.node_call import CommandError, words
+from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import author_name, count, listed, name, say, say_json, size, when
 from aeorsync.cli.partial_results import naming_done
 from aeorsync.cli.private.opening import as_private, on_paths
@@ -185,7 +185,7 @@ def _on_conflicts(
             except AeorError as error:
                 if error.retry or (len(wanted) == 1 and not are_globs):
                     raise
-                failed.append({"path": conflict.path, "error": words(error)})
+                failed.append({"path": conflict.path, "error": error_text(error)})
             else:
                 if not dry_run:
                     resolved.append(conflict.path)
@@ -222,7 +222,7 @@ async def _undo(
         except AeorError as error:
             if error.retry or len(wanted) == 1:
                 raise
-            failed.append({"path": where.path, "error": words(error)})
+            failed.append({"path": where.path, "error": error_text(error)})
     return done, failed
 
 

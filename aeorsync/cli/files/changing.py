@@ -11,7 +11,7 @@ from aeorsync.cli.commands import Caller, Commands, Server
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, resolve_path, resolve_paths, say_pending
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
-from aeorsync.cli.node_call import CommandError, words
+from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
 from aeorsync.cli.partial_results import naming_done
@@ -279,7 +279,7 @@ async def _delete(
         except AeorError as error:
             if len(wanted) == 1 or error.retry:
                 raise
-            text = words(error)
+            text = error_text(error)
             failed.append(text if one.path in text else f"{one.path}: {text}")
         else:
             gone.append(one.path)
@@ -300,7 +300,7 @@ def _naming_replace(is_given: bool) -> Iterator[None]:  # noqa: FBT001
     except ConflictError as error:
         if is_given:
             raise
-        raise CommandError(f"{words(error)}; --replace takes its place") from error
+        raise CommandError(f"{error_text(error)}; --replace takes its place") from error
 
 
 async def _is_into(client: "AsyncClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:

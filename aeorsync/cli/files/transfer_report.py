@@ -20,7 +20,7 @@ from rich.progress import (
 )
 from rich.text import Text
 
-from aeorsync.cli.node_call import CommandError, words
+from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import console, count, say, say_json, size
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
@@ -177,9 +177,9 @@ async def each(jobs: Iterable[Job], report: Report, *, alone: bool) -> None:
             if alone:
                 raise
             if isinstance(error, ForgedError):
-                report.note_forged(path, words(error).removeprefix(f"{path} is "))
+                report.note_forged(path, error_text(error).removeprefix(f"{path} is "))
             else:
-                report.problems.append((path, words(error)))
+                report.problems.append((path, error_text(error)))
         finally:
             free.release()
 

@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.transfer_report import Report
-from aeorsync.cli.node_call import CommandError, exit_code_of, words
+from aeorsync.cli.node_call import CommandError, exit_code_of, error_text
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.downloading import Partial
 from aeorsync.client.model import Entry
@@ -49,7 +49,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
             _Run(key, top, report).walk(source, "")
     except (OSError, AeorError) as error:
         code = getattr(error, "exit_code", None) or exit_code_of(error)
-        raise CommandError(words(error), code) from error
+        raise CommandError(error_text(error), code) from error
     except KeyboardInterrupt as error:
         text = "interrupted; the same command goes on from there"
         raise CommandError(text, Exit.INTERRUPTED) from error
