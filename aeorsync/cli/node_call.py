@@ -168,13 +168,13 @@ def show(
     from aeorsync.cli.output.text import say  # noqa: PLC0415
 
     # Texts from a node are untrusted: escape them, and never interpret them as markup.
-    say(*draw(_shown(reply)))
+    say(*draw(_escape_json(reply)))
 
 
-def _shown(answer: Any) -> Any:  # noqa: ANN401  # any JSON
+def _escape_json(answer: Any) -> Any:  # noqa: ANN401  # any JSON
     """Return a JSON value with all texts escaped for a terminal."""
     if isinstance(answer, str):
         return printable(answer)
     if isinstance(answer, dict):
-        return {name: _shown(value) for name, value in answer.items()}
-    return list(map(_shown, answer)) if isinstance(answer, list) else answer
+        return {name: _escape_json(value) for name, value in answer.items()}
+    return list(map(_escape_json, answer)) if isinstance(answer, list) else answer
