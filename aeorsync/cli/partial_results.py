@@ -8,7 +8,7 @@ from aeorsync.cli.output.text import joined
 
 
 @contextmanager
-def naming_done(verb: str) -> Iterator[list[str]]:
+def report_progress_on_error(verb: str) -> Iterator[list[str]]:
     """Yield a list for the finished paths; an error or Ctrl-C in the block names them."""
     paths: list[str] = []
     try:

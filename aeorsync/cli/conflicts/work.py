@@ -14,7 +14,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import author_name, count, listed, name, say, say_json, size, when
-from aeorsync.cli.partial_results import naming_done
+from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.opening import as_private, on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client import AsyncClient
@@ -191,13 +191,13 @@ def _on_conflicts(
                     resolved.append(conflict.path)
         return done, failed
 
-    with naming_done("resolved") as resolved:
+    with report_progress_on_error("resolved") as resolved:
         return on_paths(wanted, work)
 
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
     """Bring back the conflicts that were settled last at some paths."""
-    with naming_done("undone") as undone:
+    with report_progress_on_error("undone") as undone:
         done, failed = on_paths(wanted, lambda client: _undo(client, wanted, version, undone))
     if as_json:
         say_json({"undone": to_json(done), "errors": failed})

@@ -14,7 +14,7 @@ from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, joined, say, say_json
-from aeorsync.cli.partial_results import naming_done
+from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.opening import Look, on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import join, name
@@ -121,7 +121,7 @@ def mv(
             moved.append({"from": source.path, "to": goal, **told})
             finished.append(source.path)
 
-    with naming_done("moved") as finished:
+    with report_progress_on_error("moved") as finished:
         on_paths(sources, move, Look.ABOVE, goal=to)
     say_pending([to, *sources])
     if caller.as_json:
@@ -239,7 +239,7 @@ def rm(
             f"Delete {shown} with all that is in there, on {wanted[0].node.url}?", is_agreed=yes
         )
 
-    with naming_done("deleted") as gone:
+    with report_progress_on_error("deleted") as gone:
         failed = on_paths(
             wanted,
             lambda client: _delete(client, wanted, fork, gone, recursive=recursive),
