@@ -35,10 +35,10 @@ def _prompt_passphrase(root: str, variable: str, *, is_new: bool) -> str:
             f" terminal to ask at. Nothing was changed. Set {variable}, or {variable}_FILE",
             Exit.USAGE,
         )
-    typed = _typed(f"{what.capitalize()} of {printable(root)} (not shown)")
+    typed = _prompt_hidden(f"{what.capitalize()} of {printable(root)} (not shown)")
     if not typed:
         raise StartupError("a passphrase cannot be empty; nothing was changed", Exit.USAGE)
-    if is_new and typed != _typed("The same again"):
+    if is_new and typed != _prompt_hidden("The same again"):
         raise StartupError("the two passphrases differ; nothing was changed", Exit.USAGE)
     return typed
 
@@ -54,7 +54,7 @@ def _has_terminal() -> bool:
         return False
 
 
-def _typed(prompt: str) -> str:
+def _prompt_hidden(prompt: str) -> str:
     try:
         return str(typer.prompt(prompt, hide_input=True, default="", show_default=False, err=True))
     except UnicodeDecodeError as error:
