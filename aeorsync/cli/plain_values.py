@@ -13,7 +13,7 @@ import typer.core
 _PLAIN: Final = (str, bool, int, list[str])
 
 
-class _AsItIs:
+class _PassThroughConverter:
     """Converts the values of one parameter, and leaves to typer what is not plain."""
 
     def __init__(self, wanted: Any, usual: Callable[[Any], Any]) -> None:  # noqa: ANN401
@@ -40,6 +40,6 @@ def begin() -> None:
         return
 
     def build(wanted: Any) -> Any:  # noqa: ANN401
-        return _AsItIs(wanted, usual) if wanted.annotation in _PLAIN else usual(wanted)
+        return _PassThroughConverter(wanted, usual) if wanted.annotation in _PLAIN else usual(wanted)
 
     typer.core.build_runtime_param = build  # type: ignore[attr-defined, assignment]
