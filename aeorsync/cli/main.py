@@ -133,7 +133,7 @@ class _Commands(Group):
         return super().list_commands(ctx)
 
 
-plain_values.begin()
+plain_values.install()
 app = typer.Typer(
     name="aeorsync",
     cls=_Commands,

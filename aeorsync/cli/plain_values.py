@@ -32,7 +32,7 @@ class _PassThroughConverter:
         return self._usual(self._wanted).coerce(value, param=param, ctx=ctx)
 
 
-def begin() -> None:
+def install() -> None:
     """Enable the fast conversion for all commands in this process."""
     usual: Callable[[Any], Any] | None = getattr(typer.core, "build_runtime_param", None)
     if usual is None:
