@@ -37,7 +37,7 @@ def run(words: Sequence[str], name: str | None = None) -> int:
         # Typer has printed what is wrong with the arguments, and exits.
         told = getattr(end.__context__, "format_message", None)
         if told is not None and as_json:
-            _tell_program(told(), Exit.USAGE)
+            _print_json_error(told(), Exit.USAGE)
         raise
     except Exception as error:  # noqa: BLE001  # the outermost handler: nobody else is left
         return _report(error, as_json=as_json)
@@ -70,12 +70,12 @@ def _report(error: Exception, *, as_json: bool) -> int:
     else:
         message = _bug(error)
     if as_json and not (isinstance(error, CommandError) and error.is_told):
-        _tell_program(message, code)
+        _print_json_error(message, code)
     _complain(message)
     return code
 
 
-def _tell_program(message: str, code: int) -> None:
+def _print_json_error(message: str, code: int) -> None:
     problem = {"message": redact(message), "code": Exit(code).name, "exit_code": code}
     try:
         print(json.dumps({"error": problem}), flush=True)  # noqa: T201 - this line is the product
