@@ -71,7 +71,7 @@ def _report(error: Exception, *, as_json: bool) -> int:
         message = _bug(error)
     if as_json and not (isinstance(error, CommandError) and error.is_told):
         _print_json_error(message, code)
-    _complain(message)
+    _print_error(message)
     return code
 
 
@@ -83,7 +83,7 @@ def _print_json_error(message: str, code: int) -> None:
         write_nowhere()
 
 
-def _complain(message: str) -> None:
+def _print_error(message: str) -> None:
     from rich.console import Console  # noqa: PLC0415  # not everybody draws
     from rich.text import Text  # noqa: PLC0415
 
