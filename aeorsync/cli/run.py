@@ -68,7 +68,7 @@ def _report(error: Exception, *, as_json: bool) -> int:
     elif isinstance(error, OSError) and error.filename:
         message = f"{error.filename}: {error.strerror}"
     else:
-        message = _bug(error)
+        message = _report_bug(error)
     if as_json and not (isinstance(error, CommandError) and error.is_told):
         _print_json_error(message, code)
     _print_error(message)
@@ -93,7 +93,7 @@ def _print_error(message: str) -> None:
     console.print(text, soft_wrap=not console.is_terminal)
 
 
-def _bug(error: Exception) -> str:
+def _report_bug(error: Exception) -> str:
     """Log an unexpected error in full, without secrets, and return a line for a person."""
     from aeorsync.runtime import log  # noqa: PLC0415  # takes a while to load
 
