@@ -111,7 +111,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
     from aeorsync.server.node import run  # noqa: PLC0415
 
     log.set_up(settings.log_format, level=logging.DEBUG if debugging() else logging.INFO)
-    for text in (*misspelt(), *_kept_around(settings.data)):
+    for text in (*misspelt(), *_warn_if_in_synced_folder(settings.data)):
         log.get_logger(__name__).warning(text)
     as_json = settings.log_format == "json"
     reread = partial(load, flags)
@@ -140,7 +140,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
             raise typer.Exit(code)
 
 
-def _kept_around(data: Path) -> Iterator[str]:
+def _warn_if_in_synced_folder(data: Path) -> Iterator[str]:
     """Yield a warning if the data folder is inside one of this user's synced folders."""
     from aeorsync.config.xdg import home  # noqa: PLC0415
     from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
