@@ -22,7 +22,7 @@ from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import Server
 from aeorsync.cli.node_call import CommandError, to_command_error, error_text
 from aeorsync.cli.private.local import require_no_private_names
-from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.xdg import home
@@ -204,7 +204,7 @@ def parse_at_option(at: str | None, **others: object) -> int | None:
     """
     if at is None:
         return None
-    refuse_with_others("--at", {f"--{name}": value for name, value in others.items()})
+    reject_incompatible_flags("--at", {f"--{name}": value for name, value in others.items()})
     return parse_moment(at, "--at", is_last=True)
 
 

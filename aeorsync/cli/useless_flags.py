@@ -6,7 +6,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import StartupError
 
 
-def refuse_with_others(what: str, others: Mapping[str, object]) -> None:
+def reject_incompatible_flags(what: str, others: Mapping[str, object]) -> None:
     """Refuse flags without effect, because the user expects one.
 
     ``others`` are the values of the flags that ``what`` ignores.

@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, usual
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
 from aeorsync.cli.output.text import say, say_json, table
-from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, Target
@@ -95,7 +95,7 @@ def login(
     if list_all:
         others = {"URL": url, "--key": key, "--profile": profile, "--cluster-ca": cluster_ca}
         others["--fingerprint"] = fingerprint
-        refuse_with_others("aeorsync login --list", others)
+        reject_incompatible_flags("aeorsync login --list", others)
         _list(as_json=as_json)
         return
     name = _named(profile)
@@ -108,7 +108,7 @@ def login(
     # Imported here: HTTP takes a while to load, and refusals need not wait for it.
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
-        refuse_with_others("an invitation code, which already authenticates the node,", others)
+        reject_incompatible_flags("an invitation code, which already authenticates the node,", others)
         from aeorsync.cli.admin.trusting import parse_code, redeem  # noqa: PLC0415
 
         node = redeem(given.text, parse_code(secret)).node

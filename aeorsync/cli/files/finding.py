@@ -21,7 +21,7 @@ from aeorsync.cli.files.listing import (
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say, say_json, when
 from aeorsync.cli.private.opening import on_paths, on_plain
-from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
 
@@ -105,7 +105,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
     if watch:
         others: dict[str, object] = {"--sort": sort != "name", "--reverse": reverse}
         others |= {"--limit": limit, "--long": long, "--snapshot": snapshot, "--fork": fork}
-        refuse_with_others("aeorsync find --watch", others)
+        reject_incompatible_flags("aeorsync find --watch", others)
         _watch(where, asked, as_json=caller.as_json)
         return
 

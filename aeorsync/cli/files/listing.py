@@ -24,7 +24,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count, joined, listed, name, say, say_json, size, when
 from aeorsync.cli.private.opening import on_paths
-from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 
@@ -115,7 +115,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     if deleted:
         others = {"--glob": glob, "--reverse": reverse, "--after": after, "--limit": limit}
         others |= {"--sort": sort != "name", "--snapshot": snapshot, "--fork": fork, "--at": at}
-        refuse_with_others("aeorsync ls --deleted", others)
+        reject_incompatible_flags("aeorsync ls --deleted", others)
         _list_deleted(where, as_json=caller.as_json)
         return
     moment = parse_at_option(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)

@@ -19,7 +19,7 @@ import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import KeyOption, ProfileOption
-from aeorsync.cli.useless_flags import refuse_with_others
+from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
@@ -179,7 +179,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         is_word = False
     if is_word:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
-        refuse_with_others(f"aeorsync sync {local}", {**others, "--config": config, "--key": key})
+        reject_incompatible_flags(f"aeorsync sync {local}", {**others, "--config": config, "--key": key})
     if withheld:
         if not (is_word and local == _RELEASE):
             text = "--withheld is only for aeorsync sync release; nothing was done"
