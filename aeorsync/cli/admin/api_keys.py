@@ -101,7 +101,7 @@ def create(
         raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node
     is_asked = not (stated or user is not None or root) and sys.stdin.isatty()
-    if (root or is_asked) and _everybodys(node) is not None:
+    if (root or is_asked) and _list_all_users_keys(node) is not None:
         question = (
             "Without --read, --write or another rule, the key has full access. Create a root key?"
         )
@@ -188,7 +188,7 @@ def _is_root_key(made: Reply) -> bool:
     return made["user_id"] == _ROOT and not made["rules"]
 
 
-def _everybodys(node: Target) -> Reply | None:
+def _list_all_users_keys(node: Target) -> Reply | None:
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
         return ask(node, "GET", "/auth/keys/admin")
@@ -200,7 +200,7 @@ def _everybodys(node: Target) -> Reply | None:
 
 def known(node: Target) -> Reply:
     """Return the keys that the caller may see: those of all users, or only its own."""
-    return _everybodys(node) or ask(node, "GET", "/auth/keys")
+    return _list_all_users_keys(node) or ask(node, "GET", "/auth/keys")
 
 
 def _find(node: Target, name: str) -> dict[str, Any]:
