@@ -63,7 +63,7 @@ def list_keys(
     caller: Caller,
 ) -> None:
     """List your keys, oldest first. A root key lists the keys of all users."""
-    reply = known(caller.node)
+    reply = list_visible_keys(caller.node)
     now = SystemClock().now_ms()
     if not revoked:
         reply["items"] = [one for one in reply["items"] if _state(one, now) == "works"]
@@ -198,14 +198,14 @@ def _list_all_users_keys(node: Target) -> Reply | None:
         return None
 
 
-def known(node: Target) -> Reply:
+def list_visible_keys(node: Target) -> Reply:
     """Return the keys that the caller may see: those of all users, or only its own."""
     return _list_all_users_keys(node) or ask(node, "GET", "/auth/keys")
 
 
 def _find(node: Target, name: str) -> dict[str, Any]:
     """Return the key that the user named, which may be revoked or expired."""
-    keys: list[dict[str, Any]] = known(node)["items"]
+    keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
     by_start = [
         one for one in keys if len(name) >= _LEAST and one["key_id"].startswith(name.lower())

@@ -16,7 +16,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.admin.api_keys import known
+from aeorsync.cli.admin.api_keys import list_visible_keys
 from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import explaining_unsynced, resolve_path
@@ -113,7 +113,7 @@ def share(
     if is_list == (path is not None) or (is_list and wish != Wish()):
         raise CommandError("say what to share, or --list alone", Exit.USAGE)
     if path is None:
-        items = [_item(one) for one in known(caller.node)["items"] if "public_link" in one]
+        items = [_item(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one]
         caller.show({"items": items}, _draw_list)
         return
     what = resolve_path(path, caller)

@@ -219,9 +219,9 @@ def _synced_first(
 
 def _confirm_merge(node: Target, path: TreePath, local: Path) -> None:
     """Ask before a local folder is merged into one of the node that is public or not empty."""
-    from aeorsync.cli.admin.api_keys import known  # noqa: PLC0415
+    from aeorsync.cli.admin.api_keys import list_visible_keys  # noqa: PLC0415
 
-    links = (key["public_link"] for key in known(node)["items"] if "public_link" in key)
+    links = (key["public_link"] for key in list_visible_keys(node)["items"] if "public_link" in key)
     is_public = any(
         link["state"] == "open" and not link["hand_in"] and is_inside(path, link["path"])
         for link in links
