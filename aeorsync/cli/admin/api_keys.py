@@ -243,12 +243,12 @@ def _table(keys: list[dict[str, Any]], now: int) -> Table:
             name.append(f"\n{one['key_id']}", "not bold"),
             Text(str(one["username"] or "(deleted)")),
             Text(until, "" if state == "works" else "red"),
-            Text(_may(one)),
+            Text(_format_permissions(one)),
         )
     return made
 
 
-def _may(key: dict[str, Any]) -> str:
+def _format_permissions(key: dict[str, Any]) -> str:
     """Return the rules of a key, one on each line."""
     lines = [shown(key["rules"])] if key["rules"] else []
     if key["bounds"]:
