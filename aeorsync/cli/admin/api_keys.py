@@ -41,7 +41,7 @@ aeorsync keys create upload --rule '/inbox/**=c---l---'
 
 aeorsync keys revoke guest
 """
-_LEAST: Final = 8
+_MIN_ID_PREFIX: Final = 8
 _ROOT: Final = str(UUID(int=0))
 
 KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="Key id, id prefix or label.")]
@@ -208,7 +208,7 @@ def _find(node: Target, name: str) -> dict[str, Any]:
     keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
     by_start = [
-        one for one in keys if len(name) >= _LEAST and one["key_id"].startswith(name.lower())
+        one for one in keys if len(name) >= _MIN_ID_PREFIX and one["key_id"].startswith(name.lower())
     ]
     by_label = [one for one in keys if one["label"] == name]
     # A new key often gets the label of a revoked one.
