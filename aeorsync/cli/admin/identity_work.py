@@ -52,7 +52,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
             facts = {"fingerprint": key.fingerprint, "replaced": False}
             show(facts, lambda _: [Text(text)], as_json=as_json)
             return
-        meaning = "" if is_agreed or repository is None else _meaning(repository, key)
+        meaning = "" if is_agreed or repository is None else _describe_consequences(repository, key)
         if old is not None or meaning:
             known = "(missing)" if old is None else old.fingerprint
             confirm(
@@ -108,7 +108,7 @@ def _into_identity(file: Path, key: SigningKey) -> str | None:
     return text
 
 
-def _meaning(repository: Repository, key: SigningKey) -> str:
+def _describe_consequences(repository: Repository, key: SigningKey) -> str:
     """Return what importing a key means for a node with data; empty if it ran with this key."""
     has = contents_of_cluster(repository)
     if has.is_nothing or is_last_key(repository, key):
