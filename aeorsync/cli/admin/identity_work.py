@@ -45,7 +45,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     log.set_up("pretty")  # else warnings of the stores would go to standard output
     folder, file = DataFolder(settings.data), settings.identity_file
     place = folder.path if file is None else file
-    with _stopped(settings, folder) as repository:
+    with _lock_stopped_node(settings, folder) as repository:
         old = _present_key(folder, file)
         if old == key and (repository is None or is_expected(repository, key)):
             text = f"{place} has the signing key {key.fingerprint} already; nothing was changed"
@@ -121,7 +121,7 @@ def _describe_consequences(repository: Repository, key: SigningKey) -> str:
 
 
 @contextmanager
-def _stopped(settings: Settings, folder: DataFolder) -> Iterator[Repository | None]:
+def _lock_stopped_node(settings: Settings, folder: DataFolder) -> Iterator[Repository | None]:
     """Open the data, so that no node starts meanwhile; None if there is none yet."""
     if settings.shared is not None:
         with closing(open_place(settings.shared)) as store:
