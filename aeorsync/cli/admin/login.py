@@ -104,7 +104,7 @@ def login(
     given = values.Given(DEFAULT_URL if url is None else url, "URL")
     if "://" in given.text or not given.text:  # with a code, a host does
         values.parse_url(given)
-    secret = (_asked() if key is None else key).strip()
+    secret = (_read_secret() if key is None else key).strip()
     # Imported here: HTTP takes a while to load, and refusals need not wait for it.
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
@@ -204,7 +204,7 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
     say(Text(f"removed profile {name}; its key stays valid until it is revoked"))
 
 
-def _asked() -> str:
+def _read_secret() -> str:
     if sys.stdin.isatty():
         prompt = "API key or code (not shown; leave empty if none is required)"
         typed: str = typer.prompt(
