@@ -20,7 +20,7 @@ import typer
 
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import Server
-from aeorsync.cli.node_call import CommandError, to_command_error, error_text
+from aeorsync.cli.node_call import CommandError, error_text, to_command_error
 from aeorsync.cli.private.local import require_no_private_names
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import values

@@ -18,12 +18,16 @@ def ask_passphrase(root: str, *, is_new: bool = False) -> str:
     Raises:
         StartupError: There is neither a variable nor a terminal, or the user gave none.
     """
-    return secret(PASSPHRASE_VARIABLE) or _prompt_passphrase(root, PASSPHRASE_VARIABLE, is_new=is_new)
+    return secret(PASSPHRASE_VARIABLE) or _prompt_passphrase(
+        root, PASSPHRASE_VARIABLE, is_new=is_new
+    )
 
 
 def ask_new_passphrase(root: str) -> str:
     """Return the passphrase that is to replace that of `ask_passphrase`, in the same way."""
-    return secret(NEW_PASSPHRASE_VARIABLE) or _prompt_passphrase(root, NEW_PASSPHRASE_VARIABLE, is_new=True)
+    return secret(NEW_PASSPHRASE_VARIABLE) or _prompt_passphrase(
+        root, NEW_PASSPHRASE_VARIABLE, is_new=True
+    )
 
 
 def _prompt_passphrase(root: str, variable: str, *, is_new: bool) -> str:

@@ -40,6 +40,8 @@ def install() -> None:
         return
 
     def build(wanted: Any) -> Any:  # noqa: ANN401
-        return _PassThroughConverter(wanted, usual) if wanted.annotation in _PLAIN else usual(wanted)
+        return (
+            _PassThroughConverter(wanted, usual) if wanted.annotation in _PLAIN else usual(wanted)
+        )
 
     typer.core.build_runtime_param = build  # type: ignore[attr-defined, assignment]

@@ -208,7 +208,9 @@ def _find(node: Target, name: str) -> dict[str, Any]:
     keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
     by_start = [
-        one for one in keys if len(name) >= _MIN_ID_PREFIX and one["key_id"].startswith(name.lower())
+        one
+        for one in keys
+        if len(name) >= _MIN_ID_PREFIX and one["key_id"].startswith(name.lower())
     ]
     by_label = [one for one in keys if one["label"] == name]
     # A new key often gets the label of a revoked one.

@@ -52,7 +52,9 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
             facts = {"fingerprint": key.fingerprint, "replaced": False}
             show(facts, lambda _: [Text(text)], as_json=as_json)
             return
-        meaning = "" if is_agreed or repository is None else _describe_consequences(repository, key)
+        meaning = (
+            "" if is_agreed or repository is None else _describe_consequences(repository, key)
+        )
         if old is not None or meaning:
             known = "(missing)" if old is None else old.fingerprint
             confirm(

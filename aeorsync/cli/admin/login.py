@@ -98,7 +98,7 @@ def login(
         reject_incompatible_flags("aeorsync login --list", others)
         _list(as_json=as_json)
         return
-    name = _named(profile)
+    name = _profile_name(profile)
     if cluster_ca is not None and fingerprint is not None:
         say(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
     given = values.Given(DEFAULT_URL if url is None else url, "URL")
@@ -108,7 +108,9 @@ def login(
     # Imported here: HTTP takes a while to load, and refusals need not wait for it.
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
-        reject_incompatible_flags("an invitation code, which already authenticates the node,", others)
+        reject_incompatible_flags(
+            "an invitation code, which already authenticates the node,", others
+        )
         from aeorsync.cli.admin.trusting import parse_code, redeem  # noqa: PLC0415
 
         node = redeem(given.text, parse_code(secret)).node
@@ -140,7 +142,7 @@ def _with_key(
     return Target(address, secret or None, cluster_ca)
 
 
-def _named(flag: str | None) -> str:
+def _profile_name(flag: str | None) -> str:
     """Return the profile that other commands would use."""
     name = profile_name(usual.get().profile if flag is None else flag)
     return DEFAULT_PROFILE if name is None else check_name(name)
@@ -153,7 +155,9 @@ def _version_of(node: Target) -> str:
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise
-        said = f"rejected this key: {error_text(error.__cause__)}" if node.key else "requires a key"
+        said = (
+            f"rejected this key: {error_text(error.__cause__)}" if node.key else "requires a key"
+        )
         text = (
             f"{node.url} {said}; nothing was stored. A node prints its root key, or the path "
             "of the key file, on first start. Use aeorsync keys create for additional keys"
@@ -191,7 +195,7 @@ def _set_aside(taken: str, new: Target) -> None:
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
-    name, profiles = _named(profile), Profiles.find()
+    name, profiles = _profile_name(profile), Profiles.find()
     old = profiles.get(name)
     if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)

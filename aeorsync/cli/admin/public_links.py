@@ -113,7 +113,9 @@ def share(
     if is_list == (path is not None) or (is_list and wish != Wish()):
         raise CommandError("say what to share, or --list alone", Exit.USAGE)
     if path is None:
-        items = [_item(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one]
+        items = [
+            _item(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one
+        ]
         caller.show({"items": items}, _draw_list)
         return
     what = resolve_path(path, caller)

@@ -14,7 +14,13 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.conflicts.local_paths import spot
 from aeorsync.cli.devices.accept import NoServiceOption
-from aeorsync.cli.file_client import ServerPath, is_folder, run_with_client, parse_server_path, starts_with_dot
+from aeorsync.cli.file_client import (
+    ServerPath,
+    is_folder,
+    parse_server_path,
+    run_with_client,
+    starts_with_dot,
+)
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.output.text import say, say_json
@@ -141,7 +147,8 @@ def _folder(
     if there is not None:
         _require_plain(there.node, there.path)
     has_it = there is not None and (
-        there.path == ROOT or run_with_client(there.node, lambda client: is_folder(client, there.path))
+        there.path == ROOT
+        or run_with_client(there.node, lambda client: is_folder(client, there.path))
     )
     if is_here and has_it and not _means_here(text):
         is_here = False
@@ -210,7 +217,9 @@ def _synced_first(
             text = f"{path} on the node is {other.local} already, and the two would be mixed"
             raise CommandError(f"{text}; nothing was sent. Rename {local} first", Exit.USAGE)
     is_listed = any(other.local == local for other in listed())
-    if not (may_merge or is_listed) and run_with_client(node, lambda client: is_folder(client, path)):
+    if not (may_merge or is_listed) and run_with_client(
+        node, lambda client: is_folder(client, path)
+    ):
         _confirm_merge(node, path, local)
     kept = keep(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
     _warn_of_limits(local, kept.stays)
@@ -221,7 +230,9 @@ def _confirm_merge(node: Target, path: TreePath, local: Path) -> None:
     """Ask before a local folder is merged into one of the node that is public or not empty."""
     from aeorsync.cli.admin.api_keys import list_visible_keys  # noqa: PLC0415
 
-    links = (key["public_link"] for key in list_visible_keys(node)["items"] if "public_link" in key)
+    links = (
+        key["public_link"] for key in list_visible_keys(node)["items"] if "public_link" in key
+    )
     is_public = any(
         link["state"] == "open" and not link["hand_in"] and is_inside(path, link["path"])
         for link in links

@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder, resolve_path, resolve_paths, say_pending
+from aeorsync.cli.file_client import (
+    ForkOption,
+    ServerPath,
+    is_folder,
+    resolve_path,
+    resolve_paths,
+    say_pending,
+)
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text

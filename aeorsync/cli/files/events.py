@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import run_with_client, resolve_path
+from aeorsync.cli.file_client import resolve_path, run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, missed
 from aeorsync.cli.output.text import joined, say, say_json, when

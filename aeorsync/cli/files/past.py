@@ -10,7 +10,13 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option, resolve_path
+from aeorsync.cli.file_client import (
+    AtOption,
+    SnapshotOption,
+    VersionOption,
+    parse_at_option,
+    resolve_path,
+)
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import YesOption

@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ServerPath, run_with_client, resolve_path
+from aeorsync.cli.file_client import ServerPath, resolve_path, run_with_client
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, ask, show
 from aeorsync.cli.output.confirm import YesOption, confirm

@@ -62,7 +62,9 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
     before = _preview(where, root)
     _confirm(local, where, before, is_agreed=is_agreed)
     passphrase = ask_passphrase(root, is_new=is_new)
-    key, recovery = run_with_client(where.node, lambda client: _conversion(client, root).open(passphrase))
+    key, recovery = run_with_client(
+        where.node, lambda client: _conversion(client, root).open(passphrase)
+    )
     if recovery is not None:
         show_recovery(root, recovery, state="is being converted to a private folder")
     purges: list[Reply] = []

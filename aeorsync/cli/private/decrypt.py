@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.transfer_report import Report
-from aeorsync.cli.node_call import CommandError, exit_code_of, error_text
+from aeorsync.cli.node_call import CommandError, error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.downloading import Partial
 from aeorsync.client.model import Entry

@@ -117,7 +117,9 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
     if name is None:
         _require_root(where)
         old = ask_passphrase(where.path)
-        key, member = run_with_client(where.node, lambda client: vault.unlock(client, where.path, old))
+        key, member = run_with_client(
+            where.node, lambda client: vault.unlock(client, where.path, old)
+        )
         where.secrets.key = key.secret
         name = vault.owner(member.label(key))
     else:
@@ -167,7 +169,9 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
             shown.end()
             tell(done)
 
-        run_with_client(where.node, lambda client: renewal.renew(client, begun, new, shown.told(root), finish))
+        run_with_client(
+            where.node, lambda client: renewal.renew(client, begun, new, shown.told(root), finish)
+        )
 
 
 def _tell_renewed(where: ServerPath, done: renewal.Renewed) -> None:

@@ -179,7 +179,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         is_word = False
     if is_word:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
-        reject_incompatible_flags(f"aeorsync sync {local}", {**others, "--config": config, "--key": key})
+        reject_incompatible_flags(
+            f"aeorsync sync {local}", {**others, "--config": config, "--key": key}
+        )
     if withheld:
         if not (is_word and local == _RELEASE):
             text = "--withheld is only for aeorsync sync release; nothing was done"
