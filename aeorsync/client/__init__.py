@@ -1,8 +1,8 @@
-"""Talking to a server as a program does: files, versions, conflicts, keys, events.
+"""Client library for files, versions, conflicts, API keys and events.
 
-Client             for programs that wait (`client.blocking`)
-AsyncClient        for asynchronous ones (`client.asynchronous`)
-Entry, Event, ...  what they hand out (`client.model`)
+Client             the blocking client (`client.blocking`)
+AsyncClient        the asynchronous client (`client.asynchronous`)
+Entry, Event, ...  the types that the clients return (`client.model`)
 """
 
 from typing import TYPE_CHECKING

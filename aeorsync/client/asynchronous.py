@@ -1,4 +1,4 @@
-"""The client for programs that are asynchronous themselves."""
+"""The asynchronous client."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.folder import AsyncPrivateFolder
 
 
-class AsyncClient(  # one server, so one thing to call
+class AsyncClient(  # one client class combines all groups of calls
     GetCalls,
     WriteCalls,
     TreeCalls,
@@ -33,11 +33,11 @@ class AsyncClient(  # one server, so one thing to call
     KeyCalls,
     NodeCalls,
 ):
-    """A server, as somebody to call; belongs to one event loop.
+    """An asynchronous client for one server, bound to one event loop.
 
-    Every call raises what `aeorsync.errors` has: `NotFoundError` for what is not there or not for
-    this key, `UnavailableError` when the server cannot be reached, and so on. Calls may be made at
-    the same time.
+    Methods raise the exceptions in `aeorsync.errors`, for example `NotFoundError` if a path does
+    not exist or is hidden from the API key, and `UnavailableError` if the server cannot be
+    reached. Methods may be called concurrently.
 
     Example:
         >>> async with AsyncClient("http://localhost:6830", key) as client:
@@ -46,7 +46,7 @@ class AsyncClient(  # one server, so one thing to call
         ...         print(entry.name, entry.size)
     """
 
-    def __init__(  # what may be said of a server
+    def __init__(  # connection options
         self,
         url: str,
         key: str | None = None,
@@ -57,25 +57,25 @@ class AsyncClient(  # one server, so one thing to call
         read: Literal["local", "quorum"] | None = None,
         connection: Connection | None = None,
     ) -> None:
-        """Prepare; nothing is connected yet.
+        """Create the client without connecting.
 
         Args:
-            url: ``http://host:6830``, without a path.
-            key: API key or token; None where the server wants none.
-            authorities: PEM file of those whose certificates to believe, instead of the system's.
-            patience_s: How long a server that has answered before is waited for when it cannot
-                be reached, in seconds.
-            consistency: How many nodes must hold what this client writes before a call returns:
-                ``eventual``, ``quorum``, ``strong`` or a number of other nodes; None: as the
-                server has it. If they are too few, calls raise `QuorumError` and change nothing,
-                or `UnconfirmedError`: then it is written, and reaches the others later.
-            read: ``quorum``: reading shows what a majority of the nodes has.
-            connection: Another way to the server; then ``url``, ``key`` and ``authorities`` are
-                not looked at.
+            url: Base URL such as ``http://host:6830``, without a path.
+            key: API key or token, or None if the server requires no authentication.
+            authorities: PEM file of CA certificates to trust instead of the system's.
+            patience_s: Retry timeout in seconds for a server that has responded before and is now
+                unreachable.
+            consistency: How many nodes must store a write before the call returns: ``eventual``,
+                ``quorum``, ``strong`` or a number of other nodes. None uses the server's default.
+                With too few nodes, a call raises `QuorumError` (nothing was changed) or
+                `UnconfirmedError` (the write is stored and will be replicated later).
+            read: With ``quorum``, reads return the state of a majority of the nodes.
+            connection: An existing connection to use. If given, ``url``, ``key`` and
+                ``authorities`` are ignored.
 
         Raises:
-            BadRequestError: ``url`` is not an address, or ``consistency`` no level.
-            StartupError: ``authorities`` cannot be used.
+            BadRequestError: ``url`` or ``consistency`` is invalid.
+            StartupError: ``authorities`` cannot be loaded.
         """
         if connection is None:
             connection = connect(url, key, authorities)
@@ -83,15 +83,17 @@ class AsyncClient(  # one server, so one thing to call
         super().__init__(connection, patience_s)
 
     async def private(self, path: str, *, passphrase: str) -> "AsyncPrivateFolder":
-        """Open a private folder; that takes about a second, and 256 MiB for that long.
+        """Unlock a private folder.
+
+        Unlocking takes about a second and uses 256 MiB of memory during that time.
 
         Args:
-            path: The folder itself, not a path in it.
-            passphrase: Any that opens it; it is not sent.
+            path: The root of the private folder, not a path inside it.
+            passphrase: Any of the folder's passphrases. It is not sent to the server.
 
         Raises:
-            PassphraseError: It does not open the folder.
-            OtherFolderError: No private folder is there.
+            PassphraseError: The passphrase is wrong.
+            OtherFolderError: The path is not a private folder.
 
         Example:
             >>> diary = client.private("/diary", passphrase=passphrase)
@@ -103,18 +105,18 @@ class AsyncClient(  # one server, so one thing to call
         return folder.AsyncPrivateFolder(self, parse(path), key)
 
     async def make_private(self, path: str, *, passphrase: str) -> str:
-        """Make an empty private folder, to be opened by `private`.
+        """Create an empty private folder. Use `private` to unlock it.
 
         Args:
-            path: Where.
-            passphrase: What opens it.
+            path: Path of the new folder.
+            passphrase: The passphrase that unlocks the folder.
 
         Returns:
-            A generated passphrase that opens it, too. Nobody can tell it again, and without one of
-            the two the folder is lost.
+            A generated recovery passphrase that also unlocks the folder. It cannot be retrieved
+            later. If both passphrases are lost, the folder cannot be decrypted.
 
         Raises:
-            ConflictError: Something is there.
+            ConflictError: The path already exists.
         """
         from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
 

@@ -1,12 +1,14 @@
-"""The client for programs that wait: `AsyncClient`, driven from a thread of its own.
+"""The blocking client, which runs an `AsyncClient` in a background thread.
 
+    Client                  AsyncClient
+    ------                  -----------
     def                     async def
     iterator                asynchronous generator
     binary file             asynchronous context manager
 
-Each method here is one of `AsyncClient`'s, with its parameters, its documentation and its logic.
-A function that is told of progress is called by the thread that waits, so it may use the client.
-In a process that was forked the client begins anew: connections and the thread stay behind.
+Each method wraps the `AsyncClient` method of the same name and shares its parameters and
+documentation. Progress callbacks run in the calling thread, so they may use the client. After a
+fork, the child process gets new connections and a new thread.
 """
 
 import io
@@ -66,7 +68,10 @@ def _waits(
 
 
 class _Iteration(Generator[T, None, None]):
-    """Yields what a call finds; may be closed from any thread, which ends a waiting one, too."""
+    """A blocking iterator over a `Flow`.
+
+    Any thread may close the iterator, which also ends a blocked ``next()``.
+    """
 
     def __init__(self, portal: Portal, source: Flow[T]) -> None:
         self._portal = portal
@@ -74,23 +79,23 @@ class _Iteration(Generator[T, None, None]):
         self._items: Iterator[T] = iter(())
 
     def send(self, _value: None = None, /) -> T:
-        """The next item."""
+        """Return the next item."""
         while True:
             for item in self._items:
                 return item
-            # One call of the other thread per item would take longer than all other work.
+            # Fetch whole batches, because a thread switch per item would dominate the run time.
             batch = self._portal.run(_batch(self._source))
             if batch is None:
                 raise StopIteration
             self._items = iter(batch)
 
-    def throw(self, *error: Any) -> T:  # noqa: ANN401  # as generators have it
-        """End it by an error."""
+    def throw(self, *error: Any) -> T:  # noqa: ANN401  # the generator protocol
+        """Close the iterator and raise the exception."""
         self.close()
         return super().throw(*error)
 
     def close(self) -> None:
-        """End it."""
+        """Close the iterator."""
         self._items = iter(())
         self._portal.end(self._source.aclose, self._source)
 
@@ -121,16 +126,16 @@ def _iterates(
 
 
 class Reader(io.RawIOBase):
-    """A file on the server, open to read; made by `Client.open`.
+    """A read-only binary file object for a remote file, returned by `Client.open`.
 
-    It is a binary file as Python knows them. Of a part, offsets count from its beginning.
+    If a byte range was requested, offsets are relative to the start of the range.
 
     Attributes:
-        entry: What is read: its size, ETag, times.
+        entry: The file's metadata, including its size, ETag and timestamps.
     """
 
     def __init__(self, portal: Portal, manager: AbstractAsyncContextManager[Download]) -> None:
-        """Open it; raises what `AsyncClient.open` does."""
+        """Open the file. Raises the same exceptions as `AsyncClient.open`."""
         super().__init__()
         self._portal = portal
         self._manager = manager
@@ -143,20 +148,20 @@ class Reader(io.RawIOBase):
 
     @property
     def name(self) -> str:
-        """Its path."""
+        """The remote path of the file."""
         return self.entry.path
 
     @property
     def mode(self) -> str:
-        """How it is open."""
+        """The file mode, always ``rb``."""
         return "rb"
 
     def readable(self) -> bool:
-        """It is."""
+        """Return True."""
         return True
 
     def seekable(self) -> bool:
-        """It is."""
+        """Return True."""
         return True
 
     def tell(self) -> int:
@@ -165,7 +170,7 @@ class Reader(io.RawIOBase):
         return self._at
 
     def seek(self, offset: int, whence: int = io.SEEK_SET, /) -> int:
-        """Go to an offset from the beginning, from here or from the end; return it."""
+        """Move to an offset relative to ``whence`` and return the new position."""
         self._require_open()
         size = self._download.stop - self._start
         origins = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: size}
@@ -175,26 +180,26 @@ class Reader(io.RawIOBase):
         return self._at
 
     def read(self, size: int | None = -1) -> bytes:
-        """Return so many bytes, fewer only at the end; all that follow when there is no size."""
+        """Read ``size`` bytes (fewer only at the end), or by default all remaining bytes."""
         return self._gather(size)
 
     def readall(self) -> bytes:
-        """Return all bytes that follow."""
+        """Read all remaining bytes."""
         return self.read()
 
-    def readinto(self, buffer: Any, /) -> int:  # noqa: ANN401  # whatever can be written to
-        """Fill a buffer as far as bytes are here; return how many, none at the end."""
+    def readinto(self, buffer: Any, /) -> int:  # noqa: ANN401  # any writable buffer
+        """Read the available bytes into a buffer and return their count (0 at the end)."""
         view = memoryview(buffer).cast("B")
         piece = self._next(len(view)) if view else b""
         view[: len(piece)] = piece
         return len(piece)
 
     def readline(self, size: int | None = -1, /) -> bytes:
-        """Return the bytes up to the end of a line, at most so many."""
+        """Read one line of at most ``size`` bytes."""
         return self._gather(size, b"\n")
 
     def __next__(self) -> bytes:
-        """The next line; a longer one than `LONGEST_LINE` in parts, so that memory is bounded."""
+        """Return the next line, split at `LONGEST_LINE` bytes to limit memory use."""
         if line := self.readline(LONGEST_LINE):
             return line
         raise StopIteration
@@ -209,7 +214,7 @@ class Reader(io.RawIOBase):
                 if until and piece.endswith(until):
                     break
         except BaseException:
-            # They are kept for the next read.
+            # Keep the bytes received so far for the next read.
             self._piece, self._piece_at, self._at = b"".join(pieces), began, began
             raise
         return b"".join(pieces)
@@ -232,7 +237,7 @@ class Reader(io.RawIOBase):
             raise ValueError("the file is closed")
 
     def close(self) -> None:
-        """Let go of the connection; harmless when repeated."""
+        """Release the connection. Calling this more than once has no effect."""
         if not self.closed:
             super().close()
             self._portal.end(partial(_leave, self._manager), self._manager, self._download)
@@ -246,7 +251,7 @@ class Reader(io.RawIOBase):
 
 async def _piece(download: Download, at: int) -> bytes:
     if at >= download.stop > 0:
-        # Reading on to the end compares the hash of the whole.
+        # Reading past the last byte verifies the hash of the whole file.
         return b"" if at != download.at else await anext(download, b"")
     await download.seek(at)
     return await anext(download, b"")
@@ -271,9 +276,10 @@ def _reads(
 
 
 class Client:
-    """A server, as somebody to call; safe to use from several threads.
+    """A blocking, thread-safe client for one server.
 
-    Raises what `AsyncClient` does. Close it, or use it with ``with``.
+    Methods raise the same exceptions as those of `AsyncClient`. Call `close` when done, or use the
+    client as a context manager.
 
     Example:
         >>> with Client("http://localhost:6830", key) as client:
@@ -292,7 +298,7 @@ class Client:
         consistency: str | int | None = None,
         read: Literal["local", "quorum"] | None = None,
     ) -> None:
-        """Prepare; nothing is connected yet. See `AsyncClient`."""
+        """Create the client without connecting. See `AsyncClient` for the arguments."""
         self._make = partial(
             AsyncClient,
             url,
@@ -306,11 +312,11 @@ class Client:
         _clients.add(self)
 
     def __reduce__(self) -> tuple[object, ...]:
-        """For pools of processes that were not forked: the other one begins anew, too."""
+        """Support pickling for spawned process pools. The copy opens its own connections."""
         return partial(Client, *self._make.args, **self._make.keywords), ()
 
     def _begin_anew(self) -> None:
-        """In a forked process, leave connections and thread to the parent, and make new ones."""
+        """After a fork, replace the parent's connections and thread with new ones."""
         self.portal.leave(self.inner)
         self.inner, self.portal = self._make(), Portal()
 
@@ -320,7 +326,7 @@ class Client:
         return self.inner.address
 
     def close(self) -> None:
-        """Let go of all connections and of the thread; harmless when repeated."""
+        """Close all connections and stop the thread. Safe to call more than once."""
         self.portal.run(self.inner.close())
         self.portal.close()
 
@@ -336,7 +342,7 @@ class Client:
         self.close()
 
     def private(self, path: str, *, passphrase: str) -> "PrivateFolder":
-        """Open a private folder; see `AsyncClient.private`, whose result is for ``await``."""
+        """Unlock a private folder. This is the blocking form of `AsyncClient.private`."""
         opened = self.portal.run(self.inner.private(path, passphrase=passphrase))
         return PrivateFolder(self, opened.root, opened.store.key.secret)
 
@@ -418,16 +424,17 @@ class Client:
 
 
 class PrivateFolder(Client):
-    """A private folder, made by `Client.private`; it lasts as long as that client.
+    """A blocking client for a private folder, returned by `Client.private`.
 
-    It has the methods of the client, for whole paths in it; see `AsyncPrivateFolder`.
+    The object is usable until the parent client is closed. It has the client's methods, which take
+    full server paths inside the folder. See `AsyncPrivateFolder`.
 
     Attributes:
         root: The path of the folder.
     """
 
     def __init__(self, client: Client, root: str, secret: bytes) -> None:
-        """Take the key of a folder; ``client`` lends its connections and its thread."""
+        """Use the folder key ``secret``, sharing the connections and thread of ``client``."""
         self.root = root
         self._client = client
         self._secret = secret
@@ -435,7 +442,7 @@ class PrivateFolder(Client):
         _folders.add(self)
 
     def __reduce__(self) -> tuple[object, ...]:
-        """For pools of processes that were not forked; the key of the folder goes along."""
+        """Support pickling for spawned process pools. The pickle contains the folder key."""
         return PrivateFolder, (self._client, self.root, self._secret)
 
     def _begin_anew(self) -> None:
@@ -447,4 +454,4 @@ class PrivateFolder(Client):
         self.portal = self._client.portal
 
     def close(self) -> None:
-        """Do nothing: the connections are those of the client."""
+        """Do nothing, because the connections belong to the parent client."""

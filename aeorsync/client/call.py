@@ -1,20 +1,21 @@
-"""Makes calls to a server, with JSON both ways, and repeats them when the connection fails.
+"""Sends JSON requests to a server and retries them when the connection fails.
 
-The client repeats a call with growing pauses while the server cannot be reached or reports that it
-cannot serve now. It does so only if the server has answered before: then it is probably
-restarting, while a wrong address should fail at once. A call that could do harm when made twice is
-repeated only if the server reported that it did nothing.
+The client retries with exponential backoff while the server is unreachable or reports that it is
+temporarily unavailable. It retries only if the server has responded before. Such a server is
+probably restarting, whereas a wrong address should fail immediately. A non-idempotent request is
+retried only if the server reported that it did nothing.
 
-    error                            repeated
-    -----                            --------
-    UnavailableError                 if the call may be repeated, as any call may to a server that
-                                     remembers its answers (`wire.headers.ID_HEADER`)
-    SilentError                      as for UnavailableError, but the silence counts as waiting
-    StaleError, RateLimitedError     always: nothing was done
-    FailedError, UntrustedError,     never: `remote.messages` has the rule
+    error                            retried
+    -----                            -------
+    UnavailableError                 if the request is safe to retry, as every request is when the
+                                     server deduplicates them (`wire.headers.ID_HEADER`)
+    SilentError                      like UnavailableError, but the time without a response counts
+                                     toward the retry timeout
+    StaleError, RateLimitedError     always, because nothing was done
+    FailedError, UntrustedError,     never (see `remote.messages` for the rule)
     FullError, all others
 
-If the server states when to try again, the client waits until then, within `PATIENCE_S`.
+If the server sends a retry delay, the client waits that long, up to `PATIENCE_S`.
 """
 
 import asyncio
@@ -49,9 +50,9 @@ T = TypeVar("T")
 C = TypeVar("C", bound="Caller")
 
 LONG_S: Final = 600.0
-"""Longest time for a call that works on a whole tree."""
+"""Timeout in seconds for a request that processes a whole tree."""
 MAX_ANSWER: Final = 128 * MIB
-"""Longest JSON that is accepted; a page of a diff may have the chunks of one very long file."""
+"""Maximum size of a JSON response. A diff page may list all chunks of a huge file."""
 FIRST_PAUSE_S: Final = 0.1
 LAST_PAUSE_S: Final = 5.0
 _READING: Final = frozenset({"GET", "HEAD"})
@@ -59,25 +60,28 @@ IDEMPOTENT: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
 
 Query = Mapping[str, str | int | bool | None]
 Consistency: TypeAlias = str | int
-"""How many nodes must hold a change before a call returns: ``eventual``, ``quorum``, ``strong`` or
-a number of other nodes. What is read is what a majority has, unless it is ``eventual``."""
+"""The number of nodes that must store a change before a call returns.
+
+The value is ``eventual``, ``quorum``, ``strong`` or a number of other nodes. With any value except
+``eventual``, reads return the state of a majority of the nodes."""
 
 PATIENCE_S: Final = 20.0
-"""How long a server that has answered before is waited for."""
+"""Retry timeout in seconds for a server that has responded before."""
 _CONNECTIONS: Final = 16
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
-    """One call to the server.
+    """One API call.
 
     Attributes:
         method: HTTP method.
-        path: Percent-encoded path (`place`), without a query.
-        query: Parameters; those that are None are left out.
-        body: Sent as JSON; None for no body.
-        headers: Header fields.
-        may_repeat: Whether it may be made twice; None: by the rules of HTTP for the method.
-        deadline_s: Longest time until the answer has arrived, in seconds.
+        path: Percent-encoded path (see `url_path`), without a query string.
+        query: Query parameters. None values are omitted.
+        body: Request body, sent as JSON, or None for no body.
+        headers: Additional request headers.
+        may_repeat: Whether the call is safe to retry. None means only if the HTTP method is
+            idempotent.
+        deadline_s: Timeout in seconds for receiving the whole response.
     """
 
     method: str
@@ -90,7 +94,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_repeatable(self) -> bool:
-        """Whether it may be made twice."""
+        """Whether the call is safe to retry."""
         return self.method in IDEMPOTENT if self.may_repeat is None else self.may_repeat
 
     def request(self, consistency: Consistency | None = None) -> Request:
@@ -112,20 +116,20 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def wish_for(consistency: str | int | None, read: str | None = None) -> dict[str, str]:
-    """Return the header fields that ask for consistency; the arguments are those of `AsyncClient`.
+    """Return the consistency headers for the given `AsyncClient` arguments.
 
     Raises:
-        BadRequestError: There is no such level.
+        BadRequestError: The consistency level is invalid.
     """
     fields = {} if consistency is None else {CONSISTENCY: str(parse_level(str(consistency)))}
     return fields if read is None else {**fields, READ: read}
 
 
 def wish_for_one(consistency: Consistency | None) -> dict[str, str]:
-    """Return the header fields of one call that reads or writes with a consistency of its own.
+    """Return the headers that override read and write consistency for one call.
 
     Raises:
-        BadRequestError: There is no such level.
+        BadRequestError: The consistency level is invalid.
     """
     if consistency is None:
         return {}
@@ -134,11 +138,11 @@ def wish_for_one(consistency: Consistency | None) -> dict[str, str]:
 
 
 def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
-    """Return a connection to a server, not opened yet; the arguments are those of `AsyncClient`.
+    """Return an unopened connection for the given `AsyncClient` arguments.
 
     Raises:
-        BadRequestError: ``url`` is not an address.
-        StartupError: ``authorities`` cannot be used.
+        BadRequestError: ``url`` is invalid.
+        StartupError: ``authorities`` cannot be loaded.
     """
     if not url.lower().startswith(("http://", "https://")):
         raise BadRequestError(f"{url!r} is no address of a server: write http:// or https://")
@@ -152,11 +156,11 @@ def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
 
 
 class Caller:
-    """Makes calls to one server; the base class of all groups of calls.
+    """Base class of all groups of API calls, which sends requests to one server.
 
     Args:
-        connection: The connection to the server; closed by `close`.
-        patience_s: How long a server that has answered before is waited for, in seconds.
+        connection: The connection to the server. `close` closes it.
+        patience_s: Retry timeout in seconds for a server that has responded before.
     """
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
@@ -182,13 +186,13 @@ class Caller:
         return self._connection.address
 
     def beside(self, kind: type[C]) -> C:
-        """The same server by other calls; `close` is for one of them."""
+        """Return another group of calls that shares this connection. Close only one of them."""
         other = kind(self._connection, self._patience_s)
         other._was_there = self._was_there  # noqa: SLF001  # an object of the same base class
         return other
 
     async def close(self) -> None:
-        """Let go of all connections."""
+        """Close all connections."""
         await self._connection.close()
 
     async def call(
@@ -201,15 +205,15 @@ class Caller:
         headers: Mapping[str, str] | None = None,
         deadline_s: float = CALL_S,
     ) -> Any:  # noqa: ANN401  # any JSON
-        """Make any call of the protocol and return the JSON of its answer.
+        """Send an arbitrary API request and return the decoded JSON response.
 
         Args:
             method: HTTP method.
-            path: As in the protocol, percent-encoded.
-            body: Sent as JSON; None for none.
-            query: Parameters.
-            headers: Fields, such as another ``Content-Type``.
-            deadline_s: Longest time until the answer is here, in seconds.
+            path: Percent-encoded URL path of the endpoint.
+            body: Request body, sent as JSON, or None for no body.
+            query: Query parameters.
+            headers: Additional request headers, such as a different ``Content-Type``.
+            deadline_s: Timeout in seconds for receiving the whole response.
         """
         asked = Call(
             method=method,
@@ -222,7 +226,7 @@ class Caller:
         return await self._ask(asked, Any)
 
     async def _ask(self, asked: Call, shape: type[T], consistency: Consistency | None = None) -> T:
-        """Make a call and return its answer, checked against a shape."""
+        """Make a call and decode its response as the given type."""
         return self._decoded(await self._asked(asked, consistency), shape)
 
     def _decoded(self, answer: bytes, shape: type[T]) -> T:
@@ -235,7 +239,7 @@ class Caller:
         return await self._send(asked.request(consistency), asked.deadline_s)
 
     async def _send(self, request: Request, deadline_s: float) -> bytes:
-        """Send a request, repeat it if no answer came, and return the answer's body."""
+        """Send a request, retry it if there is no response, and return the response body."""
         is_sent = False
 
         async def attempt() -> bytes:
@@ -261,7 +265,7 @@ class Caller:
     async def _fields(
         self, asked: Call, consistency: Consistency | None = None
     ) -> Mapping[str, str]:
-        """Make a call and return the fields of its answer."""
+        """Make a call and return the response headers."""
         request = asked.request(consistency)
 
         async def once() -> Mapping[str, str]:
@@ -274,7 +278,7 @@ class Caller:
         return await self._patiently(once, is_repeatable=True)
 
     async def _patiently(self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool) -> T:
-        """Make attempts until one succeeds or must not be repeated; see the top of this module."""
+        """Retry an attempt according to the rules in the module docstring."""
         clock = asyncio.get_running_loop().time
         began, end = clock(), 0.0
         pauses = Backoff()
@@ -293,7 +297,7 @@ class Caller:
                 return result
 
     async def rest(self, pauses: "Backoff") -> None:
-        """Wait a moment before something that broke is taken up again."""
+        """Sleep for the next backoff delay before resuming an interrupted operation."""
         await asyncio.sleep(pauses.next())
 
     async def _is_worth_it(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
@@ -302,9 +306,9 @@ class Caller:
         return self._was_there and (is_repeatable or bool(await self._remembers()))
 
     async def _remembers(self) -> bool | None:
-        """Whether the server carries out a repeated request only once; asked when first needed.
+        """Return whether the server deduplicates retried requests, or None if it is unreachable.
 
-        None if it does not answer.
+        The server is queried on first use, and the result is cached.
         """
         if self._is_remembering is None:
             with suppress(AeorError):
@@ -314,7 +318,7 @@ class Caller:
 
 
 class Items(msgspec.Struct, Generic[T], frozen=True):
-    """A list, or a page of one; ``next`` is what the others stand behind."""
+    """A list or one page of a list. ``next`` is the cursor for the following page."""
 
     items: list[T]
     next: str | None = None
@@ -327,13 +331,13 @@ class _Config(msgspec.Struct, frozen=True):
 
 
 class Backoff:
-    """Computes the pause before the next attempt, which grows each time and is partly random."""
+    """Computes retry delays with exponential backoff and jitter."""
 
     def __init__(self) -> None:
         self._pause_s = FIRST_PAUSE_S
 
     def next(self, error: AeorError | None = None) -> float:
-        """Return the seconds that the server stated, or else (also for 0) the next pause."""
+        """Return the server's retry delay if it is nonzero, or else the next backoff delay."""
         if error is not None and error.retry_after:
             return float(error.retry_after)
         pause = self._pause_s
@@ -348,7 +352,7 @@ def place(prefix: str, path: str) -> str:
 
 
 def print_query(query: Query) -> str:
-    """Return the query string with its question mark; empty without parameters."""
+    """Return the query string including ``?``, or an empty string without parameters."""
     given = {name: _printed(value) for name, value in query.items() if value is not None}
     return f"?{urlencode(given)}" if given else ""
 

@@ -1,7 +1,7 @@
-"""Yields what a call finds, one by one, as it comes in batches.
+"""Flattens batches of results into a cancellation-safe asynchronous iterator.
 
-A wait that is cancelled ends nothing: what it waited for is yielded next time. So a program may
-look for news every second, ``await asyncio.wait_for(anext(events), 1)``, and misses none.
+Cancelling a wait does not close the iterator, and the pending item is yielded next time. A program
+can therefore poll with ``await asyncio.wait_for(anext(events), 1)`` without missing items.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Flow(AsyncGenerator[T, None]):
-    """An iterator over the items of all batches; belongs to one event loop."""
+    """An iterator over the items of all batches, bound to one event loop."""
 
     def __init__(self, batches: AsyncGenerator[Sequence[T], None]) -> None:
         self._batches = batches
@@ -24,22 +24,22 @@ class Flow(AsyncGenerator[T, None]):
         self._is_closed = False
 
     async def asend(self, _value: None = None, /) -> T:
-        """The next item."""
+        """Return the next item."""
         while True:
             for item in self._items:
                 return item
             self._items = iter(await self.batch())
 
     async def batch(self) -> Sequence[T]:
-        """The next batch; who takes these, and not the items, waits less often.
+        """Return the next batch, which needs fewer waits than iterating item by item.
 
         Raises:
-            StopAsyncIteration: There are no more, or this was closed.
+            StopAsyncIteration: The iterator is exhausted or closed.
         """
         if self._is_closed:
             raise StopAsyncIteration
         if self._coming is None:
-            # A task of its own, since cancelling a generator ends it.
+            # Use a separate task, because cancelling a generator closes it.
             self._coming = asyncio.create_task(_next(self._batches))
             self._coming.add_done_callback(_see)
         coming = self._coming
@@ -47,7 +47,7 @@ class Flow(AsyncGenerator[T, None]):
         if self._is_closed:
             raise StopAsyncIteration
         if self._coming is not coming:
-            return ()  # somebody else, who waited too, has taken it
+            return ()  # a concurrent waiter has consumed the batch
         self._coming = None
         batch = coming.result()
         if batch is None:
@@ -55,13 +55,13 @@ class Flow(AsyncGenerator[T, None]):
             raise StopAsyncIteration
         return batch
 
-    async def athrow(self, *error: Any) -> T:  # noqa: ANN401  # as generators have it
-        """End it by an error."""
+    async def athrow(self, *error: Any) -> T:  # noqa: ANN401  # the generator protocol
+        """Close the iterator and raise the exception."""
         await self.aclose()
         return await super().athrow(*error)
 
     async def aclose(self) -> None:
-        """End it, also while somebody waits for the next item."""
+        """Close the iterator, even while a task is waiting for the next item."""
         if self._is_closed:
             return
         self._is_closed, self._items = True, iter(())
@@ -76,7 +76,7 @@ class Flow(AsyncGenerator[T, None]):
 
 
 def _see(task: asyncio.Task[Any]) -> None:
-    """Look at a failure that perhaps nobody waits for; the event loop would complain."""
+    """Retrieve a task's exception, so that asyncio does not log it as never retrieved."""
     if not task.cancelled():
         task.exception()
 

@@ -10,7 +10,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 
 
 class FolderClient(SyncCalls):
-    """A server, for `folder.session`; belongs to one event loop."""
+    """The client that `folder.session` uses, bound to one event loop."""
 
     def __init__(
         self,
@@ -21,30 +21,30 @@ class FolderClient(SyncCalls):
         patience_s: float = PATIENCE_S,
         consistency: str | int | None = None,
     ) -> None:
-        """Prepare; nothing is connected yet. The arguments are those of `AsyncClient`.
+        """Create the client without connecting. See `AsyncClient` for the arguments.
 
         Raises:
-            BadRequestError: ``url`` is not an address.
-            StartupError: ``authorities`` cannot be used.
+            BadRequestError: ``url`` is invalid.
+            StartupError: ``authorities`` cannot be loaded.
         """
         connection = connect(url, key, authorities)
         connection.ask_for(wish_for(consistency))
         super().__init__(connection, patience_s)
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
-        """Settle a conflict; see `ConflictCalls`."""
+        """Resolve a conflict. See `ConflictCalls`."""
         where = place("/sync/conflicts", path)
         headers = None if if_match is None else {"If-Match": if_match}
         call = Call(method="POST", path=where, body={"pick": pick}, headers=headers)
         return await self._ask(call, Any)
 
-    async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # not looked at
-        """Drop one version that readers do not see; see `ConflictCalls`."""
+    async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused result
+        """Discard one losing version of a conflict. See `ConflictCalls`."""
         where = place("/sync/conflicts", path)
         return await self._ask(Call(method="POST", path=where, body={"give_up": version}), Any)
 
     def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
     ) -> AsyncGenerator[Any, None]:
-        """Listen for ever; see `EventCalls`."""
+        """Yield server events until closed. See `EventCalls`."""
         return self.beside(EventCalls).events(kinds, prefix, last_id)

@@ -1,11 +1,12 @@
-"""What the client library hands out: plain values with the names of the wire.
+"""The value types that the client library returns. Field names match the HTTP API.
 
-Times are milliseconds since the Unix epoch unless a name says otherwise, hashes are hex, sizes
-bytes, paths ``/a/b``. An *etag* has its quotes and stands for what a reader has seen of a path:
-send it back as ``if_match`` or ``base``. All of them become JSON by `to_json`.
+Times are milliseconds since the Unix epoch unless the name says otherwise. Hashes are hexadecimal,
+sizes are in bytes, and paths look like ``/a/b``. An *etag* includes its quotes and identifies the
+state of a path that a reader has seen. Pass it back as ``if_match`` or ``base``. `to_json`
+converts any of these types to JSON.
 
-A shape that a node sends just so is in `wire`. Those below differ from the answers they are read
-from: they have None where an answer has no field, fewer fields, or the fields of several answers.
+Types that match a response exactly are defined in `wire`. The types here differ from the responses
+they are decoded from: they use None for missing fields, omit fields, or combine several responses.
 """
 
 from typing import Any, Final, Literal
@@ -35,28 +36,29 @@ _KINDS: Final[dict[int, Kind]] = {FILE: "file", DIRECTORY: "directory", SYMLINK:
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True):
-    """A file, a folder or a symbolic link.
+    """The metadata of a file, folder or symbolic link.
 
     Attributes:
-        path: Where.
-        name: Last part of the path.
-        entry_type: 2 file, 3 folder, 8 symbolic link; see `kind`.
-        size: Bytes of a file; 0 of a folder.
-        created_at: When the path came to be; 0 for a folder that exists through its contents.
-        updated_at: When this version was accepted by a server; 0 likewise.
-        mtime: When the content changed, as its writer stated; 0 where that is not told.
+        path: Full path.
+        name: Last component of the path.
+        entry_type: 2 for a file, 3 for a folder, 8 for a symbolic link. See `kind`.
+        size: File size in bytes, or 0 for a folder.
+        created_at: Creation time of the path. It is 0 for an implicit folder, which exists only
+            because it has contents.
+        updated_at: The time a server accepted this version, or 0 for an implicit folder.
+        mtime: Modification time as reported by the writer, or 0 if the server omits it.
         content_type: Media type of a file.
-        content_hash: BLAKE3 of a file's bytes.
-        hash: Identity: path, media type and chunks; empty where it is not told.
-        etag: None for a folder that exists only through its contents.
-        executable: Whether a file may be executed.
-        conflict: Whether other versions wait to be resolved.
-        target: Where a symbolic link points, as it was written.
-        version: Id of the version; only told by `stat`.
-        mtime_ns: As ``mtime``, exactly; only told by `stat`.
-        mode: Permission bits for a copy, three octal digits: who may not read the original may not
-            read a copy. None where they are not told: of a link, of a folder that exists only
-            through its contents, and in listings of older servers, whose `stat` tells them.
+        content_hash: BLAKE3 hash of a file's content.
+        hash: Identity hash of the path, media type and chunks. Empty if the server omits it.
+        etag: The ETag, or None for an implicit folder.
+        executable: Whether a file is executable.
+        conflict: Whether the path has an unresolved conflict.
+        target: The target of a symbolic link, exactly as written.
+        version: Version ID. Only `stat` sets it.
+        mtime_ns: ``mtime`` in nanoseconds. Only `stat` sets it.
+        mode: Permission bits for a local copy, as three octal digits. They keep users who cannot
+            read the original from reading the copy. None for links, for implicit folders, and in
+            listings from older servers, which report the mode only in `stat`.
     """
 
     path: str
@@ -79,23 +81,23 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def kind(self) -> Kind:
-        """What it is, in a word."""
+        """The entry type: ``file``, ``directory`` or ``symlink``."""
         return _KINDS.get(self.entry_type, "file")
 
     @property
     def is_folder(self) -> bool:
-        """Whether it is a folder."""
+        """Whether the entry is a folder."""
         return self.entry_type == DIRECTORY
 
 
 class Page(msgspec.Struct, frozen=True):
-    """Part of a listing.
+    """One page of a listing.
 
     Attributes:
-        items: The entries asked for.
-        total: How many there are in all; None in a page by name.
-        next: The name that the next page stands behind, None at the end; absent in a page by
-            number.
+        items: The entries on this page.
+        total: Total number of entries, or None when paging by name.
+        next: The name after which the next page starts, or None on the last page. Unset when
+            paging by offset.
     """
 
     items: list[Entry]
@@ -104,14 +106,14 @@ class Page(msgspec.Struct, frozen=True):
 
 
 class Written(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of a file or link that was written.
+    """The result of writing a file or link.
 
     Attributes:
-        path: Where.
-        size: Bytes.
-        etag: What its writer has seen by now: the base of the next edit.
-        content_hash: BLAKE3 of the bytes; of a link empty.
-        conflict: Whether somebody else's version is kept beside this one.
+        path: The path that was written.
+        size: Size in bytes.
+        etag: The state that the writer has now seen. Use it as the base of the next edit.
+        content_hash: BLAKE3 hash of the content. Empty for a link.
+        conflict: Whether a concurrent version is stored alongside this version.
     """
 
     path: str
@@ -122,16 +124,16 @@ class Written(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Conflict(msgspec.Struct, frozen=True, kw_only=True):
-    """A path that somebody has to decide about.
+    """An unresolved conflict at a path.
 
     Attributes:
-        path: Where.
+        path: The path in conflict.
         conflict_type: ``ConcurrentModify``, ``ConcurrentCreate``, ``ModifyDelete`` or
             ``FileDirectory``.
-        created_at: When it arose.
-        versions: All that may be picked, the winner first.
-        etag: Give it to `resolve`, to decide only about what was shown.
-        base: What all versions were made from; None where that is not known.
+        created_at: The time the conflict arose.
+        versions: The versions to choose from, with the winner first.
+        etag: Pass this to `resolve` to make sure that the conflict has not changed since.
+        base: The common ancestor of all versions, or None if it is unknown.
     """
 
     path: str
@@ -143,14 +145,14 @@ class Conflict(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Resolved(msgspec.Struct, frozen=True):
-    """A conflict that is settled, and by which version.
+    """The result of resolving a conflict.
 
     Attributes:
-        path: Where.
-        version: What readers see from now on; `undo_resolve` takes it.
-        kept: What was given up; ``restore(path, version=...)`` brings it back. Empty also where an
-            older server keeps nothing.
-        copies: What was saved beside the path by `keep_both`.
+        path: The path of the conflict.
+        version: ID of the version that readers now see. `undo_resolve` accepts it.
+        kept: The discarded versions, which ``restore(path, version=...)`` can restore. Empty if an
+            older server does not retain them.
+        copies: The copies that `keep_both` saved next to the path.
     """
 
     path: str
@@ -160,14 +162,14 @@ class Resolved(msgspec.Struct, frozen=True):
 
 
 class Event(msgspec.Struct, frozen=True):
-    """Something that happened on the server.
+    """An event reported by the server.
 
     Attributes:
-        id: Where to go on after it (``last_id``); means nothing to another node.
-        kind: ``entries_created``, ``entries_deleted``, ``conflicts_created``,
-            ``syncs_completed``, ``reset``, ... (see the protocol).
-        timestamp: When.
-        payload: What exactly; its shape depends on the kind.
+        id: Pass this as ``last_id`` to resume after the event. It is valid only on the same node.
+        kind: The event type, such as ``entries_created``, ``entries_deleted``,
+            ``conflicts_created``, ``syncs_completed`` or ``reset``. See the protocol reference.
+        timestamp: The time of the event.
+        payload: Details, whose structure depends on ``kind``.
     """
 
     id: str
@@ -177,14 +179,15 @@ class Event(msgspec.Struct, frozen=True):
 
 
 class Change(msgspec.Struct, frozen=True):
-    """What changed about what a query finds.
+    """A change in the results of a watched query.
 
     Attributes:
-        id: Where to go on after it (``last_id``).
-        kind: ``enter``, ``update`` or ``leave``; ``ready`` when all that matches was told;
-            ``reset`` when everything has to be forgotten, and comes anew.
-        entry: What it is about: as it is now, or of ``leave`` only its path and kind. None for
-            ``ready`` and ``reset``.
+        id: Pass this as ``last_id`` to resume after the change.
+        kind: ``enter``, ``update`` or ``leave`` for an entry. ``ready`` follows the initial
+            results. ``reset`` means that the caller must discard all results, which are then sent
+            again.
+        entry: The current state of the entry. For ``leave``, only its path and kind are set. None
+            for ``ready`` and ``reset``.
     """
 
     id: str
@@ -196,15 +199,16 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
     """An API key.
 
     Attributes:
-        key_id: Names it.
-        label: For people.
-        user_id: Whom it speaks for.
-        created_at: When it was made.
-        expires_at: When it ends.
-        is_revoked: Whether it was withdrawn.
-        rules: What it may do, in order, as the server tells them; empty for no limit.
-        key: Its text, only where it was just made. Not in the ``repr``.
-        warnings: Of one that was just made: about rules that may not open what was meant.
+        key_id: The key's ID.
+        label: A human-readable label.
+        user_id: The user that the key authenticates as.
+        created_at: Creation time.
+        expires_at: Expiry time.
+        is_revoked: Whether the key has been revoked.
+        rules: The access rules in order, as the server reports them. Empty means unrestricted.
+        key: The secret, set only on a newly created key. It is omitted from the ``repr``.
+        warnings: For a newly created key, warnings about rules that may not grant the intended
+            access.
     """
 
     key_id: str
@@ -222,15 +226,15 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
-    """A link for people without a key.
+    """A public link, which gives access without an API key.
 
     Attributes:
-        url: Its page. Whoever has it is in, so it is not in the ``repr``.
-        key_id: Names it; `revoke_key` ends it.
-        path: What it shows, or where files are handed in.
-        title: What its page is called.
-        hand_in: Whether files are handed in, and none are shown.
-        expires_at: When it ends.
+        url: URL of the link's page. The URL grants access, so it is omitted from the ``repr``.
+        key_id: The link's ID. Pass it to `revoke_key` to revoke the link.
+        path: The shared path, or the destination folder of an upload link.
+        title: The title of the link's page.
+        hand_in: Whether this is an upload link, which accepts files and shows none.
+        expires_at: Expiry time.
     """
 
     url: str
@@ -242,7 +246,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def download_url(self) -> str:
-        """Where a browser saves the file under its name, or the folder as a ZIP archive."""
+        """The URL that downloads the file under its name, or the folder as a ZIP archive."""
         return f"{self.url}?download=1"
 
     def __repr__(self) -> str:
@@ -250,7 +254,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """A state of the whole tree that is kept."""
+    """A saved state of the whole tree."""
 
     id: str
     name: str
@@ -263,7 +267,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Fork(msgspec.Struct, frozen=True, kw_only=True):
-    """A second state of the tree, to try changes in."""
+    """A separate, writable state of the tree for trying out changes."""
 
     name: str
     id: str = ""
@@ -275,29 +279,32 @@ class Fork(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Restored(msgspec.Struct, frozen=True, kw_only=True):
-    """What was brought back, or after a dry run, what would be.
+    """The result of a restore, or the preview from a dry run.
 
     Attributes:
-        changed: How many paths.
-        auto_snapshot: Name of the snapshot that has what was replaced, if one was made.
-        path: Which; None for everything.
-        name: Name of the snapshot that everything came from.
-        kept: What a single version replaced.
-        changes: What came from a moment: each path; with ``unknown`` at most 1000, or ``limit``.
-        unknown: Those that changed since that moment, and of which no version from before is kept,
-            or no reachable node has the content: they stay as they are.
-        stays: How many these are in all.
-        next: What the others come after: ``after`` of a dry run lists them. None without any.
-        before: The moment right before: ``restore(path, at=...)`` with it undoes this.
-        private: Private folders that were different, and stay as they are.
-        content_checked: After a dry run: whether the node has checked that the content of
-            ``changes`` still exists. Nodes up to 0.1.1907 cannot.
-        earliest: After a dry run, if the path had never had a file by that moment, so that all its
-            files would be deleted: the earliest useful moment.
-        unversioned: After a dry run: the path itself, or folders in it, if they keep replaced
-            versions for less than an hour. Nodes up to 0.1.1907 do not say.
-        blocked: Those of ``unknown`` that stay because a directory is in their place, and
-            something in it stays.
+        changed: Number of changed paths.
+        auto_snapshot: Name of the automatic snapshot of the replaced state, if one was created.
+        path: The restored path, or None for the whole tree.
+        name: Name of the snapshot that the whole tree was restored from.
+        kept: The versions that were replaced by restoring a single version.
+        changes: The paths changed by a point-in-time restore. Together with ``unknown``, at most
+            1000 (or ``limit``) are listed.
+        unknown: Paths that changed after the requested time but are left unchanged, because no
+            earlier version is retained or no reachable node has its content.
+        stays: Total number of such paths, including any that ``unknown`` does not list.
+        next: Cursor for the remaining paths, or None if there are none. Pass it as ``after`` to a
+            dry run.
+        before: The time just before the restore. Pass it to ``restore(path, at=...)`` to undo the
+            restore.
+        private: Private folders that were different at that time and are left unchanged.
+        content_checked: After a dry run, whether the node has checked that the content of
+            ``changes`` still exists. Nodes up to 0.1.1907 cannot check this.
+        earliest: After a dry run, the earliest useful time. It is set if the path had never
+            contained a file by the requested time, so that all its files would be deleted.
+        unversioned: After a dry run, the folders at or below the path that retain replaced
+            versions for less than an hour. Nodes up to 0.1.1907 do not report them.
+        blocked: The paths in ``unknown`` that are left unchanged because they are now directories
+            with contents that must remain.
     """
 
     changed: int
@@ -318,27 +325,28 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_complete(self) -> bool:
-        """Whether no path stays as it is; see ``unknown`` and ``private``."""
+        """Whether every path could be restored. See ``unknown`` and ``private``."""
         return not (self.stays or self.unknown or self.private)
 
 
 class Version(msgspec.Struct, frozen=True, kw_only=True):
-    """A version of a path, from the past or the present one.
+    """A past or current version of a path.
 
     Attributes:
-        id: What to give as ``version`` to `read`, `get` and `restore`.
-        written_at: When it came to the path; a guess where it was deleted or given up.
-        end: What became of it: ``replaced``, ``deleted``, ``given up``, or ``in conflict`` with
-            the present one; None: it is there now.
-        ended_at: When; 0 where that is not known.
+        id: Pass this as ``version`` to `read`, `get` or `restore`.
+        written_at: The time the version was written to the path. It is an estimate for deleted and
+            discarded versions.
+        end: Why the version is not current: ``replaced``, ``deleted``, ``given up`` (discarded),
+            or ``in conflict`` with the current version. None for the current version.
+        ended_at: The time the version stopped being current, or 0 if unknown.
         kind: ``file``, ``directory`` or ``symlink``.
-        size: Bytes.
-        content_hash: BLAKE3 of a file's bytes.
-        author: Who wrote it; None when unknown.
-        snapshot: Name of the first snapshot that has it.
-        conflict: Whether other versions wait to be resolved.
-        path: Where to read it, if it has been moved since.
-        content_missing: Whether the node lacks its content; another node may still have it.
+        size: Size in bytes.
+        content_hash: BLAKE3 hash of a file's content.
+        author: The writer of the version, or None if unknown.
+        snapshot: Name of the first snapshot that contains the version.
+        conflict: Whether the path has an unresolved conflict.
+        path: The path to read the version from, if the file has since been moved.
+        content_missing: Whether this node lacks the content. Another node may still have it.
     """
 
     id: str
@@ -356,7 +364,7 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HistoryRow(msgspec.Struct, frozen=True, kw_only=True):
-    """What a path was in one snapshot, or is now (``HEAD``)."""
+    """The state of a path in one snapshot, or its current state (``HEAD``)."""
 
     id: str
     snapshot: str
@@ -375,15 +383,15 @@ class HistoryRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class History(msgspec.Struct, frozen=True):
-    """What a path was.
+    """The version history of a path.
 
     Attributes:
-        path: Without its leading slash.
-        history: What it was in each snapshot, and is now; newest first.
-        unavailable: Names of snapshots that could not be looked at.
-        kept: Versions that were replaced, deleted or given up; the latest first.
-        next: What older rows of ``history`` stand behind.
-        versions: All versions of both lists, each once; the newest first.
+        path: The path, without its leading slash.
+        history: The path's current state and its state in each snapshot, newest first.
+        unavailable: Names of snapshots that could not be read.
+        kept: Retained versions that were replaced, deleted or discarded, newest first.
+        next: Cursor for older rows of ``history``.
+        versions: The versions from both lists without duplicates, newest first.
     """
 
     path: str
@@ -395,11 +403,11 @@ class History(msgspec.Struct, frozen=True):
 
 
 class Snippet(msgspec.Struct, frozen=True):
-    """A short part of a text.
+    """A short excerpt from a text.
 
     Attributes:
-        text: On one line.
-        places: Start and length of each match in it, in characters.
+        text: The excerpt, on one line.
+        places: The offset and length of each match in the excerpt, in characters.
     """
 
     text: str
@@ -407,13 +415,13 @@ class Snippet(msgspec.Struct, frozen=True):
 
 
 class Match(msgspec.Struct, frozen=True):
-    """Something that `search_texts` found.
+    """One result of `search_texts`.
 
     Attributes:
-        entry: The file, folder or link.
-        score: How well it fits; compare it within one answer only.
-        found_in: Whether the words are in its name or in its text.
-        snippet: The place that shows it.
+        entry: The matching file, folder or link.
+        score: Relevance. Scores are comparable only within one response.
+        found_in: Whether the words were found in the name or in the content.
+        snippet: An excerpt that shows the match.
     """
 
     entry: Entry
@@ -423,13 +431,13 @@ class Match(msgspec.Struct, frozen=True):
 
 
 class Found(msgspec.Struct, frozen=True):
-    """What `search_texts` found.
+    """One page of results from `search_texts`.
 
     Attributes:
-        items: The best first.
-        next: What the next page goes on ``after``; None at the end.
-        indexed: Part of the files that can be found by now, 0 to 1.
-        unanswered: Nodes that did not take part, if all were asked.
+        items: The matches, most relevant first.
+        next: Pass this as ``after`` to get the next page. None on the last page.
+        indexed: The fraction of files indexed so far, from 0 to 1.
+        unanswered: The nodes that did not respond, if all nodes were searched.
     """
 
     items: list[Match]
@@ -439,5 +447,5 @@ class Found(msgspec.Struct, frozen=True):
 
 
 def to_json(value: object) -> Any:  # noqa: ANN401  # any JSON
-    """Plain JSON types for a value of this module, or a container of some."""
+    """Convert a value from this module, or a container of them, to plain JSON types."""
     return msgspec.to_builtins(value)

@@ -1,15 +1,16 @@
-"""Makes one list of what a path was, of the two that a server tells.
+"""Merges the two lists in a history response into one list of versions.
 
-    in `history`   a row for each state that a snapshot saw first, and for the present one
-    in `kept`      versions that were replaced, deleted or given up
+    `history`   a row for each state first captured by a snapshot, and for the current state
+    `kept`      retained versions that were replaced, deleted or discarded
 
     a version in                    is listed
     ------------                    ---------
     both                            once, with its snapshot
-    `history` alone, in row 1       as the present one
-    `history` alone, further down   as one that only a snapshot still has
+    `history` only, in row 1        as the current version
+    `history` only, in a later row  as a version that only a snapshot retains
 
-A deletion holds what it deleted under an id of its own. What a snapshot has of that is the same.
+A deletion retains the deleted version under its own ID. A snapshot's copy of that version is
+treated as the same version.
 """
 
 from collections.abc import Iterable, Sequence
@@ -23,7 +24,7 @@ _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
 
 def versions_of(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Version]:
-    """Return all versions of a path: the present one, then the newest first."""
+    """Return all versions of a path: the current version, then the others, newest first."""
     past = {one.version: _kept(one) for one in kept}
     now: list[Version] = []
     for newer, row in zip((None, *rows), rows, strict=False):
@@ -43,7 +44,7 @@ def versions_of(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Versio
 
 
 def _deleted(seen: Version, past: Iterable[Version]) -> Version | None:
-    """Return the past version that holds one of a snapshot, since it was deleted later."""
+    """Return the retained deletion that corresponds to a snapshot's version, if any."""
     for one in past:
         is_later = one.end == "deleted" and one.ended_at >= seen.written_at
         if is_later and one.snapshot is None and one.content_hash == seen.content_hash:
@@ -67,7 +68,7 @@ def _seen(row: HistoryRow) -> Version:
 def _kept(one: Kept) -> Version:
     return Version(
         id=one.version,
-        # Older servers do not tell when it was written.
+        # Older servers do not report when the version was written.
         written_at=one.written_at or one.mtime or one.given_up_at,
         end=one.end,
         ended_at=one.given_up_at,

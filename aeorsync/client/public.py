@@ -1,4 +1,4 @@
-"""Everything that a program passes to the library or gets from it; `aeorsync` has these names."""
+"""The library's public types, which the `aeorsync` package re-exports."""
 
 from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.blocking import Client, PrivateFolder, Reader

@@ -1,4 +1,4 @@
-"""Selects from the trash what an undelete brings back, by the rule that nodes use."""
+"""Selects the trash entries that an undelete restores, using the same rule as nodes."""
 
 from collections.abc import Sequence
 
@@ -9,12 +9,15 @@ from aeorsync.core.undeleting import series_start
 def deleted_together(
     path: str, deleted: Sequence[Trashed], there: Entry | None, *, recursive: bool
 ) -> list[Trashed]:
-    """Return what was deleted last at a path, and with it; ``deleted`` has the latest first."""
+    """Return the latest deletion at a path and the entries deleted together with it.
+
+    ``deleted`` must be sorted newest first.
+    """
     own = [one for one in deleted if one.path == path]
     if not recursive or (own and own[0].entry_type != DIRECTORY):
         return own
     if there is not None:
-        # As on a node: what went with the folder that was there before this one.
+        # As on a node, select the entries deleted with the previous folder at this path.
         deleted = [one for one in deleted if there.is_folder and one.deleted_at < there.created_at]
     last = next((one.deleted_at for one in (*own, *deleted)), 0)
     first = series_start(last, (one.deleted_at for one in deleted))

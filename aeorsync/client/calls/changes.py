@@ -1,4 +1,4 @@
-"""Follows the list of changes of a server from page to page."""
+"""Pages through a server's change feed."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
@@ -9,7 +9,7 @@ from aeorsync.wire.sync import DiffReply
 async def pages(
     diff: Callable[..., Awaitable[DiffReply]], cursor: str | None, globs: Sequence[str] | None
 ) -> AsyncIterator[DiffReply]:
-    """Yield the changes since a cursor, up to the present; ``diff`` is as `SyncCalls.diff`."""
+    """Yield all pages of changes since a cursor. ``diff`` works like `SyncCalls.diff`."""
     while True:
         page = await diff(cursor, globs, packed=True)
         if page.more and page.root_hash == cursor:

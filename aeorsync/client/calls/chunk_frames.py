@@ -15,7 +15,7 @@ END: Final = framing.encode(Kind.END, b"\x80")
 _LUMP: Final = 16 * KIB
 """Pieces of at least this many bytes are not joined with others."""
 Along = Callable[[], AsyncIterator[Sequence[Chunk]]]
-"""Returns an iterator that makes further chunks while others are sent."""
+"""Returns an iterator that produces more chunks while earlier ones are being sent."""
 
 
 def frames(chunks: Sequence[Chunk]) -> Iterator[bytes | memoryview]:
@@ -68,7 +68,7 @@ def batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
 async def flowing(
     first: Sequence[bytes | memoryview], along: Along
 ) -> AsyncIterator[bytes | memoryview]:
-    """Yield a whole body: the first frames, chunks that are made meanwhile, and the end frame."""
+    """Yield a request body: the first frames, further chunks as produced, and the end frame."""
     for piece in lumps(first):
         yield piece
     async for chunks in along():

@@ -18,13 +18,13 @@ class Conflicts(msgspec.Struct, frozen=True):
 
 
 class ConflictCalls(Caller):
-    """See them, settle them."""
+    """Calls that list and resolve conflicts."""
 
     async def conflicts(self, *, consistency: Consistency | None = None) -> list[Conflict]:
-        """Return the conflicts, in tree order.
+        """Return all conflicts in tree order.
 
         Args:
-            consistency: For this call only; see `Consistency`.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Example:
             >>> for conflict in client.conflicts():
@@ -41,14 +41,14 @@ class ConflictCalls(Caller):
                 return found
 
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
-        """Return one conflict.
+        """Return the conflict at a path.
 
         Args:
-            path: Where.
-            consistency: For this call only; see `Consistency`.
+            path: The path in conflict.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: There is none at the path.
+            NotFoundError: The path has no conflict.
         """
         return await self._ask(Call(method="GET", path=_place(path)), Conflict, consistency)
 
@@ -60,18 +60,19 @@ class ConflictCalls(Caller):
         *,
         consistency: Consistency | None = None,
     ) -> Resolved:
-        """Settle a conflict, for all nodes. What is given up can be brought back (``kept``).
+        """Resolve a conflict on all nodes.
+
+        The discarded versions are listed in the result's ``kept`` and can be restored.
 
         Args:
-            path: Where.
-            pick: Id of the version that is to stay, also of a deletion; or ``winner``,
-                ``loser``.
-            if_match: ``etag`` of the conflict as it was shown.
-            consistency: For this call only; see `Consistency`.
+            path: The path in conflict.
+            pick: ``winner``, ``loser``, or the ID of the version to keep, which may be a deletion.
+            if_match: Resolve only if the conflict still has this ``etag``.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            PreconditionError: It is not what was shown any more; nothing was changed.
-            NotFoundError: No conflict, or no such version.
+            PreconditionError: The conflict no longer matches ``if_match``. Nothing was changed.
+            NotFoundError: The conflict or the version does not exist.
         """
         return await self._decide(path, {"pick": pick}, if_match, consistency)
 
@@ -84,19 +85,21 @@ class ConflictCalls(Caller):
         *,
         consistency: Consistency | None = None,
     ) -> Resolved:
-        """Settle a conflict, and save what does not stay under a name beside it (``copies``).
+        """Resolve a conflict and save the other versions as copies next to the path.
+
+        The copies are listed in the result's ``copies``.
 
         Args:
-            path: Where.
-            name: Name of the copy; further ones get a number. Empty to have names chosen.
-            pick: What is to stay, see `resolve`; None for what readers see. Of a file and a
-                folder it is the folder.
-            if_match: ``etag`` of the conflict as it was shown.
-            consistency: For this call only; see `Consistency`.
+            path: The path in conflict.
+            name: Name of the copy. Additional copies are numbered. If empty, names are generated.
+            pick: The version to keep at the path, as in `resolve`. None keeps the version that
+                readers see. In a conflict between a file and a folder, the folder is kept.
+            if_match: Resolve only if the conflict still has this ``etag``.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            ConflictError: The name is taken; nothing was changed.
-            NotFoundError: No conflict, or no such version.
+            ConflictError: The name already exists. Nothing was changed.
+            NotFoundError: The conflict or the version does not exist.
 
         Example:
             >>> client.keep_both("/plan.txt", "plan of Bob.txt").copies[0].path
@@ -107,20 +110,21 @@ class ConflictCalls(Caller):
     async def undo_resolve(
         self, path: str, version: str, *, consistency: Consistency | None = None
     ) -> Resolved:
-        """Bring a settled conflict back as it was; copies that were saved then go again.
+        """Reopen a resolved conflict and remove the copies that the resolution saved.
 
         Args:
-            path: Where.
-            version: What settled it: ``version`` of the answer of `resolve`, `keep_both` or
-                `give_up`.
-            consistency: For this call only; see `Consistency`.
+            path: The path of the conflict.
+            version: The ``version`` from the result of `resolve`, `keep_both` or `give_up`.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Returns:
-            What readers see now; ``copies`` are those that stay, as somebody changed them.
+            The version that readers now see. ``copies`` lists the copies that were kept because
+            someone modified them.
 
         Raises:
-            ConflictError: Somebody wrote there since; nothing was changed.
-            NotFoundError: That version settled no conflict there, or too long ago.
+            ConflictError: The path was written after the resolution. Nothing was changed.
+            NotFoundError: That version did not resolve a conflict at the path, or the resolution
+                is too old.
 
         Example:
             >>> settled = client.resolve("/plan.txt", "loser")
@@ -136,17 +140,17 @@ class ConflictCalls(Caller):
         *,
         consistency: Consistency | None = None,
     ) -> Resolved:
-        """Give up one version that readers do not see; what they see, and other losers, stay.
+        """Discard one losing version, keeping the winner and any other losing versions.
 
         Args:
-            path: Where.
-            version: Its id.
-            if_match: ``etag`` of the conflict as it was shown.
-            consistency: For this call only; see `Consistency`.
+            path: The path in conflict.
+            version: ID of the version to discard.
+            if_match: Discard only if the conflict still has this ``etag``.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: No conflict, or no such version.
-            ConflictError: It is the version that readers see.
+            NotFoundError: The conflict or the version does not exist.
+            ConflictError: The version is the winner, which readers see.
         """
         return await self._decide(path, {"give_up": version}, if_match, consistency)
 
@@ -160,9 +164,9 @@ class ConflictCalls(Caller):
     async def _ask_new(
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
     ) -> Resolved:
-        """Ask for what an older server does not know, and would take for ``{"pick": "winner"}``.
+        """Send a request that older servers would misread as ``{"pick": "winner"}``.
 
-        With an empty ``give_up`` it refuses that.
+        Adding an empty ``give_up`` field makes them reject the request instead.
         """
         try:
             return await self._decide(path, {**body, "give_up": ""}, if_match, consistency)

@@ -1,10 +1,10 @@
-"""Downloads a file to disk, whole or not at all, and continues an interrupted download.
+"""Downloads a file to disk atomically, and resumes interrupted downloads.
 
-    .aeorsync-tmp-<hash>     grows, also over several runs
-    <name>                   appears when the file is complete, checked and durable
+    .aeorsync-tmp-<hash>     the partial download, which may grow over several runs
+    <name>                   appears when the file is complete, verified and durable
 
-The hash is made of the name and the version, so a part of another version is never continued. The
-downloading process holds a lock on the temporary file.
+The hash covers the name and the version, so a partial download of another version is never
+resumed. The downloading process holds a lock on the temporary file.
 """
 
 import errno
@@ -37,7 +37,7 @@ Progress = Callable[[int, int | None], None]
 
 
 class GetCalls(MomentCalls):
-    """Read files whole, or fetch them to disk."""
+    """Calls that download whole files to memory or to disk."""
 
     async def read(
         self,
@@ -49,18 +49,18 @@ class GetCalls(MomentCalls):
         at: Moment | None = None,
         consistency: Consistency | None = None,
     ) -> bytes:
-        """Return all bytes of a file; for a long one see `open` and `get`.
+        """Return the content of a file. For large files, use `open` or `get`.
 
         Args:
-            path: Where; a symbolic link is followed.
-            version: Id of one version.
-            snapshot: Name or id of a snapshot to read from.
-            fork: Name or id of a fork to read from.
-            at: A moment: the version that was there then; see `version_at`.
-            consistency: For this call only; see `Consistency`.
+            path: Path of the file. A symbolic link is followed.
+            version: ID of the version to read.
+            snapshot: Name or ID of a snapshot to read from.
+            fork: Name or ID of a fork to read from.
+            at: Read the version that was current at this time. See `version_at`.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: No such file.
+            NotFoundError: The file does not exist.
 
         Example:
             >>> client.read("/notes/hello.txt")
@@ -76,7 +76,7 @@ class GetCalls(MomentCalls):
         async with reading as download:
             return b"".join([piece async for piece in download])
 
-    async def get(  # noqa: PLR0913  # which state, and how
+    async def get(  # noqa: PLR0913  # version selectors and download options
         self,
         path: str,
         to: Path | str,
@@ -89,28 +89,28 @@ class GetCalls(MomentCalls):
         overwrite: bool = False,
         progress: Progress | None = None,
     ) -> Entry:
-        """Fetch a file to disk, with its modification time and executable bit.
+        """Download a file to disk, preserving its modification time and executable bit.
 
-        ``to`` appears when all is there, checked and durable. Called again after it was
-        interrupted, it goes on where it was.
+        ``to`` appears only when the download is complete, verified and durable. Calling the method
+        again resumes an interrupted download.
 
         Args:
-            path: Where; a symbolic link is followed.
-            to: Name of the new file; its folder exists.
-            version: Id of one version.
-            snapshot: Name or id of a snapshot to fetch from.
-            fork: Name or id of a fork to fetch from.
-            at: A moment: the version that was there then; see `version_at`.
-            consistency: For this call only; see `Consistency`.
-            overwrite: Replace a file that is there.
-            progress: Told now and then how many bytes are there, and of how many.
+            path: Path of the remote file. A symbolic link is followed.
+            to: Local destination path. Its parent folder must exist.
+            version: ID of the version to download.
+            snapshot: Name or ID of a snapshot to download from.
+            fork: Name or ID of a fork to download from.
+            at: Download the version that was current at this time. See `version_at`.
+            consistency: Overrides the client's `Consistency` for this call.
+            overwrite: Whether to replace an existing local file.
+            progress: Called periodically with the bytes downloaded so far and the total size.
 
         Raises:
-            NotFoundError: No such file.
-            ConflictError: Something is at ``to``; it was left alone.
-            BusyError: Somebody else is fetching it to that place.
-            PreconditionError: It changed meanwhile; call again.
-            OSError: The disk refused.
+            NotFoundError: The file does not exist.
+            ConflictError: ``to`` already exists. It was not modified.
+            BusyError: Another process is downloading the file to the same destination.
+            PreconditionError: The file changed during the download. Call the method again.
+            OSError: A local disk operation failed.
         """
         if at is not None:
             path, version = await self._only_at(path, at, consistency, version, snapshot, fork)
@@ -125,7 +125,8 @@ class GetCalls(MomentCalls):
         if entry.kind != "file":
             raise BadRequestError(f"{path} is a {entry.kind}, not a file")
         with ExitStack() as stack:
-            # Entered by the thread: a caller that is cancelled meanwhile does not get its result.
+            # Enter the context in the worker thread, because a cancelled caller never receives the
+            # result.
             part = await bridge.run(
                 lambda: stack.enter_context(Partial(Path(to), entry, overwrite=overwrite))
             )
@@ -150,15 +151,15 @@ class GetCalls(MomentCalls):
     async def _only_at(
         self, path: str, at: Moment, consistency: Consistency | None, *others: str | None
     ) -> tuple[str, str]:
-        """Return where to read what was there at a moment, and its id.
+        """Return the path and ID of the version that was current at a given time.
 
         Raises:
-            BadRequestError: Something else is asked, too.
+            BadRequestError: A version, snapshot or fork was also given.
         """
         if any(other is not None for other in others):
             raise BadRequestError("say a moment, a version, a snapshot or a fork; one of them")
         if consistency is not None:
-            # Then the server has all that a majority has, also of the past.
+            # A quorum read makes the server catch up with a majority, including history.
             await self.exists(path, consistency=consistency)
         found = await self.version_at(path, at)
         return found.path or path, found.id
@@ -185,15 +186,15 @@ async def _fetch(
 
 
 class Partial:
-    """The incomplete file on disk. Blocking."""
+    """A partially downloaded file on disk. All methods block."""
 
     def __init__(self, to: Path, entry: Entry, *, overwrite: bool) -> None:
-        """Open the temporary file, which may have a part from an earlier run.
+        """Open the temporary file, which may contain data from an earlier run.
 
         Raises:
-            ConflictError: Something else is at the path ``to``.
+            ConflictError: The path ``to`` already exists.
             BusyError: Another process is downloading the file.
-            OSError: The disk refused.
+            OSError: A local disk operation failed.
         """
         self._to = to
         self._entry = entry
@@ -226,7 +227,7 @@ class Partial:
         return handle
 
     def begin(self) -> int:
-        """Read the part that is there already; returns its size."""
+        """Hash the data that was already downloaded and return its size."""
         found = os.fstat(self._file)
         if not stat.S_ISREG(found.st_mode):
             raise ConflictError(f"{self._temp} is no file; remove it, and try again")
@@ -238,7 +239,7 @@ class Partial:
         return self.size
 
     def drop(self) -> None:
-        """Forget all bytes so far."""
+        """Discard all downloaded data."""
         os.ftruncate(self._file, 0)
         os.lseek(self._file, 0, os.SEEK_SET)
         self._hasher, self.size = hasher(), 0
@@ -257,11 +258,11 @@ class Partial:
             self.size += len(piece)
 
     def finish(self) -> None:
-        """Check the complete file, make it durable and give it its final name.
+        """Verify the complete file, make it durable and give it its final name.
 
         Raises:
-            CorruptError: Its size or hash is wrong; the temporary file was deleted.
-            ConflictError: By now something else is at the final path; it was left alone.
+            CorruptError: The size or hash is wrong. The temporary file was deleted.
+            ConflictError: The final path was created in the meantime. It was not modified.
         """
         expected = self._entry.content_hash
         if self.size != self._entry.size or (expected and expected != self._hasher.hexdigest()):
@@ -270,7 +271,7 @@ class Partial:
         if self._entry.executable:
             # Users who may read it may execute it.
             mode |= (mode & 0o444) >> 2
-        with suppress(PermissionError):  # we made the file, so this disk has no modes
+        with suppress(PermissionError):  # we own the file, so the file system lacks modes
             os.fchmod(self._file, mode)
         if self._entry.mtime_ns is not None and abs(self._entry.mtime_ns) < MAX_SIZE:
             os.utime(self._file, ns=(self._entry.mtime_ns, self._entry.mtime_ns))
@@ -323,7 +324,7 @@ class Partial:
         finally:
             os.close(self._file)
         if is_empty:
-            # There is nothing to continue. A complete empty file has its final name by now.
+            # There is nothing to resume. A complete empty file already has its final name.
             self._temp.unlink(missing_ok=True)
 
 

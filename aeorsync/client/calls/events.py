@@ -23,18 +23,19 @@ from aeorsync.remote.messages import STRANGER, Request
 from aeorsync.remote.sse import LISTENS, EventDecoder
 
 CONNECTED: Final = "connected"
-"""An event of ours: from here on nothing is missed."""
+"""A client-generated event: no events are missed from this point on."""
 DISCONNECTED: Final = "disconnected"
-"""An event of ours: from here on nothing is told, until the next `CONNECTED`."""
+"""A client-generated event: no events arrive until the next `CONNECTED`."""
 SILENCE_S: Final = 20.0
-"""Longest silence of a stream whose server promises less than it does (`wire.headers.PULSE`): a
-heartbeat, and then some."""
+"""Idle timeout for streams from servers without frequent heartbeats (`wire.headers.PULSE`).
+
+It is one regular heartbeat interval plus a margin."""
 _MARK: Final = ""
 _QUIET: Final = frozenset({_MARK, CONNECTED, DISCONNECTED, "heartbeat"})
 
 
 class EventCalls(Caller):
-    """Hear what happens."""
+    """Calls that subscribe to server events."""
 
     def events(
         self,
@@ -45,26 +46,27 @@ class EventCalls(Caller):
         last: int = 0,
         reconnect: bool = True,
     ) -> AsyncGenerator[Event, None]:
-        """Listen for ever; close the iterator to stop, from any thread.
+        """Yield server events until the iterator is closed, which any thread may do.
 
-        A stream that breaks is taken up again where it was, so nothing is missed but
-        ``syncs_completed`` and ``syncs_failed``, which the server does not keep. Where it cannot
-        go on there (its database was replaced), an event ``reset`` says so, whatever ``kinds``
-        are asked for: list again.
+        An interrupted stream resumes where it stopped. No events are missed except
+        ``syncs_completed`` and ``syncs_failed``, which the server does not store. If the server
+        cannot resume because its database was replaced, a ``reset`` event is yielded regardless of
+        ``kinds``. The caller should then list the files again.
 
         Args:
-            kinds: Which events; none for all but heartbeats. With ``connected`` among them, each
-                connection that was made is one, too: what happens from there on will be told.
-                With ``disconnected``, so is each that was lost, or could not be made again; its
-                payload has the ``reason``.
-            prefix: Only what lies in this folder, and nothing that has no path.
-            last_id: Go on after this event.
-            last: Begin with so many past events; ignored with ``last_id``.
-            reconnect: False: raise when the stream breaks.
+            kinds: The event types to receive. The default is all except heartbeats. Include
+                ``connected`` to get an event for each established connection, after which all
+                changes are reported. Include ``disconnected`` to get an event for each lost
+                connection or failed reconnect, with the ``reason`` in its payload.
+            prefix: Receive only events for paths in this folder. Events without a path are
+                excluded.
+            last_id: Resume after the event with this ID.
+            last: Start with this many past events. Ignored if ``last_id`` is given.
+            reconnect: If False, raise an exception when the stream is interrupted.
 
         Raises:
-            UnavailableError: The server was never reached, or the stream broke and is not to be
-                taken up again.
+            UnavailableError: The server was never reached, or the stream was interrupted and is
+                not resumed.
 
         Example:
             >>> for event in client.events(["entries_created"], prefix="/photos"):
@@ -87,7 +89,7 @@ class EventCalls(Caller):
         *,
         reconnect: bool = True,
     ) -> AsyncGenerator[list[Event], None]:
-        """Yield the events of any stream, whose request may be repeated; see `events`."""
+        """Yield the events of any stream whose request is safe to retry. See `events`."""
         pauses = Backoff()
         while True:
             try:
@@ -97,7 +99,7 @@ class EventCalls(Caller):
                         if told := [event for event in events if _is_wanted(event.kind, words)]:
                             yield told
             except (UnavailableError, RateLimitedError) as error:
-                # The login page of a network may answer in the server's place for a while.
+                # A captive portal may respond instead of the server for a while.
                 may_pass = error.is_passing or isinstance(error, FailedError | UntrustedError)
                 is_hopeless = not (may_pass and self._was_there)
                 if is_hopeless or not reconnect:
@@ -109,7 +111,7 @@ class EventCalls(Caller):
     async def _stream(
         self, request: Request, last_id: str | None
     ) -> AsyncGenerator[list[Event], None]:
-        """Yield the events of one connection; the last of each time only carries the latest id."""
+        """Yield event batches from one connection, each ending with a marker of the latest ID."""
         fields = {**request.headers, **LISTENS}
         if last_id is not None:
             fields["Last-Event-ID"] = last_id

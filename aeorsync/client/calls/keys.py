@@ -1,4 +1,4 @@
-"""Calls that make, list and revoke API keys and public links."""
+"""Calls that create, list and revoke API keys and public links."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -9,13 +9,13 @@ from aeorsync.errors import DeniedError
 
 
 class KeyCalls(Caller):
-    """Make, list and revoke keys: with a root key everybody's, else one's own."""
+    """Calls that manage keys. A root key manages all users' keys, others only their own."""
 
     async def keys(self, *, consistency: Consistency | None = None) -> Sequence[Key]:
-        """Return the keys, oldest first, revoked ones included; without their texts.
+        """Return the API keys without their secrets, oldest first, including revoked keys.
 
         Args:
-            consistency: For this call only; see `Consistency`.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         try:
             return await self._key_list("/auth/keys/admin", consistency)
@@ -32,18 +32,20 @@ class KeyCalls(Caller):
         user_id: str | None = None,
         consistency: Consistency | None = None,
     ) -> Key:
-        """Make a key; its text is in ``key``, this once.
+        """Create an API key. Its secret is returned only once, in ``key``.
 
-        It may never do more than the key it is made with.
+        The new key never has more permissions than the key that creates it.
 
         Args:
-            label: What to call it.
-            days: How long it works, 1 to 3650; 730 if not given.
-            minutes: Instead of days.
-            rules: ``{glob: flags}`` each, the first that matches decides, and none denies; flags
-                are eight letters of ``crudlify`` or dashes. No rules: no limit.
-            user_id: Whom it is for; None for oneself.
-            consistency: For this call only; see `Consistency`.
+            label: A human-readable label.
+            days: Lifetime in days, from 1 to 3650. The default is 730.
+            minutes: Lifetime in minutes, as an alternative to ``days``.
+            rules: Access rules, each of the form ``{glob: flags}``. The first matching rule
+                applies, and access is denied if none matches. Flags are the eight letters
+                ``crudlify``, with a dash for each denied permission. A key without rules is
+                unrestricted.
+            user_id: The user who owns the key, or None for the current user.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Example:
             >>> guest = client.make_key("guest", days=30, rules=[{"/public/**": "-r--l---"}])
@@ -54,7 +56,7 @@ class KeyCalls(Caller):
             label=label, expires_in_days=days, expires_in_minutes=minutes, user_id=user_id
         )
         body["rules"] = [dict(rule) for rule in rules]
-        # Not repeated, because a second call would make a second key.
+        # Not retried, because a second call would create a second key.
         return await self._ask(Call(method="POST", path="/auth/keys", body=body), Key, consistency)
 
     async def share(  # noqa: PLR0913  # the options of `aeorsync share`
@@ -70,18 +72,18 @@ class KeyCalls(Caller):
         space: int | None = None,
         consistency: Consistency | None = None,
     ) -> PublicLink:
-        """Make a link by which people without a key get a file or folder, or hand in files.
+        """Create a public link to a file or folder, or an upload link to a folder.
 
         Args:
-            path: What to share.
-            days: How long it works, 1 to 3650; 30 if not given.
-            minutes: Instead of days.
-            title: What its page is called; else the name.
-            password: What people are asked for.
-            downloads: After how many it ends.
-            hand_in: Whether people hand in files into that folder, and see none.
-            space: Most bytes that may be handed in; 10 GB if not given.
-            consistency: For this call only; see `Consistency`.
+            path: The file or folder to share.
+            days: Lifetime in days, from 1 to 3650. The default is 30.
+            minutes: Lifetime in minutes, as an alternative to ``days``.
+            title: Title of the link's page. The default is the file or folder name.
+            password: A password that visitors must enter.
+            downloads: The number of downloads after which the link expires.
+            hand_in: Create an upload link, which lets visitors upload files but not see any.
+            space: Maximum total upload size in bytes. The default is 10 GB.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Example:
             >>> client.share("/invoices/42.pdf", minutes=15).download_url
@@ -102,12 +104,15 @@ class KeyCalls(Caller):
     async def revoke_key(
         self, key_id: str, *, with_made: bool = False, consistency: Consistency | None = None
     ) -> None:
-        """Revoke a key for ever; refused at once here, elsewhere when it is heard of.
+        """Revoke a key permanently.
+
+        This node rejects the key immediately. Other nodes reject it once the revocation reaches
+        them.
 
         Args:
-            key_id: Its id, not its text.
-            with_made: Also all keys that were made with it.
-            consistency: For this call only; see `Consistency`.
+            key_id: The key's ID, not its secret.
+            with_made: Also revoke all keys that were created with this key.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         query = {"with_made": with_made}
         await self._asked(
@@ -124,5 +129,5 @@ class KeyCalls(Caller):
 
 
 def _given(**fields: object) -> dict[str, object]:
-    """Return the fields that have a value: older servers refuse those that they do not know."""
+    """Return the fields that are not None, because older servers reject unknown fields."""
     return {name: fact for name, fact in fields.items() if fact is not None}

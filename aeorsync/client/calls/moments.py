@@ -1,4 +1,4 @@
-"""Asks what was there at a moment, and makes it that again; the server decides what it was."""
+"""Point-in-time lookups and restores. The server determines the state at a given time."""
 
 from datetime import datetime
 from typing import Final, NamedTuple, TypeAlias
@@ -14,10 +14,10 @@ from aeorsync.errors import (
 )
 
 Moment: TypeAlias = datetime | int
-"""A time; without a zone that of this machine. Or milliseconds since the Unix epoch."""
+"""A datetime (local time if naive), or milliseconds since the Unix epoch."""
 
 _REFUSAL: Final = "must say what to bring back"
-"""How the oldest servers refuse it; newer ones name the field that they do not know."""
+"""The error that the oldest servers return. Newer ones name the unknown field."""
 
 
 class Preview(NamedTuple):
@@ -29,19 +29,20 @@ class Preview(NamedTuple):
 
 
 class MomentCalls(ReadCalls):
-    """Look at a moment, go back to it."""
+    """Calls that read or restore the state at a point in time."""
 
     async def version_at(self, path: str, at: Moment) -> Version:
-        """Return the version of a file that was there at a moment.
+        """Return the version of a file that was current at a given time.
 
         Args:
-            path: Which.
-            at: When; an ``int`` is milliseconds since the Unix epoch.
+            path: Path of the file.
+            at: The time. An ``int`` is milliseconds since the Unix epoch.
 
         Raises:
-            NotFoundError: Nothing was there then, or what was there is not kept any more.
-            BadRequestError: A folder is there; or the server is too old to tell.
-            PreconditionError: It changed meanwhile; call again.
+            NotFoundError: The file did not exist at that time, or that version is no longer
+                retained.
+            BadRequestError: The path is a folder, or the server is too old for this call.
+            PreconditionError: The file changed during the call. Call the method again.
 
         Example:
             >>> client.version_at("/plan.txt", datetime(2026, 12, 21, 15)).size
@@ -77,10 +78,10 @@ class MomentCalls(ReadCalls):
             return None
 
     async def _make_it_as_at(self, path: str, at: Moment, preview: Preview | None) -> Restored:
-        """Make a path, and all below it, what they were at a moment, or only ``preview`` that.
+        """Restore a path recursively to a point in time, or do a dry run if ``preview`` is set.
 
         Raises:
-            BadRequestError: The moment is still to come, or the server is too old.
+            BadRequestError: The time is in the future, or the server is too old.
         """
         given = {name: one for name, one in (preview or Preview())._asdict().items() if one}
         call = Call(
@@ -115,5 +116,5 @@ def version_of(entry: Entry) -> Version:
 
 
 def in_ms(at: Moment) -> int:
-    """Return a moment in milliseconds since the Unix epoch."""
+    """Convert a time to milliseconds since the Unix epoch."""
     return at if isinstance(at, int) else round(at.timestamp() * 1000)

@@ -1,4 +1,4 @@
-"""Finds files by what is known of them, and hears what changes about the answer."""
+"""Finds files by their metadata, and watches the results for changes."""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -15,20 +15,20 @@ from aeorsync.errors import UNREADABLE, BadRequestError
 from aeorsync.remote.messages import Request
 
 Between: TypeAlias = tuple[int | None, int | None]
-"""The least and the greatest; None for no limit."""
+"""A minimum and a maximum. None means no limit."""
 Kind: TypeAlias = Literal["enter", "update", "leave", "ready", "reset"]
 _KINDS: Final[dict[str, Kind]] = {kind: kind for kind in get_args(Kind)}
 
 
 class QueryCalls(EventCalls):
-    """Find files, once or for ever."""
+    """Calls that run or watch a metadata query."""
 
-    def query(  # noqa: PLR0913  # what may be asked
+    def query(  # noqa: PLR0913  # query filters
         self,
         path: str = "/",
         *,
         glob: str | None = None,
-        type: str | None = None,  # noqa: A002  # as the protocol has it
+        type: str | None = None,  # noqa: A002  # the protocol's name
         size: Between | None = None,
         mtime: Between | None = None,
         created_at: Between | None = None,
@@ -40,28 +40,29 @@ class QueryCalls(EventCalls):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Entry, None]:
-        """Yield the files, links and folders at any depth of which all that is said is true.
+        """Yield the files, links and folders at any depth that match all given filters.
 
-        What is there all the while is told once, whatever others write meanwhile.
+        An entry that exists throughout the query is yielded exactly once, even with concurrent
+        writes.
 
         Args:
-            path: The folder to look in.
-            glob: With a slash the whole path has to match, else the name.
-            type: ``file``, ``folder``, ``symlink``, or a media type of files, as ``text/*``.
-            size: The least and the greatest number of bytes; None for no limit.
-            mtime: The same for when the content changed, in milliseconds since the Unix epoch.
-            created_at: The same for when the path came to be.
-            updated_at: The same for when this version was accepted by a server.
-            sort: By what; ``name`` goes by the bytes of whole paths.
-            descending: The largest first.
-            limit: At most so many.
-            snapshot: Name or id of a snapshot to look into.
-            fork: Name or id of a fork to look into.
-            consistency: For this call only; see `Consistency`.
+            path: The folder to search.
+            glob: A pattern for the name, or for the whole path if the pattern contains a slash.
+            type: ``file``, ``folder``, ``symlink``, or a media type such as ``text/*``.
+            size: Minimum and maximum size in bytes. None means no limit.
+            mtime: Range of modification times, in milliseconds since the Unix epoch.
+            created_at: Range of times at which the path was created.
+            updated_at: Range of times at which a server accepted the version.
+            sort: The sort key. ``name`` sorts full paths bytewise.
+            descending: Sort in descending order.
+            limit: Maximum number of results.
+            snapshot: Name or ID of a snapshot to search.
+            fork: Name or ID of a fork to search.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: No such folder.
-            BadRequestError: The glob or the type cannot be read.
+            NotFoundError: The folder does not exist.
+            BadRequestError: ``glob`` or ``type`` is invalid.
 
         Example:
             >>> for entry in client.query("/photos", type="image/*", size=(10_000_000, None)):
@@ -97,12 +98,12 @@ class QueryCalls(EventCalls):
             if not after:
                 return
 
-    def watch(  # noqa: PLR0913  # what may be asked
+    def watch(  # noqa: PLR0913  # query filters
         self,
         path: str = "/",
         *,
         glob: str | None = None,
-        type: str | None = None,  # noqa: A002  # as the protocol has it
+        type: str | None = None,  # noqa: A002  # the protocol's name
         size: Between | None = None,
         mtime: Between | None = None,
         created_at: Between | None = None,
@@ -110,30 +111,30 @@ class QueryCalls(EventCalls):
         last_id: str | None = None,
         reconnect: bool = True,
     ) -> AsyncGenerator[Change, None]:
-        """Yield what `query` finds, and then what changes about that.
+        """Yield the results of `query`, followed by changes to those results.
 
-        Close the iterator to stop, from any thread.
+        Close the iterator to stop. Any thread may close it.
 
-        All that matches comes as ``enter``, then ``ready``. From there on each change is told
-        once, as ``enter``, ``update`` or ``leave``. A stream that breaks is taken up again where
-        it was. Where the server cannot go on there, ``reset`` says so: forget all entries, they
-        come anew.
+        Each initial result is yielded as ``enter``, followed by one ``ready``. Each later change
+        is yielded once, as ``enter``, ``update`` or ``leave``. An interrupted stream resumes where
+        it stopped. If the server cannot resume, ``reset`` is yielded. The caller must then discard
+        all entries, and they are sent again.
 
         Args:
-            path: The folder to look in.
-            glob: See `query`, as for all that follow.
-            type: What they are.
-            size: Bytes.
-            mtime: When the content changed.
-            created_at: When the path came to be.
-            updated_at: When this version was accepted.
-            last_id: Go on after this change, which the same query told.
-            reconnect: False: raise when the stream breaks.
+            path: The folder to watch.
+            glob: A name or path pattern. See `query` for this and the following filters.
+            type: Entry type or media type.
+            size: Range of sizes in bytes.
+            mtime: Range of modification times.
+            created_at: Range of times at which the path was created.
+            updated_at: Range of times at which a server accepted the version.
+            last_id: Resume after the change with this ID, which must come from the same query.
+            reconnect: If False, raise an exception when the stream is interrupted.
 
         Raises:
-            NotFoundError: No such folder.
-            UnavailableError: The server was never reached, or the stream broke and is not to be
-                taken up again.
+            NotFoundError: The folder does not exist.
+            UnavailableError: The server was never reached, or the stream was interrupted and is
+                not resumed.
 
         Example:
             >>> found = {}
@@ -155,7 +156,7 @@ class QueryCalls(EventCalls):
     ) -> AsyncGenerator[list[Change], None]:
         async with aclosing(events):
             async for some in events:
-                # Newer servers may tell of other things, too.
+                # Newer servers may send other event types, too.
                 yield [self._change(event) for event in some if event.kind in _KINDS]
 
     def _change(self, event: Event) -> Change:
