@@ -175,7 +175,7 @@ class Reader(io.RawIOBase):
         size = self._download.stop - self._start
         origins = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: size}
         if whence not in origins or origins[whence] + offset < 0:
-            raise ValueError("no such place in a file")
+            raise ValueError("invalid seek position")
         self._at = origins[whence] + offset
         return self._at
 

@@ -145,12 +145,14 @@ def connect(url: str, key: str | None, authorities: Path | None) -> Connection:
         StartupError: ``authorities`` cannot be loaded.
     """
     if not url.lower().startswith(("http://", "https://")):
-        raise BadRequestError(f"{url!r} is no address of a server: write http:// or https://")
+        raise BadRequestError(f"{url!r} is not a server URL: start it with http:// or https://")
     trust = None if authorities is None else load_trust(Path(authorities))
     # A key that was read from a file ends with a line break.
     secret = None if key is None else key.strip()
     if secret is not None and not (secret.isascii() and secret.isprintable()):
-        raise BadRequestError("the key has characters that no API key and no token has")
+        raise BadRequestError(
+            "the key contains characters that are not valid in an API key or token"
+        )
     mint = None if secret is None else lambda: secret
     return Connection(url.rstrip("/"), mint, trust=trust, size=_CONNECTIONS)
 
@@ -259,7 +261,9 @@ class Caller:
             async for piece in answer.pieces:
                 body += piece
                 if len(body) > MAX_ANSWER:
-                    raise TooLargeError(f"{self.address} answered over {MAX_ANSWER} bytes")
+                    raise TooLargeError(
+                        f"the response from {self.address} exceeds {MAX_ANSWER} bytes"
+                    )
         return bytes(body)
 
     async def _fields(

@@ -13,7 +13,7 @@ async def pages(
     while True:
         page = await diff(cursor, globs, packed=True)
         if page.more and page.root_hash == cursor:
-            raise BadRequestError("the server tells the same page again and again")
+            raise BadRequestError("the server keeps returning the same page")
         yield page
         if not page.more:
             return

@@ -172,7 +172,7 @@ class ConflictCalls(Caller):
             return await self._decide(path, {**body, "give_up": ""}, if_match, consistency)
         except (BadRequestError, NotFoundError) as error:
             if error.message.endswith(_REFUSALS):
-                text = f"the server is too old for that; {path} was not changed"
+                text = f"the server is too old for this operation; {path} was not changed"
                 raise BadRequestError(text) from error
             raise
 

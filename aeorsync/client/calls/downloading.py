@@ -157,7 +157,7 @@ class GetCalls(MomentCalls):
             BadRequestError: A version, snapshot or fork was also given.
         """
         if any(other is not None for other in others):
-            raise BadRequestError("say a moment, a version, a snapshot or a fork; one of them")
+            raise BadRequestError("specify only one of a time, a version, a snapshot or a fork")
         if consistency is not None:
             # A quorum read makes the server catch up with a majority, including history.
             await self.exists(path, consistency=consistency)
@@ -221,7 +221,7 @@ class Partial:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             os.close(handle)
-            raise BusyError(f"another process is fetching {self._to} just now") from error
+            raise BusyError(f"another process is already downloading {self._to}") from error
         except OSError:
             pass  # the disk has no locks; the hash of the complete file is checked anyway
         return handle
@@ -230,7 +230,7 @@ class Partial:
         """Hash the data that was already downloaded and return its size."""
         found = os.fstat(self._file)
         if not stat.S_ISREG(found.st_mode):
-            raise ConflictError(f"{self._temp} is no file; remove it, and try again")
+            raise ConflictError(f"{self._temp} is not a regular file; remove it and try again")
         if found.st_size > self._entry.size:
             os.ftruncate(self._file, 0)
         while piece := os.read(self._file, _PIECE):
@@ -281,8 +281,7 @@ class Partial:
     def _throw_away(self) -> NoReturn:
         self._temp.unlink(missing_ok=True)
         raise CorruptError(
-            f"what came of {self._entry.path} is not what it should be, and was thrown away;"
-            " try again"
+            f"the download of {self._entry.path} failed verification and was discarded; try again"
         )
 
     def _publish(self) -> None:

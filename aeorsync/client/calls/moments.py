@@ -53,7 +53,7 @@ class MomentCalls(ReadCalls):
         then = await self._make_it_as_at(own, when, Preview())
         change = next((one for one in then.changes if one.path == own), None)
         if own in then.unknown:
-            raise NotFoundError(f"what {own} was then is not kept")
+            raise NotFoundError(f"the version of {own} from that time is no longer retained")
         if change is None and now is not None:
             if now.is_folder:
                 raise BadRequestError(f"{own} is a folder, and only files have versions")
@@ -61,7 +61,7 @@ class MomentCalls(ReadCalls):
                 raise PreconditionError(f"{own} was changed just now; try again")
             return version_of(now)
         if change is None or change.version is None:
-            raise NotFoundError(f"{own} was not there then")
+            raise NotFoundError(f"{own} did not exist at that time")
         return Version(
             id=change.version,
             written_at=change.written_at or 0,
@@ -98,7 +98,7 @@ class MomentCalls(ReadCalls):
                 # Nodes up to 0.1.1907 know only ``after``.
                 return await self._make_it_as_at(path, at, Preview(preview.after))
             if isinstance(error, InvalidFieldError) or error.message.endswith(_REFUSAL):
-                text = f"{self.address} is too old to know what was there at a moment"
+                text = f"{self.address} is too old to support point-in-time history"
                 raise BadRequestError(f"{text}; nothing was changed") from error
             raise
 
