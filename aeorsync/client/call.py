@@ -217,7 +217,7 @@ class Caller:
             headers: Additional request headers, such as a different ``Content-Type``.
             deadline_s: Timeout in seconds for receiving the whole response.
         """
-        asked = Call(
+        call = Call(
             method=method,
             path=path,
             query=query,
@@ -225,20 +225,20 @@ class Caller:
             headers=headers,
             deadline_s=deadline_s,
         )
-        return await self._ask(asked, Any)
+        return await self._ask(call, Any)
 
-    async def _ask(self, asked: Call, shape: type[T], consistency: Consistency | None = None) -> T:
+    async def _ask(self, call: Call, shape: type[T], consistency: Consistency | None = None) -> T:
         """Make a call and decode its response as the given type."""
-        return self._decoded(await self._asked(asked, consistency), shape)
+        return self._decoded(await self._asked(call, consistency), shape)
 
-    def _decoded(self, answer: bytes, shape: type[T]) -> T:
+    def _decoded(self, response: bytes, shape: type[T]) -> T:
         try:
-            return msgspec.json.decode(answer, type=shape)
+            return msgspec.json.decode(response, type=shape)
         except UNREADABLE as error:
-            raise broken(self.address, answer, error) from error
+            raise broken(self.address, response, error) from error
 
-    async def _asked(self, asked: Call, consistency: Consistency | None = None) -> bytes:
-        return await self._send(asked.request(consistency), asked.deadline_s)
+    async def _asked(self, call: Call, consistency: Consistency | None = None) -> bytes:
+        return await self._send(call.request(consistency), call.deadline_s)
 
     async def _send(self, request: Request, deadline_s: float) -> bytes:
         """Send a request, retry it if there is no response, and return the response body."""
@@ -246,9 +246,9 @@ class Caller:
 
         async def attempt() -> bytes:
             nonlocal is_sent
-            asked = again(request) if is_sent else request
+            call = again(request) if is_sent else request
             is_sent = True
-            return await self._body(asked, deadline_s)
+            return await self._body(call, deadline_s)
 
         return await self._patiently(attempt, is_repeatable=request.may_repeat)
 
@@ -256,9 +256,9 @@ class Caller:
         body = bytearray()
         async with (
             self._connection.deadline(deadline_s),
-            self._connection.exchange(request) as answer,
+            self._connection.exchange(request) as response,
         ):
-            async for piece in answer.pieces:
+            async for piece in response.pieces:
                 body += piece
                 if len(body) > MAX_ANSWER:
                     raise TooLargeError(
@@ -267,17 +267,17 @@ class Caller:
         return bytes(body)
 
     async def _fields(
-        self, asked: Call, consistency: Consistency | None = None
+        self, call: Call, consistency: Consistency | None = None
     ) -> Mapping[str, str]:
         """Make a call and return the response headers."""
-        request = asked.request(consistency)
+        request = call.request(consistency)
 
         async def once() -> Mapping[str, str]:
             async with (
-                self._connection.deadline(asked.deadline_s),
-                self._connection.exchange(request) as answer,
+                self._connection.deadline(call.deadline_s),
+                self._connection.exchange(request) as response,
             ):
-                return dict(answer.headers)
+                return dict(response.headers)
 
         return await self._patiently(once, is_repeatable=True)
 
@@ -316,8 +316,8 @@ class Caller:
         """
         if self._is_remembering is None:
             with suppress(AeorError):
-                asked = Call(method="GET", path="/blobs/config")
-                self._is_remembering = (await self._ask(asked, _Config)).remembers
+                call = Call(method="GET", path="/blobs/config")
+                self._is_remembering = (await self._ask(call, _Config)).remembers
         return self._is_remembering
 
 
