@@ -42,14 +42,14 @@ class Flow(AsyncGenerator[T, None]):
             # Use a separate task, because cancelling a generator closes it.
             self._coming = asyncio.create_task(_next(self._batches))
             self._coming.add_done_callback(_see)
-        coming = self._coming
-        await asyncio.wait((coming,))
+        pending = self._coming
+        await asyncio.wait((pending,))
         if self._is_closed:
             raise StopAsyncIteration
-        if self._coming is not coming:
+        if self._coming is not pending:
             return ()  # a concurrent waiter has consumed the batch
         self._coming = None
-        batch = coming.result()
+        batch = pending.result()
         if batch is None:
             self._is_closed = True
             raise StopAsyncIteration
