@@ -7,7 +7,7 @@ from aeorsync.core.undeleting import series_start
 
 
 def deleted_together(
-    path: str, deleted: Sequence[Trashed], there: Entry | None, *, recursive: bool
+    path: str, deleted: Sequence[Trashed], current: Entry | None, *, recursive: bool
 ) -> list[Trashed]:
     """Return the latest deletion at a path and the entries deleted together with it.
 
@@ -16,9 +16,9 @@ def deleted_together(
     own = [one for one in deleted if one.path == path]
     if not recursive or (own and own[0].entry_type != DIRECTORY):
         return own
-    if there is not None:
+    if current is not None:
         # As on a node, select the entries deleted with the previous folder at this path.
-        deleted = [one for one in deleted if there.is_folder and one.deleted_at < there.created_at]
+        deleted = [one for one in deleted if current.is_folder and one.deleted_at < current.created_at]
     last = next((one.deleted_at for one in (*own, *deleted)), 0)
     first = series_start(last, (one.deleted_at for one in deleted))
     return [one for one in deleted if first <= one.deleted_at <= last]
