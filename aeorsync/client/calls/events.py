@@ -73,12 +73,12 @@ class EventCalls(Caller):
             ...     print(event.kind, event.payload.get("entries"))
         """
         words = frozenset([kinds] if isinstance(kinds, str) else kinds)
-        asked: Query = {
+        query: Query = {
             "events": ",".join(sorted(words - {CONNECTED, DISCONNECTED})) or None,
             "path_prefix": prefix,
             "last": last or None,
         }
-        request = Request("GET", f"/system/events{print_query(asked)}")
+        request = Request("GET", f"/system/events{print_query(query)}")
         return Flow(self._listen(request, words, last_id, reconnect=reconnect))
 
     async def _listen(
@@ -96,13 +96,13 @@ class EventCalls(Caller):
                 async with aclosing(self._stream(request, last_id)) as stream:
                     async for events in stream:
                         last_id, pauses = events[-1].id or last_id, Backoff()
-                        if told := [event for event in events if _is_wanted(event.kind, words)]:
-                            yield told
+                        if wanted := [event for event in events if _is_wanted(event.kind, words)]:
+                            yield wanted
             except (UnavailableError, RateLimitedError) as error:
                 # A captive portal may respond instead of the server for a while.
-                may_pass = error.is_passing or isinstance(error, FailedError | UntrustedError)
-                is_hopeless = not (may_pass and self._was_there)
-                if is_hopeless or not reconnect:
+                may_be_transient = error.is_passing or isinstance(error, FailedError | UntrustedError)
+                is_permanent = not (may_be_transient and self._was_there)
+                if is_permanent or not reconnect:
                     raise
                 if DISCONNECTED in words:
                     yield [Event(last_id or "", DISCONNECTED, 0, {"reason": error.message})]
@@ -117,11 +117,11 @@ class EventCalls(Caller):
             fields["Last-Event-ID"] = last_id
         decoder = EventDecoder()
         request = replace(request, headers=fields, idle_s=SILENCE_S, is_stream=True)
-        async with self._connection.exchange(request) as answer:
-            if "text/event-stream" not in answer.headers.get("content-type", ""):
+        async with self._connection.exchange(request) as response:
+            if "text/event-stream" not in response.headers.get("content-type", ""):
                 raise UnavailableError(f"{self.address} sent no event stream: {STRANGER}")
             self._was_there, is_new = True, True
-            async for piece in answer.pieces:
+            async for piece in response.pieces:
                 found = decoder.feed(piece)
                 events = [
                     self._event(name, data, mark)
