@@ -181,7 +181,7 @@ class Reader(io.RawIOBase):
 
     def read(self, size: int | None = -1) -> bytes:
         """Read ``size`` bytes (fewer only at the end), or by default all remaining bytes."""
-        return self._gather(size)
+        return self._read_until(size)
 
     def readall(self) -> bytes:
         """Read all remaining bytes."""
@@ -196,7 +196,7 @@ class Reader(io.RawIOBase):
 
     def readline(self, size: int | None = -1, /) -> bytes:
         """Read one line of at most ``size`` bytes."""
-        return self._gather(size, b"\n")
+        return self._read_until(size, b"\n")
 
     def __next__(self) -> bytes:
         """Return the next line, split at `LONGEST_LINE` bytes to limit memory use."""
@@ -204,7 +204,7 @@ class Reader(io.RawIOBase):
             return line
         raise StopIteration
 
-    def _gather(self, size: int | None, until: bytes = b"") -> bytes:
+    def _read_until(self, size: int | None, until: bytes = b"") -> bytes:
         left, began = -1 if size is None else size, self._at
         pieces: list[bytes] = []
         try:
