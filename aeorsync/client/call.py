@@ -225,9 +225,9 @@ class Caller:
             headers=headers,
             deadline_s=deadline_s,
         )
-        return await self._ask(call, Any)
+        return await self._request_json(call, Any)
 
-    async def _ask(self, call: Call, shape: type[T], consistency: Consistency | None = None) -> T:
+    async def _request_json(self, call: Call, shape: type[T], consistency: Consistency | None = None) -> T:
         """Make a call and decode its response as the given type."""
         return self._decoded(await self._asked(call, consistency), shape)
 
@@ -317,7 +317,7 @@ class Caller:
         if self._is_remembering is None:
             with suppress(AeorError):
                 call = Call(method="GET", path="/blobs/config")
-                self._is_remembering = (await self._ask(call, _Config)).remembers
+                self._is_remembering = (await self._request_json(call, _Config)).remembers
         return self._is_remembering
 
 

@@ -34,7 +34,7 @@ class ConflictCalls(Caller):
         after: str | None = None
         while True:
             call = Call(method="GET", path="/sync/conflicts", query={"after": after})
-            page = await self._ask(call, Conflicts, consistency)
+            page = await self._request_json(call, Conflicts, consistency)
             found += page.items
             after = page.next
             if after is None:
@@ -50,7 +50,7 @@ class ConflictCalls(Caller):
         Raises:
             NotFoundError: The path has no conflict.
         """
-        return await self._ask(Call(method="GET", path=_place(path)), Conflict, consistency)
+        return await self._request_json(Call(method="GET", path=_place(path)), Conflict, consistency)
 
     async def resolve(
         self,
@@ -159,7 +159,7 @@ class ConflictCalls(Caller):
     ) -> Resolved:
         headers = None if if_match is None else {"If-Match": if_match}
         call = Call(method="POST", path=_place(path), body=body, headers=headers)
-        return await self._ask(call, Resolved, consistency)
+        return await self._request_json(call, Resolved, consistency)
 
     async def _ask_new(
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None

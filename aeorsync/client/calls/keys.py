@@ -57,7 +57,7 @@ class KeyCalls(Caller):
         )
         body["rules"] = [dict(rule) for rule in rules]
         # Not retried, because a second call would create a second key.
-        return await self._ask(Call(method="POST", path="/auth/keys", body=body), Key, consistency)
+        return await self._request_json(Call(method="POST", path="/auth/keys", body=body), Key, consistency)
 
     async def share(  # noqa: PLR0913  # the options of `aeorsync share`
         self,
@@ -99,7 +99,7 @@ class KeyCalls(Caller):
         )
         body = _given(public_link=link, expires_in_days=days, expires_in_minutes=minutes)
         call = Call(method="POST", path="/auth/keys", body=body)
-        return await self._ask(call, PublicLink, consistency)
+        return await self._request_json(call, PublicLink, consistency)
 
     async def revoke_key(
         self, key_id: str, *, with_made: bool = False, consistency: Consistency | None = None
@@ -122,7 +122,7 @@ class KeyCalls(Caller):
     async def _key_list(self, path: str, consistency: Consistency | None) -> list[Key]:
         # One of the two paths returns a list, the other an object with a list.
         shape: Any = list[Key] | Items[Key]
-        reply: list[Key] | Items[Key] = await self._ask(
+        reply: list[Key] | Items[Key] = await self._request_json(
             Call(method="GET", path=path), shape, consistency
         )
         return reply if isinstance(reply, list) else reply.items

@@ -92,7 +92,7 @@ class MomentCalls(ReadCalls):
             deadline_s=LONG_S,
         )
         try:
-            return await self._ask(call, Restored)
+            return await self._request_json(call, Restored)
         except BadRequestError as error:
             if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
                 # Nodes up to 0.1.1907 know only ``after``.

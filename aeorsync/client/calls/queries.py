@@ -91,7 +91,7 @@ class QueryCalls(EventCalls):
                 may_repeat=True,
                 deadline_s=LONG_S,
             )
-            page = await self._ask(call, Page, consistency)
+            page = await self._request_json(call, Page, consistency)
             yield page.items
             after = page.next
             limit = None if limit is None else limit - len(page.items)

@@ -44,4 +44,4 @@ class SearchCalls(Caller):
             "after": after,
             "nodes": "all" if all_nodes else None,
         }
-        return await self._ask(Call(method="GET", path="/search", query=query), Found)
+        return await self._request_json(Call(method="GET", path="/search", query=query), Found)

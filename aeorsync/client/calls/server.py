@@ -12,11 +12,11 @@ class NodeCalls(Caller):
 
     async def health(self) -> Json:
         """Return ``status`` and ``version``; needs no key."""
-        return await self._ask(Call(method="GET", path="/system/health"), Json)
+        return await self._request_json(Call(method="GET", path="/system/health"), Json)
 
     async def status(self) -> Json:
         """Return who the server is, its root hash and its peers."""
-        return await self._ask(Call(method="GET", path="/sync/status"), Json)
+        return await self._request_json(Call(method="GET", path="/sync/status"), Json)
 
     async def trigger(
         self,
@@ -39,12 +39,12 @@ class NodeCalls(Caller):
         call = Call(
             method="POST", path="/sync/trigger", query=query, may_repeat=True, deadline_s=LONG_S
         )
-        return await self._ask(call, Json)
+        return await self._request_json(call, Json)
 
     async def stop_cycles(self, peer: int | None = None) -> Json:
         """Stop the running cycles with the peers, or with one; what they have taken stays."""
         call = Call(method="POST", path="/sync/stop", query={"peer": peer}, may_repeat=True)
-        return await self._ask(call, Json)
+        return await self._request_json(call, Json)
 
     async def purge(
         self,
@@ -69,11 +69,11 @@ class NodeCalls(Caller):
         if old_versions:
             body["old_versions"] = True
         call = Call(method="POST", path="/system/purges", body=body, deadline_s=LONG_S)
-        return await self._ask(call, Json)
+        return await self._request_json(call, Json)
 
     async def purges(self) -> Json:
         """Return what was purged, as ``items``; each has ``nodes``, with ``done`` for each."""
-        return await self._ask(Call(method="GET", path="/system/purges"), Json)
+        return await self._request_json(Call(method="GET", path="/system/purges"), Json)
 
     async def placement(self, path: str | None = None) -> Json:
         """Return which nodes keep the content of files, where folders limit their copies.
@@ -82,4 +82,4 @@ class NodeCalls(Caller):
             path: Only where this file belongs, and whether its bytes are on the server.
         """
         call = Call(method="GET", path="/sync/placement", query={"path": path})
-        return await self._ask(call, Json)
+        return await self._request_json(call, Json)

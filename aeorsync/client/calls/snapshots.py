@@ -42,7 +42,7 @@ class VersionCalls(MomentCalls):
                 query={"limit": left, "after": after},
                 deadline_s=LONG_S,
             )
-            page = await self._ask(call, History, consistency)
+            page = await self._request_json(call, History, consistency)
             rows = page.history if found is None else found.history + page.history
             kept = page.kept if found is None else found.kept + page.kept
             found = msgspec.structs.replace(found or page, history=rows, kept=kept)
@@ -110,7 +110,7 @@ class VersionCalls(MomentCalls):
         else:
             where = place(where, path)
         call = Call(method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_S)
-        return await self._ask(call, Restored, consistency)
+        return await self._request_json(call, Restored, consistency)
 
     async def snapshots(self, *, consistency: Consistency | None = None) -> list[Snapshot]:
         """Return the snapshots, oldest first.
@@ -119,7 +119,7 @@ class VersionCalls(MomentCalls):
             consistency: For this call only; see `Consistency`.
         """
         call = Call(method="GET", path="/versions/snapshots")
-        return (await self._ask(call, Items[Snapshot], consistency)).items
+        return (await self._request_json(call, Items[Snapshot], consistency)).items
 
     async def snapshot(
         self,
@@ -139,7 +139,7 @@ class VersionCalls(MomentCalls):
             ConflictError: The name is taken.
         """
         body = {"name": name, "metadata": dict(metadata or {})}
-        return await self._ask(
+        return await self._request_json(
             Call(method="POST", path="/versions/snapshots", body=body), Snapshot, consistency
         )
 
@@ -178,7 +178,7 @@ class VersionCalls(MomentCalls):
             consistency: For this call only; see `Consistency`.
         """
         return (
-            await self._ask(Call(method="GET", path="/versions/forks"), Items[Fork], consistency)
+            await self._request_json(Call(method="GET", path="/versions/forks"), Items[Fork], consistency)
         ).items
 
     async def fork(
@@ -192,7 +192,7 @@ class VersionCalls(MomentCalls):
             consistency: For this call only; see `Consistency`.
         """
         body = {"name": name} if base is None else {"name": name, "base": base}
-        return await self._ask(
+        return await self._request_json(
             Call(method="POST", path="/versions/forks", body=body), Fork, consistency
         )
 
@@ -224,7 +224,7 @@ class VersionCalls(MomentCalls):
         while True:
             query = {"after": after}
             call = Call(method="GET", path=f"{where}/changes", query=query, deadline_s=LONG_S)
-            page = await self._ask(call, Items[Difference], consistency)
+            page = await self._request_json(call, Items[Difference], consistency)
             found += page.items
             after = page.next
             if after is None:
@@ -242,7 +242,7 @@ class VersionCalls(MomentCalls):
         call = Call(
             method="POST", path=f"{_one('/versions/forks', fork)}/promote", deadline_s=LONG_S
         )
-        return await self._ask(call, Promoted, consistency)
+        return await self._request_json(call, Promoted, consistency)
 
     async def abandon(self, fork: str, *, consistency: Consistency | None = None) -> None:
         """End a fork and forget what it changed.

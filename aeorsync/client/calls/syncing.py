@@ -67,7 +67,7 @@ class SyncCalls(Caller):
 
     async def blob_config(self) -> blobs.ConfigReply:
         """How chunks are named and how long they may be."""
-        return await self._ask(Call(method="GET", path="/blobs/config"), blobs.ConfigReply)
+        return await self._request_json(Call(method="GET", path="/blobs/config"), blobs.ConfigReply)
 
     async def knows_deltas(self) -> bool:
         """Whether the server makes chunks of others; asked once."""
@@ -106,7 +106,7 @@ class SyncCalls(Caller):
         call = Call(
             method="POST", path="/sync/diff", body=asked, may_repeat=True, deadline_s=LONG_S
         )
-        return await self._ask(call, DiffReply)
+        return await self._request_json(call, DiffReply)
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
         """Ask what became of some versions.
@@ -119,7 +119,7 @@ class SyncCalls(Caller):
         for at in range(0, len(some), MAX_ASKED):
             asked = SeenRequest(dict(some[at : at + MAX_ASKED]))
             call = Call(method="POST", path="/sync/seen", body=asked, may_repeat=True)
-            reply = await self._ask(call, SeenReply)
+            reply = await self._request_json(call, SeenReply)
             found.stands.extend(reply.stands)
             found.past.extend(reply.past)
             found.late.extend(reply.late)
@@ -142,7 +142,7 @@ class SyncCalls(Caller):
             asked = DeletionsRequest(dict(some[at : at + MAX_ASKED]), confirm)
             call = Call(method="POST", path="/sync/deletions", body=asked, may_repeat=True)
             with suppress(NotFoundError):
-                found |= (await self._ask(call, DeletionsReply)).deleted_at
+                found |= (await self._request_json(call, DeletionsReply)).deleted_at
         return found
 
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
@@ -157,7 +157,7 @@ class SyncCalls(Caller):
             asked = SeenRequest({}, dict(some[at : at + MAX_ASKED]))
             call = Call(method="POST", path="/sync/seen", body=asked, may_repeat=True)
             with suppress(BadRequestError):
-                found.update((await self._ask(call, SeenReply)).older)
+                found.update((await self._request_json(call, SeenReply)).older)
         return found
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
@@ -181,7 +181,7 @@ class SyncCalls(Caller):
                     may_repeat=True,
                     deadline_s=LONG_S,
                 )
-                reply = await self._ask(call, TrashReply)
+                reply = await self._request_json(call, TrashReply)
                 found.items.extend(reply.items)
                 found.restorable.extend(reply.restorable)
                 if 0 < (count := len(reply.remaining)) < len(part.paths):
@@ -205,7 +205,7 @@ class SyncCalls(Caller):
             return parse_ids(await self._send(request, CALL_S))
         asked = blobs.CheckRequest([name.hex() for name in names])
         call = Call(method="POST", path="/blobs/check", body=asked, may_repeat=True)
-        return [parse_hash(text) for text in (await self._ask(call, blobs.CheckReply)).needed]
+        return [parse_hash(text) for text in (await self._request_json(call, blobs.CheckReply)).needed]
 
     async def send_chunks(
         self,

@@ -45,7 +45,7 @@ class TimelineCalls(ReadCalls):
             deadline_s=LONG_S,
         )
         try:
-            return await self._ask(call, Timeline, consistency)
+            return await self._request_json(call, Timeline, consistency)
         except NotFoundError as error:
             if error.told != _NO_ROUTE:
                 raise

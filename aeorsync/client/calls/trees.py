@@ -114,7 +114,7 @@ class TreeCalls(Caller):
         url = place("/files", path) + ("/" if path.strip("/") else "")
         query = {"limit": MAX_ROWS, **query}
         call = Call(method="GET", path=url, query=query, deadline_s=LONG_S)
-        return await self._ask(call, Page, consistency)
+        return await self._request_json(call, Page, consistency)
 
     def search(
         self,
@@ -210,7 +210,7 @@ class TreeCalls(Caller):
             body={"path": path},
             may_repeat=True,
         )
-        return (await self._ask(call, _Made, consistency)).created
+        return (await self._request_json(call, _Made, consistency)).created
 
     async def link(
         self,
@@ -238,7 +238,7 @@ class TreeCalls(Caller):
             body={"target": target},
             headers=None if base is None else {"X-AeorSync-Base": base or '""'},
         )
-        return await self._ask(call, Written, consistency)
+        return await self._request_json(call, Written, consistency)
 
     async def delete(
         self,
@@ -320,7 +320,7 @@ class TreeCalls(Caller):
             headers=None if if_match is None else {"If-Match": if_match},
             deadline_s=LONG_S,
         )
-        return (await self._ask(call, _Moved, consistency)).public_links
+        return (await self._request_json(call, _Moved, consistency)).public_links
 
     async def patch(  # what may be said of it
         self,
@@ -370,7 +370,7 @@ class TreeCalls(Caller):
             },
             deadline_s=LONG_S,
         )
-        return await self._ask(call, Written, consistency)
+        return await self._request_json(call, Written, consistency)
 
     async def copy(  # what may be said of it
         self,
@@ -418,7 +418,7 @@ class TreeCalls(Caller):
             may_repeat=not exact,
             deadline_s=LONG_S,
         )
-        return await self._ask(call, Copied, consistency)
+        return await self._request_json(call, Copied, consistency)
 
     async def trash(
         self,
@@ -439,7 +439,7 @@ class TreeCalls(Caller):
         after = "" if limit is None else None
         while True:
             call = Call(method="GET", path="/files/deleted", query={**query, "after": after})
-            page = await self._ask(call, Items[Trashed], consistency)
+            page = await self._request_json(call, Items[Trashed], consistency)
             found += page.items
             after = page.next
             if after is None:
@@ -466,7 +466,7 @@ class TreeCalls(Caller):
         if recursive:
             body["recursive"] = True
         call = Call(method="POST", path="/files/restore", body=body, deadline_s=LONG_S)
-        return await self._ask(call, Undeleted, consistency)
+        return await self._request_json(call, Undeleted, consistency)
 
 
 async def _sorted(pages: _Pages, sort: Sort, *, descending: bool = False) -> _Pages:
