@@ -229,7 +229,7 @@ class Caller:
 
     async def _request_json(self, call: Call, shape: type[T], consistency: Consistency | None = None) -> T:
         """Make a call and decode its response as the given type."""
-        return self._decoded(await self._asked(call, consistency), shape)
+        return self._decoded(await self._request_bytes(call, consistency), shape)
 
     def _decoded(self, response: bytes, shape: type[T]) -> T:
         try:
@@ -237,7 +237,7 @@ class Caller:
         except UNREADABLE as error:
             raise broken(self.address, response, error) from error
 
-    async def _asked(self, call: Call, consistency: Consistency | None = None) -> bytes:
+    async def _request_bytes(self, call: Call, consistency: Consistency | None = None) -> bytes:
         return await self._send(call.request(consistency), call.deadline_s)
 
     async def _send(self, request: Request, deadline_s: float) -> bytes:

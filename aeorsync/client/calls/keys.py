@@ -115,7 +115,7 @@ class KeyCalls(Caller):
             consistency: Overrides the client's `Consistency` for this call.
         """
         query = {"with_made": with_made}
-        await self._asked(
+        await self._request_bytes(
             Call(method="DELETE", path=f"/auth/keys/{key_id}", query=query), consistency
         )
 

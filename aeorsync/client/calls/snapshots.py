@@ -156,7 +156,7 @@ class VersionCalls(MomentCalls):
         call = Call(
             method="PATCH", path=_one("/versions/snapshots", snapshot), body={"name": name}
         )
-        await self._asked(call, consistency)
+        await self._request_bytes(call, consistency)
 
     async def delete_snapshot(
         self, snapshot: str, *, consistency: Consistency | None = None
@@ -167,7 +167,7 @@ class VersionCalls(MomentCalls):
             snapshot: Its name or id.
             consistency: For this call only; see `Consistency`.
         """
-        await self._asked(
+        await self._request_bytes(
             Call(method="DELETE", path=_one("/versions/snapshots", snapshot)), consistency
         )
 
@@ -251,7 +251,7 @@ class VersionCalls(MomentCalls):
             fork: Its name or id.
             consistency: For this call only; see `Consistency`.
         """
-        await self._asked(Call(method="DELETE", path=_one("/versions/forks", fork)), consistency)
+        await self._request_bytes(Call(method="DELETE", path=_one("/versions/forks", fork)), consistency)
 
 
 def _one(prefix: str, name: str) -> str:

@@ -282,7 +282,7 @@ class TreeCalls(Caller):
             # `NotFoundError`.
             may_repeat=False,
         )
-        await self._asked(call, consistency)
+        await self._request_bytes(call, consistency)
 
     async def move(  # what may be said of it
         self,
