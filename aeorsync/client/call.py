@@ -229,9 +229,9 @@ class Caller:
 
     async def _request_json(self, call: Call, shape: type[T], consistency: Consistency | None = None) -> T:
         """Make a call and decode its response as the given type."""
-        return self._decoded(await self._request_bytes(call, consistency), shape)
+        return self._decode(await self._request_bytes(call, consistency), shape)
 
-    def _decoded(self, response: bytes, shape: type[T]) -> T:
+    def _decode(self, response: bytes, shape: type[T]) -> T:
         try:
             return msgspec.json.decode(response, type=shape)
         except UNREADABLE as error:

@@ -258,7 +258,7 @@ class SyncCalls(Caller):
         The others are durable when this returns, and stay for a day.
         """
         framed = self._framed("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
-        reply = self._decoded(await self._send(framed, LONG_S), RecipesReply)
+        reply = self._decode(await self._send(framed, LONG_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
     async def commit(
@@ -344,7 +344,7 @@ class SyncCalls(Caller):
             is_sent = True
             return await self._body(asked, LONG_S if along is None else _DAY_S)
 
-        return self._decoded(await self._patiently(attempt, is_repeatable=True), blobs.CommitReply)
+        return self._decode(await self._patiently(attempt, is_repeatable=True), blobs.CommitReply)
 
     async def committed(self, op: str) -> blobs.CommitReply:
         """Ask what became of a commit whose answer was not heard.
@@ -355,7 +355,7 @@ class SyncCalls(Caller):
         Raises:
             NotFoundError: The server does not remember it: it never came, or was long ago.
         """
-        return self._decoded(await self._send(_named(op), CALL_S), blobs.CommitReply)
+        return self._decode(await self._send(_named(op), CALL_S), blobs.CommitReply)
 
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False

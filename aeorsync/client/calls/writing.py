@@ -175,7 +175,7 @@ class WriteCalls(SyncCalls):
         url = place("/files", path) + print_query({"fork": wish.fork})
         request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_S)
         try:
-            return self._decoded(await self._send(request, LONG_S), Written)
+            return self._decode(await self._send(request, LONG_S), Written)
         except PreconditionError as error:
             own = await self._own(path, body, wish) if error.is_doubtful else None
             if own is None:
@@ -219,7 +219,7 @@ class WriteCalls(SyncCalls):
         fields = wish.fields()
         url = place("/files", path) + print_query({"fork": wish.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_S)
-        return self._decoded(await self._body(request, deadline_s=24 * 3600), Written)
+        return self._decode(await self._body(request, deadline_s=24 * 3600), Written)
 
     async def _put_chunks(
         self,
