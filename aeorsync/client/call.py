@@ -248,11 +248,11 @@ class Caller:
             nonlocal is_sent
             call = again(request) if is_sent else request
             is_sent = True
-            return await self._body(call, deadline_s)
+            return await self._read_body(call, deadline_s)
 
         return await self._patiently(attempt, is_repeatable=request.may_repeat)
 
-    async def _body(self, request: Request, deadline_s: float) -> bytes:
+    async def _read_body(self, request: Request, deadline_s: float) -> bytes:
         body = bytearray()
         async with (
             self._connection.deadline(deadline_s),

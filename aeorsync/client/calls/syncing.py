@@ -340,9 +340,9 @@ class SyncCalls(Caller):
             if is_sent:
                 # Only the server knows whether it carried out the last attempt.
                 with suppress(NotFoundError):
-                    return await self._body(_named(request.op), CALL_S)
+                    return await self._read_body(_named(request.op), CALL_S)
             is_sent = True
-            return await self._body(asked, LONG_S if along is None else _DAY_S)
+            return await self._read_body(asked, LONG_S if along is None else _DAY_S)
 
         return self._decode(await self._patiently(attempt, is_repeatable=True), blobs.CommitReply)
 

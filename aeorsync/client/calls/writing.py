@@ -219,7 +219,7 @@ class WriteCalls(SyncCalls):
         fields = wish.fields()
         url = place("/files", path) + print_query({"fork": wish.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_S)
-        return self._decode(await self._body(request, deadline_s=24 * 3600), Written)
+        return self._decode(await self._read_body(request, deadline_s=24 * 3600), Written)
 
     async def _put_chunks(
         self,
