@@ -266,7 +266,7 @@ class Caller:
                     )
         return bytes(body)
 
-    async def _fields(
+    async def _request_headers(
         self, call: Call, consistency: Consistency | None = None
     ) -> Mapping[str, str]:
         """Make a call and return the response headers."""

@@ -237,7 +237,7 @@ class ReadCalls(Caller):
             query={**query, "nofollow": None if follow else True},
         )
         try:
-            found = entry_of(path, await self._fields(call, consistency))
+            found = entry_of(path, await self._request_headers(call, consistency))
         except NotFoundError as error:
             if version or snapshot or fork:
                 await self._ask_why(call)

@@ -190,7 +190,7 @@ class WriteCalls(SyncCalls):
         """
         url, query = place("/files", path), {"fork": wish.fork}
         try:
-            there = await self._fields(Call(method="HEAD", path=url, query=query))
+            there = await self._request_headers(Call(method="HEAD", path=url, query=query))
         except NotFoundError:
             return None
         name = content_hash(body).hex()
