@@ -250,7 +250,7 @@ class Caller:
             is_sent = True
             return await self._read_body(call, deadline_s)
 
-        return await self._patiently(attempt, is_repeatable=request.may_repeat)
+        return await self._with_retries(attempt, is_repeatable=request.may_repeat)
 
     async def _read_body(self, request: Request, deadline_s: float) -> bytes:
         body = bytearray()
@@ -279,9 +279,9 @@ class Caller:
             ):
                 return dict(response.headers)
 
-        return await self._patiently(once, is_repeatable=True)
+        return await self._with_retries(once, is_repeatable=True)
 
-    async def _patiently(self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool) -> T:
+    async def _with_retries(self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool) -> T:
         """Retry an attempt according to the rules in the module docstring."""
         clock = asyncio.get_running_loop().time
         began, end = clock(), 0.0

@@ -327,7 +327,7 @@ class ReadCalls(Caller):
 
     async def patiently_open(self, stack: AsyncExitStack, request: Request) -> Answer:
         """Ask for bytes; the answer stays open until the stack is closed."""
-        return await self._patiently(
+        return await self._with_retries(
             lambda: stack.enter_async_context(self._connection.exchange(request)),
             is_repeatable=True,
         )

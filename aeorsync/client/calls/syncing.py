@@ -344,7 +344,7 @@ class SyncCalls(Caller):
             is_sent = True
             return await self._read_body(asked, LONG_S if along is None else _DAY_S)
 
-        return self._decode(await self._patiently(attempt, is_repeatable=True), blobs.CommitReply)
+        return self._decode(await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply)
 
     async def committed(self, op: str) -> blobs.CommitReply:
         """Ask what became of a commit whose answer was not heard.
