@@ -293,7 +293,7 @@ class Caller:
                 pause = pauses.next(error)
                 waits_since = began if isinstance(error, SilentError) else clock()
                 end = end or waits_since + self._patience_s
-                if clock() + pause > end or not await self._is_worth_it(error, is_repeatable):
+                if clock() + pause > end or not await self._should_retry(error, is_repeatable):
                     raise
                 await asyncio.sleep(pause)
             else:
@@ -304,7 +304,7 @@ class Caller:
         """Sleep for the next backoff delay before resuming an interrupted operation."""
         await asyncio.sleep(pauses.next())
 
-    async def _is_worth_it(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
+    async def _should_retry(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
         if not error.is_passing or not isinstance(error, UnavailableError):
             return error.is_passing
         return self._was_there and (is_repeatable or bool(await self._remembers()))
