@@ -307,9 +307,9 @@ class Caller:
     async def _should_retry(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
         if not error.is_passing or not isinstance(error, UnavailableError):
             return error.is_passing
-        return self._was_there and (is_repeatable or bool(await self._remembers()))
+        return self._was_there and (is_repeatable or bool(await self._deduplicates_requests()))
 
-    async def _remembers(self) -> bool | None:
+    async def _deduplicates_requests(self) -> bool | None:
         """Return whether the server deduplicates retried requests, or None if it is unreachable.
 
         The server is queried on first use, and the result is cached.

@@ -404,7 +404,7 @@ class TreeCalls(Caller):
             >>> client.copy("/plan.txt", "/plan.txt.bak", exact=True).copied
             ['/plan.txt.bak']
         """
-        if exact and await self._remembers() is False:
+        if exact and await self._deduplicates_requests() is False:
             # It would not look at that, and make a folder.
             raise BadRequestError("the server is too old to copy to a path; nothing was copied")
         sources = [paths] if isinstance(paths, str) else list(paths)
