@@ -168,7 +168,7 @@ class Caller:
     def __init__(self, connection: Connection, patience_s: float) -> None:
         self._connection = connection
         self._patience_s = patience_s
-        self._was_there = False
+        self._has_responded = False
         self._is_remembering: bool | None = None
 
     async def __aenter__(self) -> Self:
@@ -190,7 +190,7 @@ class Caller:
     def beside(self, kind: type[C]) -> C:
         """Return another group of calls that shares this connection. Close only one of them."""
         other = kind(self._connection, self._patience_s)
-        other._was_there = self._was_there  # noqa: SLF001  # an object of the same base class
+        other._has_responded = self._has_responded  # noqa: SLF001  # an object of the same base class
         return other
 
     async def close(self) -> None:
@@ -297,7 +297,7 @@ class Caller:
                     raise
                 await asyncio.sleep(pause)
             else:
-                self._was_there = True
+                self._has_responded = True
                 return result
 
     async def rest(self, pauses: "Backoff") -> None:
@@ -307,7 +307,7 @@ class Caller:
     async def _should_retry(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
         if not error.is_passing or not isinstance(error, UnavailableError):
             return error.is_passing
-        return self._was_there and (is_repeatable or bool(await self._deduplicates_requests()))
+        return self._has_responded and (is_repeatable or bool(await self._deduplicates_requests()))
 
     async def _deduplicates_requests(self) -> bool | None:
         """Return whether the server deduplicates retried requests, or None if it is unreachable.

@@ -101,7 +101,7 @@ class EventCalls(Caller):
             except (UnavailableError, RateLimitedError) as error:
                 # A captive portal may respond instead of the server for a while.
                 may_be_transient = error.is_passing or isinstance(error, FailedError | UntrustedError)
-                is_permanent = not (may_be_transient and self._was_there)
+                is_permanent = not (may_be_transient and self._has_responded)
                 if is_permanent or not reconnect:
                     raise
                 if DISCONNECTED in words:
@@ -120,7 +120,7 @@ class EventCalls(Caller):
         async with self._connection.exchange(request) as response:
             if "text/event-stream" not in response.headers.get("content-type", ""):
                 raise UnavailableError(f"{self.address} sent no event stream: {STRANGER}")
-            self._was_there, is_new = True, True
+            self._has_responded, is_new = True, True
             async for piece in response.pieces:
                 found = decoder.feed(piece)
                 events = [

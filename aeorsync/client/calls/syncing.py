@@ -248,7 +248,7 @@ class SyncCalls(Caller):
         request = Request("POST", "/blobs/parts", b"".join(ids), fields)
         async with aclosing(framed.frames(self._connection, request)) as batches:
             async for batch in batches:
-                self._was_there = True
+                self._has_responded = True
                 found.update(parse_parts(one.payload) for one in batch if one.kind is Kind.PARTS)
         return found
 
@@ -387,7 +387,7 @@ class SyncCalls(Caller):
         )
         async with aclosing(coming):
             async for chunks in coming:
-                self._was_there = True
+                self._has_responded = True
                 yield chunks
 
     def _framed(self, path: str, *pieces: bytes | memoryview, may_repeat: bool = True) -> Request:
