@@ -169,7 +169,7 @@ class Caller:
         self._connection = connection
         self._patience_s = patience_s
         self._has_responded = False
-        self._is_remembering: bool | None = None
+        self._deduplicates: bool | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -314,11 +314,11 @@ class Caller:
 
         The server is queried on first use, and the result is cached.
         """
-        if self._is_remembering is None:
+        if self._deduplicates is None:
             with suppress(AeorError):
                 call = Call(method="GET", path="/blobs/config")
-                self._is_remembering = (await self._request_json(call, _Config)).remembers
-        return self._is_remembering
+                self._deduplicates = (await self._request_json(call, _Config)).remembers
+        return self._deduplicates
 
 
 class Items(msgspec.Struct, Generic[T], frozen=True):
