@@ -20,7 +20,7 @@ class Flow(AsyncGenerator[T, None]):
     def __init__(self, batches: AsyncGenerator[Sequence[T], None]) -> None:
         self._batches = batches
         self._items: Iterator[T] = iter(())
-        self._coming: asyncio.Task[Sequence[T] | None] | None = None
+        self._pending: asyncio.Task[Sequence[T] | None] | None = None
         self._is_closed = False
 
     async def asend(self, _value: None = None, /) -> T:
@@ -38,17 +38,17 @@ class Flow(AsyncGenerator[T, None]):
         """
         if self._is_closed:
             raise StopAsyncIteration
-        if self._coming is None:
+        if self._pending is None:
             # Use a separate task, because cancelling a generator closes it.
-            self._coming = asyncio.create_task(_next(self._batches))
-            self._coming.add_done_callback(_see)
-        pending = self._coming
+            self._pending = asyncio.create_task(_next(self._batches))
+            self._pending.add_done_callback(_see)
+        pending = self._pending
         await asyncio.wait((pending,))
         if self._is_closed:
             raise StopAsyncIteration
-        if self._coming is not pending:
+        if self._pending is not pending:
             return ()  # a concurrent waiter has consumed the batch
-        self._coming = None
+        self._pending = None
         batch = pending.result()
         if batch is None:
             self._is_closed = True
@@ -65,14 +65,14 @@ class Flow(AsyncGenerator[T, None]):
         if self._is_closed:
             return
         self._is_closed, self._items = True, iter(())
-        if self._coming is not None:
-            await end([self._coming])
+        if self._pending is not None:
+            await end([self._pending])
         await self._batches.aclose()
 
     def __del__(self) -> None:
-        if self._coming is not None and not self._coming.done():
+        if self._pending is not None and not self._pending.done():
             with suppress(RuntimeError):  # the loop is closed
-                self._coming.get_loop().call_soon_threadsafe(self._coming.cancel)
+                self._pending.get_loop().call_soon_threadsafe(self._pending.cancel)
 
 
 def _see(task: asyncio.Task[Any]) -> None:
