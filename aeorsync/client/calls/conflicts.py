@@ -74,7 +74,7 @@ class ConflictCalls(Caller):
             PreconditionError: The conflict no longer matches ``if_match``. Nothing was changed.
             NotFoundError: The conflict or the version does not exist.
         """
-        return await self._decide(path, {"pick": pick}, if_match, consistency)
+        return await self._post_resolution(path, {"pick": pick}, if_match, consistency)
 
     async def keep_both(
         self,
@@ -152,9 +152,9 @@ class ConflictCalls(Caller):
             NotFoundError: The conflict or the version does not exist.
             ConflictError: The version is the winner, which readers see.
         """
-        return await self._decide(path, {"give_up": version}, if_match, consistency)
+        return await self._post_resolution(path, {"give_up": version}, if_match, consistency)
 
-    async def _decide(
+    async def _post_resolution(
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
     ) -> Resolved:
         headers = None if if_match is None else {"If-Match": if_match}
@@ -169,7 +169,7 @@ class ConflictCalls(Caller):
         Adding an empty ``give_up`` field makes them reject the request instead.
         """
         try:
-            return await self._decide(path, {**body, "give_up": ""}, if_match, consistency)
+            return await self._post_resolution(path, {**body, "give_up": ""}, if_match, consistency)
         except (BadRequestError, NotFoundError) as error:
             if error.message.endswith(_REFUSALS):
                 text = f"the server is too old for this operation; {path} was not changed"
