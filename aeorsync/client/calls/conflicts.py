@@ -105,7 +105,7 @@ class ConflictCalls(Caller):
             >>> client.keep_both("/plan.txt", "plan of Bob.txt").copies[0].path
             '/plan of Bob.txt'
         """
-        return await self._ask_new(path, {"keep_both": name, "pick": pick}, if_match, consistency)
+        return await self._post_newer_resolution(path, {"keep_both": name, "pick": pick}, if_match, consistency)
 
     async def undo_resolve(
         self, path: str, version: str, *, consistency: Consistency | None = None
@@ -130,7 +130,7 @@ class ConflictCalls(Caller):
             >>> settled = client.resolve("/plan.txt", "loser")
             >>> client.undo_resolve("/plan.txt", settled.version)
         """
-        return await self._ask_new(path, {"undo": version}, None, consistency)
+        return await self._post_newer_resolution(path, {"undo": version}, None, consistency)
 
     async def give_up(
         self,
@@ -161,7 +161,7 @@ class ConflictCalls(Caller):
         call = Call(method="POST", path=_place(path), body=body, headers=headers)
         return await self._request_json(call, Resolved, consistency)
 
-    async def _ask_new(
+    async def _post_newer_resolution(
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
     ) -> Resolved:
         """Send a request that older servers would misread as ``{"pick": "winner"}``.
