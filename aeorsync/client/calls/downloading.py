@@ -69,7 +69,7 @@ class GetCalls(MomentCalls):
             b'hell'
         """
         if at is not None:
-            path, version = await self._only_at(path, at, consistency, version, snapshot, fork)
+            path, version = await self._locate_version_at(path, at, consistency, version, snapshot, fork)
         reading = self.open(
             path, version=version, snapshot=snapshot, fork=fork, consistency=consistency
         )
@@ -113,7 +113,7 @@ class GetCalls(MomentCalls):
             OSError: A local disk operation failed.
         """
         if at is not None:
-            path, version = await self._only_at(path, at, consistency, version, snapshot, fork)
+            path, version = await self._locate_version_at(path, at, consistency, version, snapshot, fork)
         entry = await self.stat(
             path,
             follow=True,
@@ -148,7 +148,7 @@ class GetCalls(MomentCalls):
             progress(entry.size, entry.size)
         return entry
 
-    async def _only_at(
+    async def _locate_version_at(
         self, path: str, at: Moment, consistency: Consistency | None, *others: str | None
     ) -> tuple[str, str]:
         """Return the path and ID of the version that was current at a given time.
