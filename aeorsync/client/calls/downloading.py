@@ -198,7 +198,7 @@ class Partial:
         """
         self._to = to
         self._entry = entry
-        self._closed = 0 if entry.mode is None else parse_closed(entry.mode)
+        self._restricted_mode_bits = 0 if entry.mode is None else parse_closed(entry.mode)
         self._overwrite = overwrite
         self._check_free()
         mark = content_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}".encode()).hex()[:24]
@@ -216,7 +216,7 @@ class Partial:
 
     def _locked(self, flags: int) -> int:
         flags |= os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
-        handle = os.open(self._temp, flags, narrow(0o666, self._closed))
+        handle = os.open(self._temp, flags, narrow(0o666, self._restricted_mode_bits))
         try:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
@@ -267,7 +267,7 @@ class Partial:
         expected = self._entry.content_hash
         if self.size != self._entry.size or (expected and expected != self._hasher.hexdigest()):
             self._throw_away()
-        mode = narrow(stat.S_IMODE(os.fstat(self._file).st_mode), self._closed)
+        mode = narrow(stat.S_IMODE(os.fstat(self._file).st_mode), self._restricted_mode_bits)
         if self._entry.executable:
             # Users who may read it may execute it.
             mode |= (mode & 0o444) >> 2
