@@ -203,18 +203,18 @@ class Partial:
         self._check_free()
         mark = content_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}".encode()).hex()[:24]
         self._temp = to.with_name(f"{TEMP_PREFIX}{mark}")
-        self._file = self._locked(os.O_CREAT)
+        self._file = self._open_locked(os.O_CREAT)
         found = os.fstat(self._file)
         # With a second hard link, or another owner, the file could be read or changed by another
         # user, or the download could overwrite another file.
         if stat.S_ISREG(found.st_mode) and (found.st_nlink, found.st_uid) != (1, os.geteuid()):
             os.close(self._file)
             self._temp.unlink()
-            self._file = self._locked(os.O_CREAT | os.O_EXCL)
+            self._file = self._open_locked(os.O_CREAT | os.O_EXCL)
         self._hasher = hasher()
         self.size = 0
 
-    def _locked(self, flags: int) -> int:
+    def _open_locked(self, flags: int) -> int:
         flags |= os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
         handle = os.open(self._temp, flags, narrow(0o666, self._restricted_mode_bits))
         try:
