@@ -252,7 +252,7 @@ class Partial:
         """
         for piece in pieces:
             if self.size + len(piece) > self._entry.size:
-                self._throw_away()
+                self._discard_corrupt()
             durable.append(self._file, piece)
             self._hasher.update(piece)
             self.size += len(piece)
@@ -266,7 +266,7 @@ class Partial:
         """
         expected = self._entry.content_hash
         if self.size != self._entry.size or (expected and expected != self._hasher.hexdigest()):
-            self._throw_away()
+            self._discard_corrupt()
         mode = narrow(stat.S_IMODE(os.fstat(self._file).st_mode), self._restricted_mode_bits)
         if self._entry.executable:
             # Users who may read it may execute it.
@@ -278,7 +278,7 @@ class Partial:
         durable.sync_file(self._file)
         self._publish()
 
-    def _throw_away(self) -> NoReturn:
+    def _discard_corrupt(self) -> NoReturn:
         self._temp.unlink(missing_ok=True)
         raise CorruptError(
             f"the download of {self._entry.path} failed verification and was discarded; try again"
