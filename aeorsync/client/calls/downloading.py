@@ -200,7 +200,7 @@ class Partial:
         self._entry = entry
         self._restricted_mode_bits = 0 if entry.mode is None else parse_closed(entry.mode)
         self._overwrite = overwrite
-        self._check_free()
+        self._check_destination()
         mark = content_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}".encode()).hex()[:24]
         self._temp = to.with_name(f"{TEMP_PREFIX}{mark}")
         self._file = self._open_locked(os.O_CREAT)
@@ -285,7 +285,7 @@ class Partial:
         )
 
     def _publish(self) -> None:
-        self._check_free()
+        self._check_destination()
         if not self._overwrite:
             try:
                 # Unlike a rename, making a hard link never replaces a file.
@@ -301,7 +301,7 @@ class Partial:
                 return
         durable.publish(self._temp, self._to)
 
-    def _check_free(self) -> None:
+    def _check_destination(self) -> None:
         if not self._overwrite and os.path.lexists(self._to):
             raise _taken(self._to)
         if self._overwrite and self._to.is_dir():
