@@ -49,7 +49,7 @@ class MomentCalls(ReadCalls):
             1024
         """
         own, when = "/" + path.strip("/"), in_ms(at)
-        now = await self._present(own)
+        now = await self._stat_or_none(own)
         then = await self._make_it_as_at(own, when, Preview())
         change = next((one for one in then.changes if one.path == own), None)
         if own in then.unknown:
@@ -57,7 +57,7 @@ class MomentCalls(ReadCalls):
         if change is None and now is not None:
             if now.is_folder:
                 raise BadRequestError(f"{own} is a folder, and only files have versions")
-            if now != await self._present(own):
+            if now != await self._stat_or_none(own):
                 raise PreconditionError(f"{own} was changed just now; try again")
             return version_of(now)
         if change is None or change.version is None:
@@ -71,7 +71,7 @@ class MomentCalls(ReadCalls):
             path=change.was_at,
         )
 
-    async def _present(self, path: str) -> Entry | None:
+    async def _stat_or_none(self, path: str) -> Entry | None:
         try:
             return await self.stat(path)
         except NotFoundError:

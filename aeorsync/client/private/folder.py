@@ -145,7 +145,7 @@ class AsyncPrivateFolder(PrivatePast):
             raise ConflictError(f"that is the version of {conflict.path} that readers see")
         with self._server.plainly():
             await self._server.give_up(conflict.path, given_up.id)
-        there = await self._present(conflict.path)
+        there = await self._stat_or_none(conflict.path)
         return Resolved(conflict.path, (there and there.version) or "", _kept([given_up]))
 
     async def _unchanged(
@@ -175,7 +175,7 @@ class AsyncPrivateFolder(PrivatePast):
             (one for one in versions if one.kind == "directory" and not one.deleted), None
         )
         stays = folder if folder and name is not None else _picked(conflict, pick or "winner")
-        there = await self._present(own)
+        there = await self._stat_or_none(own)
         if there is None or there.is_folder or (folder and stays is not folder):
             raise ConflictError(
                 f"{own} is a file and a folder. Keep both, then delete one; nothing was changed"

@@ -141,7 +141,7 @@ class PrivatePast(PrivateWrites):
     ) -> Undeleted:
         """Bring back what was deleted last at a path, with new seals."""
         own = self._inside(path)
-        there = await self._present(own)
+        there = await self._stat_or_none(own)
         deleted = await self._deleted(own, consistency)
         some = deleted_together(own, deleted, there, recursive=recursive)
         if not some:
@@ -204,7 +204,7 @@ class PrivatePast(PrivateWrites):
         state = State(version, snapshot)
         top = (await self.store.look(own, state)).entry
         then = await self._all(top, state) if version is None else {own: top}
-        there = await self._present(own)
+        there = await self._stat_or_none(own)
         now = {} if there is None else await self._all(there, NOW)
         if version is not None and there is not None and there.is_folder != top.is_folder:
             raise ConflictError(f"{own} is a {there.kind} now; nothing was changed")
@@ -234,7 +234,7 @@ class PrivatePast(PrivateWrites):
         check = preview is None or preview.check_content
         reply = await self._different(path, at, check_content=check)
         told, unknown, earliest = reply.changes, reply.unknown, reply.earliest
-        there = await self._present(path)
+        there = await self._stat_or_none(path)
         now = {} if there is None or not told else await self._all(there, NOW)
         is_new = told and not unknown and path != self.root and _came_later(told, now)
         if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
@@ -311,7 +311,7 @@ class PrivatePast(PrivateWrites):
             origin = await finder.origin(place, files)
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
-            top = await self._present(origin)
+            top = await self._stat_or_none(origin)
             place, there = origin, {} if top is None else await self._all(top, NOW)
             reply = await self._different(place, at, check_content=check_content)
             told, unknown = reply.changes, reply.unknown

@@ -59,7 +59,7 @@ class PrivateWrites(PrivateReads):
             raise ConflictError(f"{own} is the private folder itself; name a path in it")
         return own
 
-    async def _present(self, path: str) -> Entry | None:
+    async def _stat_or_none(self, path: str) -> Entry | None:
         """Return what is at a path, also if it is forged."""
         with suppress(NotFoundError):
             return (await self.store.look(path)).entry
@@ -68,7 +68,7 @@ class PrivateWrites(PrivateReads):
     async def _base(self, path: str, base: str | None) -> str:
         """Return the ETag that a write is made from: its mark has the history for the new seal."""
         if base is None:
-            there = await self._present(path)
+            there = await self._stat_or_none(path)
             if there is not None and there.is_folder:
                 raise ConflictError(f"{path} is a folder; nothing was changed")
             return "" if there is None else there.etag or ""
@@ -160,7 +160,7 @@ class PrivateWrites(PrivateReads):
         if fork is None and self._inside(path) == self.root:
             return False
         own = self._target(path, fork)
-        there = await self._present(own)
+        there = await self._stat_or_none(own)
         if there is not None and not there.is_folder:
             raise ConflictError(f"{own} is a {there.kind}; nothing was changed")
         await self.apply([[CommitFolder(path=own)]], consistency=consistency)
@@ -272,7 +272,7 @@ class PrivateWrites(PrivateReads):
         return done
 
     async def _below(self, path: str) -> dict[str, Told]:
-        return {} if await self._present(path) is None else await self._server.below(path)
+        return {} if await self._stat_or_none(path) is None else await self._server.below(path)
 
     async def _sources(self, path: TreePath, goal: str) -> dict[str, Told]:
         if paths.is_inside(TreePath(goal), path):
@@ -285,7 +285,7 @@ class PrivateWrites(PrivateReads):
 
     async def _room(self, goal: str, *, replace: bool) -> dict[str, Told]:
         """Return what is replaced at a path."""
-        there = await self._present(goal)
+        there = await self._stat_or_none(goal)
         if there is not None and (there.is_folder or not replace):
             raise ConflictError(f"{goal} exists; nothing was changed")
         return {} if there is None else await self._server.below(goal)
