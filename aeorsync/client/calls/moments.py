@@ -50,7 +50,7 @@ class MomentCalls(ReadCalls):
         """
         own, when = "/" + path.strip("/"), in_ms(at)
         now = await self._stat_or_none(own)
-        then = await self._make_it_as_at(own, when, Preview())
+        then = await self._restore_to_time(own, when, Preview())
         change = next((one for one in then.changes if one.path == own), None)
         if own in then.unknown:
             raise NotFoundError(f"the version of {own} from that time is no longer retained")
@@ -77,7 +77,7 @@ class MomentCalls(ReadCalls):
         except NotFoundError:
             return None
 
-    async def _make_it_as_at(self, path: str, at: Moment, preview: Preview | None) -> Restored:
+    async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
         """Restore a path recursively to a point in time, or do a dry run if ``preview`` is set.
 
         Raises:
@@ -96,7 +96,7 @@ class MomentCalls(ReadCalls):
         except BadRequestError as error:
             if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
                 # Nodes up to 0.1.1907 know only ``after``.
-                return await self._make_it_as_at(path, at, Preview(preview.after))
+                return await self._restore_to_time(path, at, Preview(preview.after))
             if isinstance(error, InvalidFieldError) or error.message.endswith(_REFUSAL):
                 text = f"{self.address} is too old to support point-in-time history"
                 raise BadRequestError(f"{text}; nothing was changed") from error

@@ -99,7 +99,7 @@ class VersionCalls(MomentCalls):
                 text = "at goes by the consistency of the client; nothing was changed"
                 raise BadRequestError(text)
             page = Preview(after, limit, check_content) if dry_run else None
-            return await self._make_it_as_at(path or "/", at, page)
+            return await self._restore_to_time(path or "/", at, page)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after go with at; nothing was changed")
         body = {"snapshot": snapshot} if snapshot is not None else {"version": version}

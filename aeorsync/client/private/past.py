@@ -225,7 +225,7 @@ class PrivatePast(PrivateWrites):
         _, there = await self._listed(top.path, state, None, is_deep=True)
         return {one.path: one for one in (top, *await self._opened(there, state))}
 
-    async def _make_it_as_at(self, path: str, at: Moment, preview: Preview | None) -> Restored:
+    async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
         return await self._as_at(self._inside(path), at, None, preview)
 
     async def _as_at(
