@@ -71,9 +71,9 @@ class QueryCalls(EventCalls):
         order = {"sort": sort, "order": "desc" if descending else "asc"}
         body = {**_asked(path, glob, type, size, mtime, created_at, updated_at), **order}
         state = {"snapshot": snapshot, "fork": fork}
-        return Flow(self._found(body, state, limit, consistency))
+        return Flow(self._query_pages(body, state, limit, consistency))
 
-    async def _found(
+    async def _query_pages(
         self,
         body: dict[str, object],
         state: dict[str, str | None],

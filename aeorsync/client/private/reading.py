@@ -159,7 +159,7 @@ class PrivateReads(AsyncClient):
             wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]
         yield await self._opened({one: there[one] for one in sorted(wanted, key=names.get)}, state)  # type: ignore[arg-type]  # all are there
 
-    async def _found(
+    async def _query_pages(
         self,
         body: dict[str, Any],
         state: dict[str, str | None],
