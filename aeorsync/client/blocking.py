@@ -38,12 +38,12 @@ _clients: Final = WeakSet["Client"]()
 _folders: Final = WeakSet["PrivateFolder"]()
 
 
-def _begin_anew() -> None:
+def _reset_clients_after_fork() -> None:
     for client in (*_clients, *_folders):
         client._begin_anew()  # noqa: SLF001  # only this module calls it
 
 
-os.register_at_fork(after_in_child=_begin_anew)
+os.register_at_fork(after_in_child=_reset_clients_after_fork)
 
 
 def _waits(
