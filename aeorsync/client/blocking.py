@@ -110,7 +110,7 @@ async def _batch(source: Flow[T]) -> Sequence[T] | None:
         return None
 
 
-def _iterates(
+def _wrap_generator(
     method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, None]],
 ) -> Callable[Concatenate["Client", P], Generator[T, None, None]]:
     @wraps(method)
@@ -356,11 +356,11 @@ class Client:
     get = _wrap_coroutine(AsyncClient.get)
     put = _wrap_coroutine(AsyncClient.put)
 
-    list = _iterates(AsyncClient.list)
-    walk = _iterates(AsyncClient.walk)
-    search = _iterates(AsyncClient.search)
-    query = _iterates(AsyncClient.query)
-    watch = _iterates(AsyncClient.watch)
+    list = _wrap_generator(AsyncClient.list)
+    walk = _wrap_generator(AsyncClient.walk)
+    search = _wrap_generator(AsyncClient.search)
+    query = _wrap_generator(AsyncClient.query)
+    watch = _wrap_generator(AsyncClient.watch)
     search_texts = _wrap_coroutine(AsyncClient.search_texts)
     mkdir = _wrap_coroutine(AsyncClient.mkdir)
     link = _wrap_coroutine(AsyncClient.link)
@@ -392,7 +392,7 @@ class Client:
     undo_resolve = _wrap_coroutine(AsyncClient.undo_resolve)
     give_up = _wrap_coroutine(AsyncClient.give_up)
 
-    events = _iterates(AsyncClient.events)
+    events = _wrap_generator(AsyncClient.events)
 
     keys = _wrap_coroutine(AsyncClient.keys)
     make_key = _wrap_coroutine(AsyncClient.make_key)
@@ -420,7 +420,7 @@ class Client:
     send_recipes = _wrap_coroutine(AsyncClient.send_recipes)
     commit = _wrap_coroutine(AsyncClient.commit)
     committed = _wrap_coroutine(AsyncClient.committed)
-    chunks = _iterates(AsyncClient.chunks)
+    chunks = _wrap_generator(AsyncClient.chunks)
 
 
 class PrivateFolder(Client):
