@@ -265,7 +265,7 @@ async def _leave(manager: AbstractAsyncContextManager[Download]) -> None:
     await manager.__aexit__(None, None, None)
 
 
-def _reads(
+def _wrap_reader(
     method: Callable[Concatenate[AsyncClient, P], AbstractAsyncContextManager[Download]],
 ) -> Callable[Concatenate["Client", P], Reader]:
     @wraps(method)
@@ -351,7 +351,7 @@ class Client:
 
     stat = _wrap_coroutine(AsyncClient.stat)
     exists = _wrap_coroutine(AsyncClient.exists)
-    open = _reads(AsyncClient.open)
+    open = _wrap_reader(AsyncClient.open)
     read = _wrap_coroutine(AsyncClient.read)
     get = _wrap_coroutine(AsyncClient.get)
     put = _wrap_coroutine(AsyncClient.put)
