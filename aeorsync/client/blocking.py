@@ -67,7 +67,7 @@ def _wrap_coroutine(
     return waiting
 
 
-class _Iteration(Generator[T, None, None]):
+class _BlockingIterator(Generator[T, None, None]):
     """A blocking iterator over a `Flow`.
 
     Any thread may close the iterator, which also ends a blocked ``next()``.
@@ -120,7 +120,7 @@ def _wrap_generator(
         source = getattr(client.inner, method.__name__)(*args, **kwargs)
         if not isinstance(source, Flow):
             raise TypeError(method.__name__)
-        return _Iteration(client.portal, source)
+        return _BlockingIterator(client.portal, source)
 
     return iterating
 
