@@ -224,7 +224,7 @@ class Reader(io.RawIOBase):
         self._require_open()
         at = self._at - self._piece_at
         if not 0 <= at < len(self._piece):
-            piece = self._portal.run(_piece(self._download, self._start + self._at))
+            piece = self._portal.run(_read_piece(self._download, self._start + self._at))
             self._piece, self._piece_at, at = piece, self._at, 0
         end = len(self._piece) if size < 0 else min(len(self._piece), at + size)
         if until:
@@ -249,7 +249,7 @@ class Reader(io.RawIOBase):
             self._portal.end(leave, self._manager, self._download, waits=False)
 
 
-async def _piece(download: Download, at: int) -> bytes:
+async def _read_piece(download: Download, at: int) -> bytes:
     if at >= download.stop > 0:
         # Reading past the last byte verifies the hash of the whole file.
         return b"" if at != download.at else await anext(download, b"")
