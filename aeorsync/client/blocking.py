@@ -240,12 +240,12 @@ class Reader(io.RawIOBase):
         """Release the connection. Calling this more than once has no effect."""
         if not self.closed:
             super().close()
-            self._portal.end(partial(_leave, self._manager), self._manager, self._download)
+            self._portal.end(partial(_exit, self._manager), self._manager, self._download)
 
     def __del__(self) -> None:
         if not self.closed and hasattr(self, "_download"):
             super().close()
-            leave = partial(_leave, self._manager)
+            leave = partial(_exit, self._manager)
             self._portal.end(leave, self._manager, self._download, waits=False)
 
 
@@ -261,7 +261,7 @@ async def _enter(manager: AbstractAsyncContextManager[Download]) -> Download:
     return await manager.__aenter__()
 
 
-async def _leave(manager: AbstractAsyncContextManager[Download]) -> None:
+async def _exit(manager: AbstractAsyncContextManager[Download]) -> None:
     await manager.__aexit__(None, None, None)
 
 
