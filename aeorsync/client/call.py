@@ -49,7 +49,7 @@ from aeorsync.wire.limits import MIB
 T = TypeVar("T")
 C = TypeVar("C", bound="Caller")
 
-LONG_S: Final = 600.0
+LONG_TIMEOUT_S: Final = 600.0
 """Timeout in seconds for a request that processes a whole tree."""
 MAX_ANSWER: Final = 128 * MIB
 """Maximum size of a JSON response. A diff page may list all chunks of a huge file."""

@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Final, NamedTuple, TypeAlias
 
-from aeorsync.client.call import LONG_S, Call, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, place
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.client.model import Entry, Restored, Version
 from aeorsync.errors import (
@@ -89,7 +89,7 @@ class MomentCalls(ReadCalls):
             path=place("/versions/restore", path) + "/" * (not path.strip("/")),
             body={"at": in_ms(at), "dry_run": preview is not None, **given},
             may_repeat=True,
-            deadline_s=LONG_S,
+            deadline_s=LONG_TIMEOUT_S,
         )
         try:
             return await self._request_json(call, Restored)

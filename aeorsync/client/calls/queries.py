@@ -6,7 +6,7 @@ from typing import Final, Literal, TypeAlias, get_args
 
 import msgspec
 
-from aeorsync.client.call import LONG_S, Call, Consistency
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.trees import MAX_ROWS, Sort
 from aeorsync.client.flow import Flow
@@ -89,7 +89,7 @@ class QueryCalls(EventCalls):
                 query=state,
                 body={**body, "limit": rows, "after": after},
                 may_repeat=True,
-                deadline_s=LONG_S,
+                deadline_s=LONG_TIMEOUT_S,
             )
             page = await self._request_json(call, Page, consistency)
             yield page.items

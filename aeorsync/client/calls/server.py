@@ -2,7 +2,7 @@
 
 from typing import Any, Literal
 
-from aeorsync.client.call import LONG_S, Call, Caller
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller
 
 Json = dict[str, Any]
 
@@ -37,7 +37,7 @@ class NodeCalls(Caller):
         """
         query = {"peer": peer, "direction": direction, "force_activate": force or None}
         call = Call(
-            method="POST", path="/sync/trigger", query=query, may_repeat=True, deadline_s=LONG_S
+            method="POST", path="/sync/trigger", query=query, may_repeat=True, deadline_s=LONG_TIMEOUT_S
         )
         return await self._request_json(call, Json)
 
@@ -68,7 +68,7 @@ class NodeCalls(Caller):
         body: Json = {"path": path, "dry_run": dry_run, "seen": seen}
         if old_versions:
             body["old_versions"] = True
-        call = Call(method="POST", path="/system/purges", body=body, deadline_s=LONG_S)
+        call = Call(method="POST", path="/system/purges", body=body, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Json)
 
     async def purges(self) -> Json:

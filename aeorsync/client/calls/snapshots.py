@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.client.call import LONG_S, Call, Consistency, Items, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, Items, place
 from aeorsync.client.calls.moments import Moment, MomentCalls, Preview
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.client.past import versions_of
@@ -40,7 +40,7 @@ class VersionCalls(MomentCalls):
                 method="GET",
                 path=place("/versions/history", path),
                 query={"limit": left, "after": after},
-                deadline_s=LONG_S,
+                deadline_s=LONG_TIMEOUT_S,
             )
             page = await self._request_json(call, History, consistency)
             rows = page.history if found is None else found.history + page.history
@@ -109,7 +109,7 @@ class VersionCalls(MomentCalls):
             body = {"name": snapshot}
         else:
             where = place(where, path)
-        call = Call(method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_S)
+        call = Call(method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Restored, consistency)
 
     async def snapshots(self, *, consistency: Consistency | None = None) -> list[Snapshot]:
@@ -223,7 +223,7 @@ class VersionCalls(MomentCalls):
         after: str | None = None
         while True:
             query = {"after": after}
-            call = Call(method="GET", path=f"{where}/changes", query=query, deadline_s=LONG_S)
+            call = Call(method="GET", path=f"{where}/changes", query=query, deadline_s=LONG_TIMEOUT_S)
             page = await self._request_json(call, Items[Difference], consistency)
             found += page.items
             after = page.next
@@ -240,7 +240,7 @@ class VersionCalls(MomentCalls):
             consistency: For this call only; see `Consistency`.
         """
         call = Call(
-            method="POST", path=f"{_one('/versions/forks', fork)}/promote", deadline_s=LONG_S
+            method="POST", path=f"{_one('/versions/forks', fork)}/promote", deadline_s=LONG_TIMEOUT_S
         )
         return await self._request_json(call, Promoted, consistency)
 

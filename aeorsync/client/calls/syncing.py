@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.client.call import LONG_S, Call, Caller, Consistency, place, wish_for_one
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, place, wish_for_one
 from aeorsync.client.calls.chunk_frames import (
     END,
     HEADER,
@@ -104,7 +104,7 @@ class SyncCalls(Caller):
             since_root_hash=cursor, paths=globs, include_needed=False, packed=packed
         )
         call = Call(
-            method="POST", path="/sync/diff", body=asked, may_repeat=True, deadline_s=LONG_S
+            method="POST", path="/sync/diff", body=asked, may_repeat=True, deadline_s=LONG_TIMEOUT_S
         )
         return await self._request_json(call, DiffReply)
 
@@ -179,7 +179,7 @@ class SyncCalls(Caller):
                     path="/sync/trash",
                     body=part,
                     may_repeat=True,
-                    deadline_s=LONG_S,
+                    deadline_s=LONG_TIMEOUT_S,
                 )
                 reply = await self._request_json(call, TrashReply)
                 found.items.extend(reply.items)
@@ -235,7 +235,7 @@ class SyncCalls(Caller):
             if coming:
                 fields = {**request.headers, COMING: str(coming)}
                 request, coming = msgspec.structs.replace(request, headers=fields), 0
-            await self._send(request, LONG_S)
+            await self._send(request, LONG_TIMEOUT_S)
 
     async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """What chunks are made of, by id; those that are not there, or not for us, are left out.
@@ -258,7 +258,7 @@ class SyncCalls(Caller):
         The others are durable when this returns, and stay for a day.
         """
         framed = self._framed("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
-        reply = self._decode(await self._send(framed, LONG_S), RecipesReply)
+        reply = self._decode(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
     async def commit(
@@ -323,13 +323,13 @@ class SyncCalls(Caller):
         if along is not None:
             fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
             body = partial(flowing, [header, *frames(chunks)], along)
-            asked = Request("POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_S)
+            asked = Request("POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         elif chunks or is_packed:
             asked = self._framed("/blobs/commit", header, *frames(chunks), may_repeat=False)
         else:
             named = {ID_HEADER: request.op}
             asked = Call(
-                method="POST", path="/blobs/commit", body=request, headers=named, deadline_s=LONG_S
+                method="POST", path="/blobs/commit", body=request, headers=named, deadline_s=LONG_TIMEOUT_S
             ).request()
         fields = {**asked.headers, **wish_for_one(consistency)}
         asked = msgspec.structs.replace(asked, headers=fields)
@@ -342,7 +342,7 @@ class SyncCalls(Caller):
                 with suppress(NotFoundError):
                     return await self._read_body(_named(request.op), CALL_S)
             is_sent = True
-            return await self._read_body(asked, LONG_S if along is None else _DAY_S)
+            return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
 
         return self._decode(await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply)
 
@@ -399,7 +399,7 @@ class SyncCalls(Caller):
             # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
             body = partial(each, list(lumps((*pieces, END))))
-        return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_S)
+        return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 
 def _named(op: str) -> Request:

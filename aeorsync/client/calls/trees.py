@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.client.call import LONG_S, Call, Caller, Consistency, Items, Query, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, Items, Query, place
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -113,7 +113,7 @@ class TreeCalls(Caller):
         # With a slash at its end, so that a file is not read instead.
         url = place("/files", path) + ("/" if path.strip("/") else "")
         query = {"limit": MAX_ROWS, **query}
-        call = Call(method="GET", path=url, query=query, deadline_s=LONG_S)
+        call = Call(method="GET", path=url, query=query, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Page, consistency)
 
     def search(
@@ -277,7 +277,7 @@ class TreeCalls(Caller):
             path=place("/files", path),
             query={"recursive": recursive or None, "fork": fork},
             headers={name: value for name, value in fields.items() if value is not None},
-            deadline_s=LONG_S,
+            deadline_s=LONG_TIMEOUT_S,
             # If the first request succeeded and its answer was lost, a second one would fail with
             # `NotFoundError`.
             may_repeat=False,
@@ -318,7 +318,7 @@ class TreeCalls(Caller):
             # Servers that do not know ``replace`` refuse it.
             body={"to": to, "replace": True} if replace else {"to": to},
             headers=None if if_match is None else {"If-Match": if_match},
-            deadline_s=LONG_S,
+            deadline_s=LONG_TIMEOUT_S,
         )
         return (await self._request_json(call, _Moved, consistency)).public_links
 
@@ -368,7 +368,7 @@ class TreeCalls(Caller):
                 "Content-Type": "application/merge-patch+json",
                 **{name: value for name, value in fields.items() if value is not None},
             },
-            deadline_s=LONG_S,
+            deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, Written, consistency)
 
@@ -416,7 +416,7 @@ class TreeCalls(Caller):
             query={"fork": fork},
             body=body,
             may_repeat=not exact,
-            deadline_s=LONG_S,
+            deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, Copied, consistency)
 
@@ -465,7 +465,7 @@ class TreeCalls(Caller):
         body: dict[str, object] = {"path": path}
         if recursive:
             body["recursive"] = True
-        call = Call(method="POST", path="/files/restore", body=body, deadline_s=LONG_S)
+        call = Call(method="POST", path="/files/restore", body=body, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Undeleted, consistency)
 
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
-from aeorsync.client.call import LONG_S, Call, Consistency, place, print_query, wish_for_one
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, place, print_query, wish_for_one
 from aeorsync.client.calls.sources import LocalFile, Source, opened
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import Cutter, Upload, squeezed
@@ -173,9 +173,9 @@ class WriteCalls(SyncCalls):
             # A time of our own distinguishes our file from an equal one of another writer.
             wish = replace(wish, mtime_ns=SystemClock().now_ns())
         url = place("/files", path) + print_query({"fork": wish.fork})
-        request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_S)
+        request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_TIMEOUT_S)
         try:
-            return self._decode(await self._send(request, LONG_S), Written)
+            return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
             own = await self._own(path, body, wish) if error.is_doubtful else None
             if own is None:
@@ -218,7 +218,7 @@ class WriteCalls(SyncCalls):
 
         fields = wish.fields()
         url = place("/files", path) + print_query({"fork": wish.fork})
-        request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_S)
+        request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         return self._decode(await self._read_body(request, deadline_s=24 * 3600), Written)
 
     async def _put_chunks(
