@@ -51,7 +51,7 @@ C = TypeVar("C", bound="Caller")
 
 LONG_TIMEOUT_S: Final = 600.0
 """Timeout in seconds for a request that processes a whole tree."""
-MAX_ANSWER: Final = 128 * MIB
+MAX_RESPONSE_SIZE: Final = 128 * MIB
 """Maximum size of a JSON response. A diff page may list all chunks of a huge file."""
 FIRST_PAUSE_S: Final = 0.1
 LAST_PAUSE_S: Final = 5.0
@@ -260,9 +260,9 @@ class Caller:
         ):
             async for piece in response.pieces:
                 body += piece
-                if len(body) > MAX_ANSWER:
+                if len(body) > MAX_RESPONSE_SIZE:
                     raise TooLargeError(
-                        f"the response from {self.address} exceeds {MAX_ANSWER} bytes"
+                        f"the response from {self.address} exceeds {MAX_RESPONSE_SIZE} bytes"
                     )
         return bytes(body)
 
