@@ -54,7 +54,7 @@ LONG_TIMEOUT_S: Final = 600.0
 MAX_RESPONSE_SIZE: Final = 128 * MIB
 """Maximum size of a JSON response. A diff page may list all chunks of a huge file."""
 FIRST_PAUSE_S: Final = 0.1
-LAST_PAUSE_S: Final = 5.0
+MAX_PAUSE_S: Final = 5.0
 _READING: Final = frozenset({"GET", "HEAD"})
 IDEMPOTENT: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
 
@@ -345,7 +345,7 @@ class Backoff:
         if error is not None and error.retry_after:
             return float(error.retry_after)
         pause = self._pause_s
-        self._pause_s = min(LAST_PAUSE_S, 2 * pause)
+        self._pause_s = min(MAX_PAUSE_S, 2 * pause)
         return pause * (0.5 + randomness.fraction())
 
 
