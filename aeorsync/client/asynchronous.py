@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
-from aeorsync.client.call import PATIENCE_S, connect, wish_for
+from aeorsync.client.call import PATIENCE_S, connect, consistency_headers
 from aeorsync.client.calls.conflicts import ConflictCalls
 from aeorsync.client.calls.downloading import GetCalls
 from aeorsync.client.calls.keys import KeyCalls
@@ -79,7 +79,7 @@ class AsyncClient(  # one client class combines all groups of calls
         """
         if connection is None:
             connection = connect(url, key, authorities)
-        connection.ask_for(wish_for(consistency, read))
+        connection.ask_for(consistency_headers(consistency, read))
         super().__init__(connection, patience_s)
 
     async def private(self, path: str, *, passphrase: str) -> "AsyncPrivateFolder":

@@ -115,7 +115,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def wish_for(consistency: str | int | None, read: str | None = None) -> dict[str, str]:
+def consistency_headers(consistency: str | int | None, read: str | None = None) -> dict[str, str]:
     """Return the consistency headers for the given `AsyncClient` arguments.
 
     Raises:
@@ -133,7 +133,7 @@ def wish_for_one(consistency: Consistency | None) -> dict[str, str]:
     """
     if consistency is None:
         return {}
-    fields = wish_for(consistency)
+    fields = consistency_headers(consistency)
     return {**fields, READ: "local" if fields[CONSISTENCY] == "eventual" else "quorum"}
 
 

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 from pathlib import Path
 from typing import Any
 
-from aeorsync.client.call import PATIENCE_S, Call, connect, place, wish_for
+from aeorsync.client.call import PATIENCE_S, Call, connect, place, consistency_headers
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 
@@ -28,7 +28,7 @@ class FolderClient(SyncCalls):
             StartupError: ``authorities`` cannot be loaded.
         """
         connection = connect(url, key, authorities)
-        connection.ask_for(wish_for(consistency))
+        connection.ask_for(consistency_headers(consistency))
         super().__init__(connection, patience_s)
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
