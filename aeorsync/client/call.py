@@ -101,7 +101,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
         """Return the HTTP request of this call."""
         body = b"" if self.body is None else msgspec.json.encode(self.body)
         own = {} if self.method in _READING else new_id()
-        own |= wish_for_one(consistency)
+        own |= call_consistency_headers(consistency)
         fields = {"Accept": "application/json", **own, **(self.headers or {})}
         if body:
             fields.setdefault("Content-Type", "application/json")
@@ -125,7 +125,7 @@ def consistency_headers(consistency: str | int | None, read: str | None = None) 
     return fields if read is None else {**fields, READ: read}
 
 
-def wish_for_one(consistency: Consistency | None) -> dict[str, str]:
+def call_consistency_headers(consistency: Consistency | None) -> dict[str, str]:
     """Return the headers that override read and write consistency for one call.
 
     Raises:

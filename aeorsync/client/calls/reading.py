@@ -24,7 +24,7 @@ from aeorsync.client.call import (
     Query,
     place,
     print_query,
-    wish_for_one,
+    call_consistency_headers,
 )
 from aeorsync.client.model import DIRECTORY, FILE, SYMLINK, Entry
 from aeorsync.core.hashing import hasher
@@ -318,7 +318,7 @@ class ReadCalls(Caller):
         """
         query: Query = {"version": version, "snapshot": snapshot, "fork": fork}
         where = place("/files", path) + print_query(query)
-        download = Download(self, where, start, stop, wish_for_one(consistency))
+        download = Download(self, where, start, stop, call_consistency_headers(consistency))
         try:
             await download.begin(path, if_match)
             yield download

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, place, wish_for_one
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, place, call_consistency_headers
 from aeorsync.client.calls.chunk_frames import (
     END,
     HEADER,
@@ -331,7 +331,7 @@ class SyncCalls(Caller):
             asked = Call(
                 method="POST", path="/blobs/commit", body=request, headers=named, deadline_s=LONG_TIMEOUT_S
             ).request()
-        fields = {**asked.headers, **wish_for_one(consistency)}
+        fields = {**asked.headers, **call_consistency_headers(consistency)}
         asked = msgspec.structs.replace(asked, headers=fields)
         is_sent = False
 

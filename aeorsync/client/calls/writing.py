@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, place, print_query, wish_for_one
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, place, print_query, call_consistency_headers
 from aeorsync.client.calls.sources import LocalFile, Source, opened
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import Cutter, Upload, squeezed
@@ -89,7 +89,7 @@ class WriteOptions:
         if self.executable is not None:
             given[MODE] = print_mode(is_executable=self.executable, closed=self.closed)
         stated = {name: value for name, value in given.items() if value is not None}
-        return stated | self._conditions() | wish_for_one(self.consistency)
+        return stated | self._conditions() | call_consistency_headers(self.consistency)
 
     def _conditions(self) -> dict[str, str]:
         if self.base is None:
