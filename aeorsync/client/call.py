@@ -349,7 +349,7 @@ class Backoff:
         return pause * (0.5 + randomness.fraction())
 
 
-def place(prefix: str, path: str) -> str:
+def url_path(prefix: str, path: str) -> str:
     """Return the URL path for a path of the tree: ``/files/a%20b`` for ``/files`` and ``/a b``."""
     inner = path.strip("/")
     return f"{prefix}/{quote(inner)}" if inner else prefix

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 from pathlib import Path
 from typing import Any
 
-from aeorsync.client.call import PATIENCE_S, Call, connect, place, consistency_headers
+from aeorsync.client.call import PATIENCE_S, Call, connect, url_path, consistency_headers
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 
@@ -33,14 +33,14 @@ class FolderClient(SyncCalls):
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
         """Resolve a conflict. See `ConflictCalls`."""
-        where = place("/sync/conflicts", path)
+        where = url_path("/sync/conflicts", path)
         headers = None if if_match is None else {"If-Match": if_match}
         call = Call(method="POST", path=where, body={"pick": pick}, headers=headers)
         return await self._request_json(call, Any)
 
     async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused result
         """Discard one losing version of a conflict. See `ConflictCalls`."""
-        where = place("/sync/conflicts", path)
+        where = url_path("/sync/conflicts", path)
         return await self._request_json(Call(method="POST", path=where, body={"give_up": version}), Any)
 
     def events(

@@ -147,7 +147,7 @@ def test_the_library_lists_the_root_and_refuses_an_unknown_directory(home: Synce
 def test_a_server_without_the_route_is_reported_and_the_versions_are_still_shown(
     run: Run, home: Synced, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(timelines, "place", lambda *_: "/versions/unknown")
+    monkeypatch.setattr(timelines, "url_path", lambda *_: "/versions/unknown")
     with (
         Client(home.node.url, home.node.key) as client,
         pytest.raises(BadRequestError, match="too old"),

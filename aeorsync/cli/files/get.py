@@ -21,7 +21,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.client import AsyncClient
-from aeorsync.client.call import place
+from aeorsync.client.call import url_path
 from aeorsync.client.model import Entry
 from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, BusyError, ConflictError
@@ -166,7 +166,7 @@ class _Run:
         state = {"snapshot": self._state.snapshot, "fork": self._state.fork}
         if private := as_private(client):
             return await private.real_path(path, **state)
-        url = place("/files", path) + "/" * bool(path.strip("/"))
+        url = url_path("/files", path) + "/" * bool(path.strip("/"))
         page = await client.call("GET", url, query={**state, "after": "", "limit": 1})
         return parent(page["items"][0]["path"]) or "/" if page["items"] else path
 

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.client.call import Call, Caller, Consistency, place
+from aeorsync.client.call import Call, Caller, Consistency, url_path
 from aeorsync.client.model import Conflict, Resolved
 from aeorsync.errors import BadRequestError, NotFoundError
 
@@ -178,4 +178,4 @@ class ConflictCalls(Caller):
 
 
 def _place(path: str) -> str:
-    return place("/sync/conflicts", path)
+    return url_path("/sync/conflicts", path)

@@ -3,7 +3,7 @@
 from datetime import datetime
 from typing import Final, NamedTuple, TypeAlias
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, url_path
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.client.model import Entry, Restored, Version
 from aeorsync.errors import (
@@ -86,7 +86,7 @@ class MomentCalls(ReadCalls):
         given = {name: one for name, one in (preview or Preview())._asdict().items() if one}
         call = Call(
             method="POST",
-            path=place("/versions/restore", path) + "/" * (not path.strip("/")),
+            path=url_path("/versions/restore", path) + "/" * (not path.strip("/")),
             body={"at": in_ms(at), "dry_run": preview is not None, **given},
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,

@@ -22,7 +22,7 @@ from aeorsync.client.call import (
     Caller,
     Consistency,
     Query,
-    place,
+    url_path,
     print_query,
     call_consistency_headers,
 )
@@ -233,7 +233,7 @@ class ReadCalls(Caller):
         query = {"version": version, "snapshot": snapshot, "fork": fork}
         call = Call(
             method="HEAD",
-            path=place("/files", path),
+            path=url_path("/files", path),
             query={**query, "nofollow": None if follow else True},
         )
         try:
@@ -317,7 +317,7 @@ class ReadCalls(Caller):
             ...         print(row)
         """
         query: Query = {"version": version, "snapshot": snapshot, "fork": fork}
-        where = place("/files", path) + print_query(query)
+        where = url_path("/files", path) + print_query(query)
         download = Download(self, where, start, stop, call_consistency_headers(consistency))
         try:
             await download.begin(path, if_match)

@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, Items, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, Items, url_path
 from aeorsync.client.calls.moments import Moment, MomentCalls, Preview
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
 from aeorsync.client.past import versions_of
@@ -38,7 +38,7 @@ class VersionCalls(MomentCalls):
             left = limit - max(len(found.history), len(found.kept)) if found else limit
             call = Call(
                 method="GET",
-                path=place("/versions/history", path),
+                path=url_path("/versions/history", path),
                 query={"limit": left, "after": after},
                 deadline_s=LONG_TIMEOUT_S,
             )
@@ -108,7 +108,7 @@ class VersionCalls(MomentCalls):
             # In this field the server looks for an id first, and then for a name.
             body = {"name": snapshot}
         else:
-            where = place(where, path)
+            where = url_path(where, path)
         call = Call(method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Restored, consistency)
 

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, place, call_consistency_headers
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, url_path, call_consistency_headers
 from aeorsync.client.calls.chunk_frames import (
     END,
     HEADER,
@@ -404,7 +404,7 @@ class SyncCalls(Caller):
 
 def _named(op: str) -> Request:
     """Return the request for the result of a commit, by its name."""
-    return Call(method="GET", path=place("/blobs/commits", op)).request()
+    return Call(method="GET", path=url_path("/blobs/commits", op)).request()
 
 
 def _pack(file: blobs.CommitFile) -> blobs.CommitFile:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path
 from aeorsync.client.calls.moments import Moment, in_ms
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -40,7 +40,7 @@ class TimelineCalls(ReadCalls):
         """
         call = Call(
             method="GET",
-            path=place("/versions/timeline", path) + "/" * (not path.strip("/")),
+            path=url_path("/versions/timeline", path) + "/" * (not path.strip("/")),
             query={"limit": limit, "before": None if before is None else in_ms(before)},
             deadline_s=LONG_TIMEOUT_S,
         )

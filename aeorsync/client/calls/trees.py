@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, Items, Query, place
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, Items, Query, url_path
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -111,7 +111,7 @@ class TreeCalls(Caller):
 
     async def _page(self, path: str, query: Query, consistency: Consistency | None = None) -> Page:
         # With a slash at its end, so that a file is not read instead.
-        url = place("/files", path) + ("/" if path.strip("/") else "")
+        url = url_path("/files", path) + ("/" if path.strip("/") else "")
         query = {"limit": MAX_ROWS, **query}
         call = Call(method="GET", path=url, query=query, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Page, consistency)
@@ -233,7 +233,7 @@ class TreeCalls(Caller):
         """
         call = Call(
             method="PUT",
-            path=place("/links", path),
+            path=url_path("/links", path),
             query={"fork": fork},
             body={"target": target},
             headers=None if base is None else {"X-AeorSync-Base": base or '""'},
@@ -274,7 +274,7 @@ class TreeCalls(Caller):
         fields[CONFIRMED] = "true" if confirmed else None
         call = Call(
             method="DELETE",
-            path=place("/files", path),
+            path=url_path("/files", path),
             query={"recursive": recursive or None, "fork": fork},
             headers={name: value for name, value in fields.items() if value is not None},
             deadline_s=LONG_TIMEOUT_S,
@@ -313,7 +313,7 @@ class TreeCalls(Caller):
         """
         call = Call(
             method="PATCH",
-            path=place("/files", path),
+            path=url_path("/files", path),
             query={"fork": fork},
             # Servers that do not know ``replace`` refuse it.
             body={"to": to, "replace": True} if replace else {"to": to},
@@ -361,7 +361,7 @@ class TreeCalls(Caller):
         fields = {"If-Match": if_match, "X-AeorSync-Base": base}
         call = Call(
             method="PATCH",
-            path=place("/files", path),
+            path=url_path("/files", path),
             query={"depth": depth, "fork": fork},
             body=changes,
             headers={

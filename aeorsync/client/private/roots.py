@@ -8,7 +8,7 @@ import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.client.call import place
+from aeorsync.client.call import url_path
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.client.model import Entry
@@ -110,7 +110,7 @@ async def has_rules(calls: ReadCalls, root: str) -> bool:
     the private folder at this root.
     """
     with suppress(NotFoundError, DeniedError):
-        keys = await calls.call("GET", place("/files", f"{store_of(root)}/{layout.KEYS}") + "/")
+        keys = await calls.call("GET", url_path("/files", f"{store_of(root)}/{layout.KEYS}") + "/")
         return all("effective_permissions" in one for one in keys["items"])
     return True
 

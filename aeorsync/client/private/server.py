@@ -30,7 +30,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from aeorsync.client.call import Consistency, place
+from aeorsync.client.call import Consistency, url_path
 from aeorsync.client.calls.chunk_frames import Along
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
@@ -591,7 +591,7 @@ class PrivateServer:
         base = Marked.parse(visible.etag)
         history = seals.joined((base.history, Marked.parse(loser.version).history))
         await self.commit(commit_again(path, visible, str(base._replace(history=history))))
-        where = place("/sync/conflicts", self.hide(path))
+        where = url_path("/sync/conflicts", self.hide(path))
         await self._calls.call("POST", where, {"give_up": bare(version)})
 
     async def _versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
