@@ -107,7 +107,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
             fields.setdefault("Content-Type", "application/json")
         return Request(
             method=self.method,
-            path=self.path + print_query(self.query or {}),
+            path=self.path + format_query(self.query or {}),
             body=body,
             headers=fields,
             may_repeat=self.is_repeatable,
@@ -355,7 +355,7 @@ def url_path(prefix: str, path: str) -> str:
     return f"{prefix}/{quote(inner)}" if inner else prefix
 
 
-def print_query(query: Query) -> str:
+def format_query(query: Query) -> str:
     """Return the query string including ``?``, or an empty string without parameters."""
     given = {name: _printed(value) for name, value in query.items() if value is not None}
     return f"?{urlencode(given)}" if given else ""

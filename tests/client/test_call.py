@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from aeorsync.client import AsyncClient
-from aeorsync.client.call import Backoff, url_path, print_query
+from aeorsync.client.call import Backoff, url_path, format_query
 from aeorsync.errors import (
     AeorError,
     BusyError,
@@ -171,5 +171,5 @@ def test_pauses_grow_and_vary() -> None:
 def test_paths_and_parameters_are_encoded() -> None:
     assert url_path("/files", "/a b/ü%?#") == "/files/a%20b/%C3%BC%25%3F%23"
     assert url_path("/files", "/") == "/files"
-    assert print_query({"a": True, "b": None, "c": 1, "d": "x&y"}) == "?a=true&c=1&d=x%26y"
-    assert print_query({}) == ""
+    assert format_query({"a": True, "b": None, "c": 1, "d": "x&y"}) == "?a=true&c=1&d=x%26y"
+    assert format_query({}) == ""

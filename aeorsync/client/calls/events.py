@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.client.call import Backoff, Caller, Query, print_query
+from aeorsync.client.call import Backoff, Caller, Query, format_query
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Event
 from aeorsync.errors import (
@@ -78,7 +78,7 @@ class EventCalls(Caller):
             "path_prefix": prefix,
             "last": last or None,
         }
-        request = Request("GET", f"/system/events{print_query(query)}")
+        request = Request("GET", f"/system/events{format_query(query)}")
         return Flow(self._listen(request, words, last_id, reconnect=reconnect))
 
     async def _listen(

@@ -23,7 +23,7 @@ from aeorsync.client.call import (
     Consistency,
     Query,
     url_path,
-    print_query,
+    format_query,
     call_consistency_headers,
 )
 from aeorsync.client.model import DIRECTORY, FILE, SYMLINK, Entry
@@ -317,7 +317,7 @@ class ReadCalls(Caller):
             ...         print(row)
         """
         query: Query = {"version": version, "snapshot": snapshot, "fork": fork}
-        where = url_path("/files", path) + print_query(query)
+        where = url_path("/files", path) + format_query(query)
         download = Download(self, where, start, stop, call_consistency_headers(consistency))
         try:
             await download.begin(path, if_match)

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path, print_query, call_consistency_headers
+from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path, format_query, call_consistency_headers
 from aeorsync.client.calls.sources import LocalFile, Source, opened
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import Cutter, Upload, squeezed
@@ -172,7 +172,7 @@ class WriteCalls(SyncCalls):
         if wish.mtime_ns is None and wish.base is not None:
             # A time of our own distinguishes our file from an equal one of another writer.
             wish = replace(wish, mtime_ns=SystemClock().now_ns())
-        url = url_path("/files", path) + print_query({"fork": wish.fork})
+        url = url_path("/files", path) + format_query({"fork": wish.fork})
         request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_TIMEOUT_S)
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
@@ -217,7 +217,7 @@ class WriteCalls(SyncCalls):
             await bridge.run(local.check)
 
         fields = wish.fields()
-        url = url_path("/files", path) + print_query({"fork": wish.fork})
+        url = url_path("/files", path) + format_query({"fork": wish.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         return self._decode(await self._read_body(request, deadline_s=24 * 3600), Written)
 
