@@ -357,9 +357,9 @@ def url_path(prefix: str, path: str) -> str:
 
 def format_query(query: Query) -> str:
     """Return the query string including ``?``, or an empty string without parameters."""
-    given = {name: _printed(value) for name, value in query.items() if value is not None}
+    given = {name: _format_value(value) for name, value in query.items() if value is not None}
     return f"?{urlencode(given)}" if given else ""
 
 
-def _printed(value: str | int | bool) -> str:  # noqa: FBT001
+def _format_value(value: str | int | bool) -> str:  # noqa: FBT001
     return str(value).lower() if isinstance(value, bool) else str(value)
