@@ -41,7 +41,7 @@ class Flow(AsyncGenerator[T, None]):
         if self._pending is None:
             # Use a separate task, because cancelling a generator closes it.
             self._pending = asyncio.create_task(_next(self._batches))
-            self._pending.add_done_callback(_see)
+            self._pending.add_done_callback(_retrieve_exception)
         pending = self._pending
         await asyncio.wait((pending,))
         if self._is_closed:
@@ -75,7 +75,7 @@ class Flow(AsyncGenerator[T, None]):
                 self._pending.get_loop().call_soon_threadsafe(self._pending.cancel)
 
 
-def _see(task: asyncio.Task[Any]) -> None:
+def _retrieve_exception(task: asyncio.Task[Any]) -> None:
     """Retrieve a task's exception, so that asyncio does not log it as never retrieved."""
     if not task.cancelled():
         task.exception()
