@@ -23,7 +23,7 @@ from aeorsync.client.model import DIRECTORY, FILE, HistoryRow, Kept, Version
 _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
 
-def versions_of(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Version]:
+def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Version]:
     """Return all versions of a path: the current version, then the others, newest first."""
     past = {one.version: _kept(one) for one in kept}
     now: list[Version] = []

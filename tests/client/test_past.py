@@ -1,7 +1,7 @@
 """What a server tells of the past of a path in two lists is one list, each version once."""
 
 from aeorsync.client.model import HistoryRow, Kept, Version
-from aeorsync.client.past import versions_of
+from aeorsync.client.past import merge_versions
 
 
 def row(snapshot: str, change: str, version: str | None = None, at: int = 0) -> HistoryRow:
@@ -34,7 +34,7 @@ def told(found: list[Version]) -> list[tuple[str, int, str | None, int, str | No
 def test_a_version_of_both_lists_is_there_once_with_its_snapshot() -> None:
     rows = [row("HEAD", "modified", "c", 30), row("monday", "added", "a", 10)]
     past = [kept("b", "replaced", 20, 30), kept("a", "replaced", 10, 20)]
-    assert told(versions_of(rows, past)) == [
+    assert told(merge_versions(rows, past)) == [
         ("c", 30, None, 0, None),
         ("b", 20, "replaced", 30, None),
         ("a", 10, "replaced", 20, "monday"),
@@ -42,7 +42,7 @@ def test_a_version_of_both_lists_is_there_once_with_its_snapshot() -> None:
 
 
 def test_the_present_version_may_have_been_seen_by_a_snapshot_first() -> None:
-    assert told(versions_of([row("monday", "added", "a", 10)], [])) == [
+    assert told(merge_versions([row("monday", "added", "a", 10)], [])) == [
         ("a", 10, None, 0, "monday")
     ]
 
@@ -50,13 +50,13 @@ def test_the_present_version_may_have_been_seen_by_a_snapshot_first() -> None:
 def test_what_was_deleted_is_there_once_though_its_deletion_has_another_id() -> None:
     rows = [row("HEAD", "deleted"), row("monday", "added", "a", 10)]
     past = [kept("d", "deleted", 9, 40, of="a")]
-    assert told(versions_of(rows, past)) == [("d", 10, "deleted", 40, "monday")]
+    assert told(merge_versions(rows, past)) == [("d", 10, "deleted", 40, "monday")]
 
 
 def test_what_came_back_after_a_deletion_is_another_version_than_what_was_deleted() -> None:
     rows = [row("HEAD", "modified", "c", 60), row("friday", "added", "a", 50)]
     past = [kept("d", "deleted", 9, 40, of="a")]
-    assert told(versions_of(rows, past)) == [
+    assert told(merge_versions(rows, past)) == [
         ("c", 60, None, 0, None),
         ("a", 50, "replaced", 0, "friday"),
         ("d", 9, "deleted", 40, None),
@@ -66,7 +66,7 @@ def test_what_came_back_after_a_deletion_is_another_version_than_what_was_delete
 def test_a_server_that_keeps_only_snapshots_and_what_was_given_up_has_a_list_too() -> None:
     rows = [row("HEAD", "deleted"), row("monday", "added", "a", 10)]
     past = [Kept(version="b", mtime=15, given_up_at=20)]
-    assert told(versions_of(rows, past)) == [
+    assert told(merge_versions(rows, past)) == [
         ("b", 15, "given up", 20, None),
         ("a", 10, "deleted", 0, "monday"),
     ]

@@ -198,10 +198,10 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
     import msgspec  # noqa: PLC0415  # loaded by now
 
     from aeorsync.client.model import History  # noqa: PLC0415
-    from aeorsync.client.past import versions_of  # noqa: PLC0415
+    from aeorsync.client.past import merge_versions  # noqa: PLC0415
 
     found = msgspec.convert(reply, History)
-    versions = versions_of(found.history, found.kept)
+    versions = merge_versions(found.history, found.kept)
     rows = [_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
     heading, *lines = listed(("WRITTEN", "WHAT BECAME OF IT", "SIZE", "CHANGE", "BY"), rows)
     yield heading

@@ -8,7 +8,7 @@ import msgspec
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, Items, url_path
 from aeorsync.client.calls.moments import Moment, MomentCalls, Preview
 from aeorsync.client.model import Difference, Fork, History, Promoted, Restored, Snapshot
-from aeorsync.client.past import versions_of
+from aeorsync.client.past import merge_versions
 from aeorsync.errors import BadRequestError
 
 
@@ -48,7 +48,7 @@ class VersionCalls(MomentCalls):
             found = msgspec.structs.replace(found or page, history=rows, kept=kept)
             after = page.next
             if after is None or max(len(rows), len(kept)) >= limit:
-                versions = versions_of(rows, kept)[:limit]
+                versions = merge_versions(rows, kept)[:limit]
                 return msgspec.structs.replace(found, versions=versions)
 
     async def restore(  # noqa: PLR0913  # all but the path are keywords

@@ -26,7 +26,7 @@ from aeorsync.client.model import (
     Undeleted,
     Version,
 )
-from aeorsync.client.past import versions_of
+from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
 from aeorsync.client.private.store import NOW, SHORT, ForgedEntry, State, each
@@ -74,7 +74,7 @@ class PrivatePast(PrivateWrites):
             return replace(row, entry_type=one.entry_type, size=one.size, **facts)
 
         rows, kept = await each(row_of, found.history), await self._kept(own, found.kept)
-        versions = versions_of(rows, kept)[:limit]
+        versions = merge_versions(rows, kept)[:limit]
         return replace(found, path=own[1:], history=rows, kept=kept, versions=versions)
 
     async def _kept(self, path: str, some: Iterable[Kept]) -> list[Kept]:
