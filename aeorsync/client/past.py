@@ -35,7 +35,7 @@ def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Ver
             now = [seen]
             past.pop(seen.id, None)
             continue
-        same = past.get(seen.id) or _deleted(seen, past.values())
+        same = past.get(seen.id) or _find_deletion(seen, past.values())
         if same is None:
             end = "deleted" if newer.change_type == "deleted" else "replaced"
             same = replace(seen, end=end)
@@ -43,7 +43,7 @@ def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Ver
     return now + sorted(past.values(), key=lambda one: (-one.written_at, -one.ended_at))
 
 
-def _deleted(seen: Version, past: Iterable[Version]) -> Version | None:
+def _find_deletion(seen: Version, past: Iterable[Version]) -> Version | None:
     """Return the retained deletion that corresponds to a snapshot's version, if any."""
     for one in past:
         is_later = one.end == "deleted" and one.ended_at >= seen.written_at
