@@ -30,7 +30,7 @@ def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Ver
     for newer, row in zip((None, *rows), rows, strict=False):
         if row.version is None:
             continue
-        seen = _seen(row)
+        seen = _version_from_row(row)
         if newer is None:
             now = [seen]
             past.pop(seen.id, None)
@@ -52,7 +52,7 @@ def _find_deletion(seen: Version, past: Iterable[Version]) -> Version | None:
     return None
 
 
-def _seen(row: HistoryRow) -> Version:
+def _version_from_row(row: HistoryRow) -> Version:
     return Version(
         id=row.version or "",
         written_at=row.updated_at,
