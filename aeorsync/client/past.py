@@ -25,7 +25,7 @@ _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
 def merge_versions(rows: Sequence[HistoryRow], kept: Sequence[Kept]) -> list[Version]:
     """Return all versions of a path: the current version, then the others, newest first."""
-    past = {one.version: _kept(one) for one in kept}
+    past = {one.version: _version_from_retained(one) for one in kept}
     now: list[Version] = []
     for newer, row in zip((None, *rows), rows, strict=False):
         if row.version is None:
@@ -65,7 +65,7 @@ def _version_from_row(row: HistoryRow) -> Version:
     )
 
 
-def _kept(one: Kept) -> Version:
+def _version_from_retained(one: Kept) -> Version:
     return Version(
         id=one.version,
         # Older servers do not report when the version was written.
