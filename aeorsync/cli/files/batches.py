@@ -22,7 +22,7 @@ from aeorsync.cli.output.text import count
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import PATIENCE_S, Backoff
-from aeorsync.client.calls.changes import pages
+from aeorsync.client.calls.changes import diff_pages
 from aeorsync.config.settings import Exit
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.versions import Kind
@@ -193,7 +193,7 @@ async def listed(client: AsyncClient, scope: Scope) -> dict[str, RemoteState]:
         AeorError: The server cannot be reached, or its answer is invalid.
     """
     found: dict[str, RemoteState] = {}
-    async for page in pages(_server(client, scope).diff, None, scope.globs):
+    async for page in diff_pages(_server(client, scope).diff, None, scope.globs):
         if page.begins:
             found.clear()
         for path, state in (await bridge.run(read_page, page, scope)).items():

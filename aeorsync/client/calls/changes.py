@@ -6,7 +6,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.wire.sync import DiffReply
 
 
-async def pages(
+async def diff_pages(
     diff: Callable[..., Awaitable[DiffReply]], cursor: str | None, globs: Sequence[str] | None
 ) -> AsyncIterator[DiffReply]:
     """Yield all pages of changes since a cursor. ``diff`` works like `SyncCalls.diff`."""

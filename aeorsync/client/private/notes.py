@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from aeorsync.client.calls.changes import pages
+from aeorsync.client.calls.changes import diff_pages
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.core.paths import literal
@@ -85,7 +85,7 @@ class DeletionNotes:
         globs = [literal(self._kdf), f"{literal(self._folder)}/*"]
         files: dict[str, FileAdded | None] = {}
         cursor, is_full = "", False
-        async for page in pages(self._calls.diff, self._cursor, globs):
+        async for page in diff_pages(self._calls.diff, self._cursor, globs):
             is_full |= page.full
             changes = page.changes
             files.update((one.path, None) for one in changes.files_deleted)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from aeorsync.client.calls.changes import pages
+from aeorsync.client.calls.changes import diff_pages
 from aeorsync.client.calls.downloading import GetCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import plain_of
@@ -307,7 +307,7 @@ async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
 async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
     """Return all that is there and matches some globs, as if it were added."""
     found = Changes()
-    async for page in pages(calls.diff, None, list(globs)):
+    async for page in diff_pages(calls.diff, None, list(globs)):
         if page.begins:
             found = Changes()
         found.files_added.extend((*page.changes.files_added, *page.changes.files_modified))

@@ -38,7 +38,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.calls.changes import pages
+from aeorsync.client.calls.changes import diff_pages
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ChangeKind
@@ -105,7 +105,7 @@ class Observer:
         listed: set[str] | None = None
         is_new = await bridge.run(self._ledger.is_empty)
         is_doubtful = False
-        async for page in pages(self._work.server.diff, cursor, self._work.scope.globs):
+        async for page in diff_pages(self._work.server.diff, cursor, self._work.scope.globs):
             if await self._needs_listing(page, cursor):
                 return await self._read_changes(None)
             if page.full and (listed is None or page.begins):

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
-from aeorsync.client.calls.changes import pages
+from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import own_files
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.own_files import Own
@@ -251,7 +251,7 @@ async def require_not_converted(work: PassContext) -> None:
         return
     top = TreePath(work.scope.absolute(""))
     roots = {f"{path}{SUFFIX}/{KDF}": path for path in (top, *ancestors(top)) if path != "/"}
-    async for page in pages(work.server.diff, None, [literal(path) for path in roots]):
+    async for page in diff_pages(work.server.diff, None, [literal(path) for path in roots]):
         for file in page.changes.files_added:
             if root := roots.get(file.path):
                 raise BadRequestError(f"{root} is a private folder now: sync it with --private")
