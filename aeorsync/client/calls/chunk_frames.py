@@ -7,7 +7,7 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.limits import FRAME_COST, KIB, MIB
 
-MAX_SENT: Final = 8 * MIB
+MAX_BATCH_SIZE: Final = 8 * MIB
 """Approximate bytes of chunks in one body."""
 HEADER: Final = framing.encode(Kind.HEADER, b"\x80")
 """An empty header frame."""
@@ -52,13 +52,13 @@ async def each(pieces: Sequence[bytes | memoryview]) -> AsyncIterator[bytes | me
 
 
 def batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
-    """Split chunks into batches of about `MAX_SENT` bytes."""
+    """Split chunks into batches of about `MAX_BATCH_SIZE` bytes."""
     batch: list[Chunk] = []
     size = 0
     for chunk in chunks:
         batch.append(chunk)
         size += len(chunk.stored) + FRAME_COST
-        if size >= MAX_SENT:
+        if size >= MAX_BATCH_SIZE:
             yield batch
             batch, size = [], 0
     if batch:

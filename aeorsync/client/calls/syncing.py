@@ -24,7 +24,7 @@ from aeorsync.client.calls.chunk_frames import (
     frames,
     lumps,
 )
-from aeorsync.client.calls.chunk_frames import MAX_SENT as MAX_SENT  # noqa: PLC0414  # public here
+from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE  # noqa: PLC0414  # public here
 from aeorsync.client.flow import Flow
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
@@ -273,7 +273,7 @@ class SyncCalls(Caller):
 
         Args:
             request: The changes; their chunks are there (`send_chunks`) or come along.
-            chunks: Chunks to bring along; best not much over `MAX_SENT` bytes.
+            chunks: Chunks to bring along; best not much over `MAX_BATCH_SIZE` bytes.
             along: Makes more of them while they are sent, however many; begins anew each time.
             consistency: For this call only; see `Consistency`.
 
