@@ -12,7 +12,7 @@ MAX_BATCH_SIZE: Final = 8 * MIB
 HEADER: Final = framing.encode(Kind.HEADER, b"\x80")
 """An empty header frame."""
 END: Final = framing.encode(Kind.END, b"\x80")
-_LUMP: Final = 16 * KIB
+_COALESCE_SIZE: Final = 16 * KIB
 """Pieces of at least this many bytes are not joined with others."""
 Along = Callable[[], AsyncIterator[Sequence[Chunk]]]
 """Returns an iterator that produces more chunks while earlier ones are being sent."""
@@ -31,15 +31,15 @@ def lumps(pieces: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryview]:
     size = 0
     for piece in pieces:
         length = len(piece)
-        if length < _LUMP:
+        if length < _COALESCE_SIZE:
             small.append(piece)
             size += length
-            if size < _LUMP:
+            if size < _COALESCE_SIZE:
                 continue
         if small:
             yield b"".join(small)
             small, size = [], 0
-        if length >= _LUMP:
+        if length >= _COALESCE_SIZE:
             yield piece
     if small:
         yield b"".join(small)
