@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync import AsyncClient
-from aeorsync.client.calls.chunk_frames import Along
+from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.errors import AeorError
 from aeorsync.folder import session
 from aeorsync.folder.disk.root import RootGoneError
@@ -142,7 +142,7 @@ class Recording(AsyncClient):
         return page
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: Along | None = None
+        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: ChunkProducer | None = None
     ) -> CommitReply:
         reply = await super().commit(request, chunks, along)
         self.asked.append(f"commit of {len(request.files)}")

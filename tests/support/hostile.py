@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from aeorsync.client.calls.chunk_frames import Along
+from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.model.events import Event, Outcome
@@ -165,7 +165,7 @@ class HostileServer:
         return {recipe.id for recipe in recipes}
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: Along | None = None
+        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: ChunkProducer | None = None
     ) -> CommitReply:
         """Say yes to everything."""
         del along

@@ -14,7 +14,7 @@ HEADER: Final = framing.encode(Kind.HEADER, b"\x80")
 END: Final = framing.encode(Kind.END, b"\x80")
 _COALESCE_SIZE: Final = 16 * KIB
 """Pieces of at least this many bytes are not joined with others."""
-Along = Callable[[], AsyncIterator[Sequence[Chunk]]]
+ChunkProducer = Callable[[], AsyncIterator[Sequence[Chunk]]]
 """Returns an iterator that produces more chunks while earlier ones are being sent."""
 
 
@@ -66,7 +66,7 @@ def batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
 
 
 async def flowing(
-    first: Sequence[bytes | memoryview], along: Along
+    first: Sequence[bytes | memoryview], along: ChunkProducer
 ) -> AsyncIterator[bytes | memoryview]:
     """Yield a request body: the first frames, further chunks as produced, and the end frame."""
     for piece in lumps(first):

@@ -17,7 +17,7 @@ from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, url_
 from aeorsync.client.calls.chunk_frames import (
     END,
     HEADER,
-    Along,
+    ChunkProducer,
     batches,
     each,
     flowing,
@@ -265,7 +265,7 @@ class SyncCalls(Caller):
         self,
         request: blobs.CommitRequest,
         chunks: Sequence[Chunk] = (),
-        along: Along | None = None,
+        along: ChunkProducer | None = None,
         *,
         consistency: Consistency | None = None,
     ) -> blobs.CommitReply:
@@ -310,7 +310,7 @@ class SyncCalls(Caller):
         self,
         request: blobs.CommitRequest,
         chunks: Sequence[Chunk],
-        along: Along | None,
+        along: ChunkProducer | None,
         consistency: Consistency | None,
     ) -> blobs.CommitReply:
         if not request.op:

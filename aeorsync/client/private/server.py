@@ -31,7 +31,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency, url_path
-from aeorsync.client.calls.chunk_frames import Along
+from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
@@ -420,7 +420,7 @@ class PrivateServer:
         self,
         request: CommitRequest,
         chunks: Sequence[Chunk] = (),
-        along: Along | None = None,
+        along: ChunkProducer | None = None,
         *,
         consistency: Consistency | None = None,
     ) -> CommitReply:
@@ -431,7 +431,7 @@ class PrivateServer:
         self,
         request: CommitRequest,
         chunks: Sequence[Chunk] = (),
-        along: Along | None = None,
+        along: ChunkProducer | None = None,
         consistency: Consistency | None = None,
         *,
         is_edit: bool = True,
@@ -551,7 +551,7 @@ class PrivateServer:
         self,
         request: CommitRequest,
         chunks: Sequence[Chunk],
-        along: Along | None,
+        along: ChunkProducer | None,
         consistency: Consistency | None,
     ) -> CommitReply:
         while True:

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple, Protocol
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.client.calls.chunk_frames import Along
+from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.core.paths import literal
@@ -90,7 +90,7 @@ class Server(Protocol):
         """Have the server make chunks from others; return those that have to be sent whole."""
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: Along | None = None
+        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: ChunkProducer | None = None
     ) -> CommitReply:
         """Commit many changes, all or none; ``along`` yields more chunks to send."""
 
