@@ -25,7 +25,7 @@ def frames(chunks: Sequence[Chunk]) -> Iterator[bytes | memoryview]:
         yield chunk.stored
 
 
-def lumps(pieces: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryview]:
+def coalesce(pieces: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryview]:
     """Join small pieces, because each piece costs a write of its own."""
     small: list[bytes | memoryview] = []
     size = 0
@@ -69,9 +69,9 @@ async def flowing(
     first: Sequence[bytes | memoryview], along: ChunkProducer
 ) -> AsyncIterator[bytes | memoryview]:
     """Yield a request body: the first frames, further chunks as produced, and the end frame."""
-    for piece in lumps(first):
+    for piece in coalesce(first):
         yield piece
     async for chunks in along():
-        for piece in lumps(frames(chunks)):
+        for piece in coalesce(frames(chunks)):
             yield piece
     yield END

@@ -22,7 +22,7 @@ from aeorsync.client.calls.chunk_frames import (
     each,
     flowing,
     frames,
-    lumps,
+    coalesce,
 )
 from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE  # noqa: PLC0414  # public here
 from aeorsync.client.flow import Flow
@@ -398,7 +398,7 @@ class SyncCalls(Caller):
         else:
             # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
-            body = partial(each, list(lumps((*pieces, END))))
+            body = partial(each, list(coalesce((*pieces, END))))
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 
