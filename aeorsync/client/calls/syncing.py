@@ -19,7 +19,7 @@ from aeorsync.client.calls.chunk_frames import (
     HEADER,
     ChunkProducer,
     batches,
-    each,
+    iterate_async,
     flowing,
     frames,
     coalesce,
@@ -398,7 +398,7 @@ class SyncCalls(Caller):
         else:
             # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
-            body = partial(each, list(coalesce((*pieces, END))))
+            body = partial(iterate_async, list(coalesce((*pieces, END))))
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 
