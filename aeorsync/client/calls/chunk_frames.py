@@ -65,7 +65,7 @@ def batches(chunks: Sequence[Chunk]) -> Iterator[list[Chunk]]:
         yield batch
 
 
-async def flowing(
+async def stream_body(
     first: Sequence[bytes | memoryview], along: ChunkProducer
 ) -> AsyncIterator[bytes | memoryview]:
     """Yield a request body: the first frames, further chunks as produced, and the end frame."""

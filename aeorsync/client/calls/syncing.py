@@ -20,7 +20,7 @@ from aeorsync.client.calls.chunk_frames import (
     ChunkProducer,
     batches,
     iterate_async,
-    flowing,
+    stream_body,
     frames,
     coalesce,
 )
@@ -322,7 +322,7 @@ class SyncCalls(Caller):
         header = framing.encode(Kind.HEADER, msgspec.msgpack.encode(request))
         if along is not None:
             fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
-            body = partial(flowing, [header, *frames(chunks)], along)
+            body = partial(stream_body, [header, *frames(chunks)], along)
             asked = Request("POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         elif chunks or is_packed:
             asked = self._framed("/blobs/commit", header, *frames(chunks), may_repeat=False)
