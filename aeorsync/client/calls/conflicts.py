@@ -7,7 +7,7 @@ from aeorsync.client.model import Conflict, Resolved
 from aeorsync.errors import BadRequestError, NotFoundError
 
 _Body = dict[str, str | None]
-_REFUSALS = (" has no version  to give up", "pick one version, or give one up, not both")
+_OLD_SERVER_ERRORS = (" has no version  to give up", "pick one version, or give one up, not both")
 
 
 class Conflicts(msgspec.Struct, frozen=True):
@@ -171,7 +171,7 @@ class ConflictCalls(Caller):
         try:
             return await self._post_resolution(path, {**body, "give_up": ""}, if_match, consistency)
         except (BadRequestError, NotFoundError) as error:
-            if error.message.endswith(_REFUSALS):
+            if error.message.endswith(_OLD_SERVER_ERRORS):
                 text = f"the server is too old for this operation; {path} was not changed"
                 raise BadRequestError(text) from error
             raise
