@@ -50,7 +50,7 @@ class ConflictCalls(Caller):
         Raises:
             NotFoundError: The path has no conflict.
         """
-        return await self._request_json(Call(method="GET", path=_place(path)), Conflict, consistency)
+        return await self._request_json(Call(method="GET", path=_conflict_url(path)), Conflict, consistency)
 
     async def resolve(
         self,
@@ -158,7 +158,7 @@ class ConflictCalls(Caller):
         self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
     ) -> Resolved:
         headers = None if if_match is None else {"If-Match": if_match}
-        call = Call(method="POST", path=_place(path), body=body, headers=headers)
+        call = Call(method="POST", path=_conflict_url(path), body=body, headers=headers)
         return await self._request_json(call, Resolved, consistency)
 
     async def _post_newer_resolution(
@@ -177,5 +177,5 @@ class ConflictCalls(Caller):
             raise
 
 
-def _place(path: str) -> str:
+def _conflict_url(path: str) -> str:
     return url_path("/sync/conflicts", path)
