@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Literal
 
 from aeorsync.client.call import PATIENCE_S, connect, consistency_headers
 from aeorsync.client.calls.conflicts import ConflictCalls
-from aeorsync.client.calls.downloading import GetCalls
+from aeorsync.client.calls.downloading import DownloadCalls
 from aeorsync.client.calls.keys import KeyCalls
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.searching import SearchCalls
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class AsyncClient(  # one client class combines all groups of calls
-    GetCalls,
+    DownloadCalls,
     WriteCalls,
     TreeCalls,
     SearchCalls,

@@ -36,7 +36,7 @@ _NO_LINKS: Final = {errno.EPERM, errno.ENOTSUP, errno.EMLINK, errno.EACCES}
 Progress = Callable[[int, int | None], None]
 
 
-class GetCalls(MomentCalls):
+class DownloadCalls(MomentCalls):
     """Calls that download whole files to memory or to disk."""
 
     async def read(

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from aeorsync.client.calls.changes import diff_pages
-from aeorsync.client.calls.downloading import GetCalls
+from aeorsync.client.calls.downloading import DownloadCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import plain_of
 from aeorsync.client.private.roots import store_of as store_of  # noqa: PLC0414
@@ -170,7 +170,7 @@ def owner(label: str) -> str:
     return FIRST if label in {RECOVERY, ""} else label
 
 
-async def read_kdf(calls: GetCalls, root: str) -> Kdf:
+async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
     """Return ``kdf.json`` of a folder by one request."""
     try:
         return parse_kdf(root, await calls.read(f"{store_of(root)}/{layout.KDF}"))
