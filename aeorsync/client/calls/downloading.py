@@ -142,7 +142,7 @@ class DownloadCalls(MomentCalls):
                     fork=fork,
                     if_match=entry.etag,
                 )
-                await _fetch(source, part, progress)
+                await _download_into(source, part, progress)
             await bridge.run(part.finish)
         if progress is not None:
             progress(entry.size, entry.size)
@@ -165,7 +165,7 @@ class DownloadCalls(MomentCalls):
         return found.path or path, found.id
 
 
-async def _fetch(
+async def _download_into(
     source: AbstractAsyncContextManager[Download], part: "Partial", progress: Progress | None
 ) -> None:
     waiting: list[bytes] = []
