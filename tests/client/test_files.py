@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.client import AsyncClient, Client
 from aeorsync.client.calls import writing
-from aeorsync.client.calls.downloading import TEMP_PREFIX, Partial
+from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
 from aeorsync.errors import (
     BadRequestError,
     BusyError,
@@ -267,7 +267,7 @@ async def test_a_download_that_is_cancelled_at_once_keeps_the_earlier_part_and_n
     flock, to = fcntl.flock, tmp_path / "a"
     async with client_of(node) as client:
         await client.put(f"{folder}/a", b"new")
-        with Partial(to, await client.stat(f"{folder}/a"), overwrite=False) as part:
+        with PartialDownload(to, await client.stat(f"{folder}/a"), overwrite=False) as part:
             part.add([b"n"])
             with pytest.raises(BusyError, match="another process"):
                 await client.get(f"{folder}/a", to)

@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.cli.files.get import State, _Run
 from aeorsync.cli.files.transfer_report import Report, bar
-from aeorsync.client.calls.downloading import TEMP_PREFIX, Partial
+from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError
@@ -34,7 +34,7 @@ def entry(**changed: object) -> Entry:
 
 
 def fetch(to: Path, told: Entry, body: bytes = BODY, *, overwrite: bool = True) -> None:
-    with Partial(to, told, overwrite=overwrite) as part:
+    with PartialDownload(to, told, overwrite=overwrite) as part:
         at = part.begin()
         part.add([body[at:]])
         part.finish()
@@ -42,7 +42,7 @@ def fetch(to: Path, told: Entry, body: bytes = BODY, *, overwrite: bool = True) 
 
 def staged_name(to: Path) -> Path:
     """The name under which a file lies until it is whole."""
-    with Partial(to, entry(), overwrite=True):
+    with PartialDownload(to, entry(), overwrite=True):
         [name] = [one for one in to.parent.iterdir() if one.name.startswith(TEMP_PREFIX)]
     return name
 
@@ -81,7 +81,7 @@ def test_two_do_not_fetch_into_one_place_on_a_disk_that_names_another_owner(
 ) -> None:
     """Else the first would give the final name to the half file of the second."""
     monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
-    with Partial(tmp_path / "a", entry(), overwrite=True), pytest.raises(BusyError):
+    with PartialDownload(tmp_path / "a", entry(), overwrite=True), pytest.raises(BusyError):
         fetch(tmp_path / "a", entry())
 
 
@@ -107,7 +107,7 @@ def test_a_link_at_the_goal_is_replaced_and_not_followed(tmp_path: Path, sentine
 def test_more_bytes_than_were_told_are_not_written(tmp_path: Path) -> None:
     """Class E, F: a body without end."""
     to = tmp_path / "a"
-    with Partial(to, entry(), overwrite=False) as part:
+    with PartialDownload(to, entry(), overwrite=False) as part:
         part.begin()
         with pytest.raises(CorruptError):
             part.add([bytes(1 << 20)] * 100)

@@ -18,7 +18,7 @@ from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.transfer_report import Report
 from aeorsync.cli.node_call import CommandError, error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
-from aeorsync.client.calls.downloading import Partial
+from aeorsync.client.calls.downloading import PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Splitter
@@ -179,7 +179,7 @@ class _Run:
             mtime_ns=seal.mtime_ns,
             mode=f"{seal.mode & 0o777:03o}",
         )
-        with Partial(to, entry, overwrite=False) as part:
+        with PartialDownload(to, entry, overwrite=False) as part:
             part.drop()
             try:
                 for piece in pieces:

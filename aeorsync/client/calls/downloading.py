@@ -128,14 +128,14 @@ class DownloadCalls(MomentCalls):
             # Enter the context in the worker thread, because a cancelled caller never receives the
             # result.
             part = await bridge.run(
-                lambda: stack.enter_context(Partial(Path(to), entry, overwrite=overwrite))
+                lambda: stack.enter_context(PartialDownload(Path(to), entry, overwrite=overwrite))
             )
             start = await bridge.run(part.begin)
             if start < entry.size:
                 source = self.open(
                     path,
                     start=start,
-                    # `Partial` checks the hash, because it has the earlier part of the file, too.
+                    # `PartialDownload` checks the hash, because it has the earlier part of the file, too.
                     stop=entry.size,
                     version=version,
                     snapshot=snapshot,
@@ -166,7 +166,7 @@ class DownloadCalls(MomentCalls):
 
 
 async def _download_into(
-    source: AbstractAsyncContextManager[Download], part: "Partial", progress: Progress | None
+    source: AbstractAsyncContextManager[Download], part: "PartialDownload", progress: Progress | None
 ) -> None:
     waiting: list[bytes] = []
     size = 0
@@ -185,7 +185,7 @@ async def _download_into(
             await bridge.run(part.add, waiting)
 
 
-class Partial:
+class PartialDownload:
     """A partially downloaded file on disk. All methods block."""
 
     def __init__(self, to: Path, entry: Entry, *, overwrite: bool) -> None:
