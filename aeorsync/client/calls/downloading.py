@@ -291,7 +291,7 @@ class PartialDownload:
                 # Unlike a rename, making a hard link never replaces a file.
                 self._to.hardlink_to(self._temp)
             except FileExistsError as error:
-                raise _taken(self._to) from error
+                raise _exists_error(self._to) from error
             except OSError as error:
                 if error.errno not in _NO_LINKS:
                     raise
@@ -303,7 +303,7 @@ class PartialDownload:
 
     def _check_destination(self) -> None:
         if not self._overwrite and os.path.lexists(self._to):
-            raise _taken(self._to)
+            raise _exists_error(self._to)
         if self._overwrite and self._to.is_dir():
             raise ConflictError(f"{self._to} is a folder; it was left alone")
         if os.path.lexists(self._to) and not (self._to.is_symlink() or self._to.is_file()):
@@ -327,5 +327,5 @@ class PartialDownload:
             self._temp.unlink(missing_ok=True)
 
 
-def _taken(path: Path) -> ConflictError:
+def _exists_error(path: Path) -> ConflictError:
     return ConflictError(f"{path} exists; it was left alone")
