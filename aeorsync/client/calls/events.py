@@ -26,7 +26,7 @@ CONNECTED: Final = "connected"
 """A client-generated event: no events are missed from this point on."""
 DISCONNECTED: Final = "disconnected"
 """A client-generated event: no events arrive until the next `CONNECTED`."""
-SILENCE_S: Final = 20.0
+IDLE_TIMEOUT_S: Final = 20.0
 """Idle timeout for streams from servers without frequent heartbeats (`wire.headers.PULSE`).
 
 It is one regular heartbeat interval plus a margin."""
@@ -116,7 +116,7 @@ class EventCalls(Caller):
         if last_id is not None:
             fields["Last-Event-ID"] = last_id
         decoder = EventDecoder()
-        request = replace(request, headers=fields, idle_s=SILENCE_S, is_stream=True)
+        request = replace(request, headers=fields, idle_s=IDLE_TIMEOUT_S, is_stream=True)
         async with self._connection.exchange(request) as response:
             if "text/event-stream" not in response.headers.get("content-type", ""):
                 raise UnavailableError(f"{self.address} sent no event stream: {STRANGER}")
