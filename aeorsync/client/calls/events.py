@@ -31,7 +31,7 @@ IDLE_TIMEOUT_S: Final = 20.0
 
 It is one regular heartbeat interval plus a margin."""
 _MARK: Final = ""
-_QUIET: Final = frozenset({_MARK, CONNECTED, DISCONNECTED, "heartbeat"})
+_HIDDEN_BY_DEFAULT: Final = frozenset({_MARK, CONNECTED, DISCONNECTED, "heartbeat"})
 
 
 class EventCalls(Caller):
@@ -142,7 +142,7 @@ class EventCalls(Caller):
 
 
 def _is_wanted(kind: str, words: frozenset[str]) -> bool:
-    return (kind in words or kind == "reset") if words else kind not in _QUIET
+    return (kind in words or kind == "reset") if words else kind not in _HIDDEN_BY_DEFAULT
 
 
 class _EventData(msgspec.Struct, frozen=True):
