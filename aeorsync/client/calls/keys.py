@@ -52,7 +52,7 @@ class KeyCalls(Caller):
             >>> guest.key
             'aeor_k_...'
         """
-        body = _given(
+        body = _without_none(
             label=label, expires_in_days=days, expires_in_minutes=minutes, user_id=user_id
         )
         body["rules"] = [dict(rule) for rule in rules]
@@ -89,7 +89,7 @@ class KeyCalls(Caller):
             >>> client.share("/invoices/42.pdf", minutes=15).download_url
             'https://files.example/s/...?download=1'
         """
-        link = _given(
+        link = _without_none(
             path=path,
             title=title,
             password=password,
@@ -97,7 +97,7 @@ class KeyCalls(Caller):
             hand_in=hand_in,
             space=space,
         )
-        body = _given(public_link=link, expires_in_days=days, expires_in_minutes=minutes)
+        body = _without_none(public_link=link, expires_in_days=days, expires_in_minutes=minutes)
         call = Call(method="POST", path="/auth/keys", body=body)
         return await self._request_json(call, PublicLink, consistency)
 
@@ -128,6 +128,6 @@ class KeyCalls(Caller):
         return reply if isinstance(reply, list) else reply.items
 
 
-def _given(**fields: object) -> dict[str, object]:
+def _without_none(**fields: object) -> dict[str, object]:
     """Return the fields that are not None, because older servers reject unknown fields."""
     return {name: fact for name, fact in fields.items() if fact is not None}
