@@ -16,7 +16,7 @@ from aeorsync.errors import (
 Moment: TypeAlias = datetime | int
 """A datetime (local time if naive), or milliseconds since the Unix epoch."""
 
-_REFUSAL: Final = "must say what to bring back"
+_OLD_SERVER_ERROR: Final = "must say what to bring back"
 """The error that the oldest servers return. Newer ones name the unknown field."""
 
 
@@ -97,7 +97,7 @@ class MomentCalls(ReadCalls):
             if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
                 # Nodes up to 0.1.1907 know only ``after``.
                 return await self._restore_to_time(path, at, Preview(preview.after))
-            if isinstance(error, InvalidFieldError) or error.message.endswith(_REFUSAL):
+            if isinstance(error, InvalidFieldError) or error.message.endswith(_OLD_SERVER_ERROR):
                 text = f"{self.address} is too old to support point-in-time history"
                 raise BadRequestError(f"{text}; nothing was changed") from error
             raise
