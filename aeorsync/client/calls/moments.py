@@ -48,7 +48,7 @@ class MomentCalls(ReadCalls):
             >>> client.version_at("/plan.txt", datetime(2026, 12, 21, 15)).size
             1024
         """
-        own, when = "/" + path.strip("/"), in_ms(at)
+        own, when = "/" + path.strip("/"), to_epoch_ms(at)
         now = await self._stat_or_none(own)
         then = await self._restore_to_time(own, when, Preview())
         change = next((one for one in then.changes if one.path == own), None)
@@ -87,7 +87,7 @@ class MomentCalls(ReadCalls):
         call = Call(
             method="POST",
             path=url_path("/versions/restore", path) + "/" * (not path.strip("/")),
-            body={"at": in_ms(at), "dry_run": preview is not None, **given},
+            body={"at": to_epoch_ms(at), "dry_run": preview is not None, **given},
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,
         )
@@ -115,6 +115,6 @@ def version_of(entry: Entry) -> Version:
     )
 
 
-def in_ms(at: Moment) -> int:
+def to_epoch_ms(at: Moment) -> int:
     """Convert a time to milliseconds since the Unix epoch."""
     return at if isinstance(at, int) else round(at.timestamp() * 1000)

@@ -3,7 +3,7 @@
 from typing import Final
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path
-from aeorsync.client.calls.moments import Moment, in_ms
+from aeorsync.client.calls.moments import Moment, to_epoch_ms
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire.timeline import Timeline
@@ -41,7 +41,7 @@ class TimelineCalls(ReadCalls):
         call = Call(
             method="GET",
             path=url_path("/versions/timeline", path) + "/" * (not path.strip("/")),
-            query={"limit": limit, "before": None if before is None else in_ms(before)},
+            query={"limit": limit, "before": None if before is None else to_epoch_ms(before)},
             deadline_s=LONG_TIMEOUT_S,
         )
         try:

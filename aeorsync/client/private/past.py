@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
-from aeorsync.client.calls.moments import Moment, Preview, in_ms
+from aeorsync.client.calls.moments import Moment, Preview, to_epoch_ms
 from aeorsync.client.model import (
     DIRECTORY,
     Entry,
@@ -303,7 +303,7 @@ class PrivatePast(PrivateWrites):
             return None if last is None else last[0]
 
         finder = MoveFinder(
-            await self._deleted(self.root, None), in_ms(at), versions, last_deleted
+            await self._deleted(self.root, None), to_epoch_ms(at), versions, last_deleted
         )
         place, there = path, now
         for _ in range(MAX_MOVES):
