@@ -227,7 +227,9 @@ class Caller:
         )
         return await self._request_json(call, Any)
 
-    async def _request_json(self, call: Call, shape: type[T], consistency: Consistency | None = None) -> T:
+    async def _request_json(
+        self, call: Call, shape: type[T], consistency: Consistency | None = None
+    ) -> T:
         """Make a call and decode its response as the given type."""
         return self._decode(await self._request_bytes(call, consistency), shape)
 
@@ -281,7 +283,9 @@ class Caller:
 
         return await self._with_retries(once, is_repeatable=True)
 
-    async def _with_retries(self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool) -> T:
+    async def _with_retries(
+        self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool
+    ) -> T:
         """Retry an attempt according to the rules in the module docstring."""
         clock = asyncio.get_running_loop().time
         began, end = clock(), 0.0

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 from pathlib import Path
 from typing import Any
 
-from aeorsync.client.call import PATIENCE_S, Call, connect, url_path, consistency_headers
+from aeorsync.client.call import PATIENCE_S, Call, connect, consistency_headers, url_path
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 
@@ -41,7 +41,9 @@ class FolderClient(SyncCalls):
     async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused result
         """Discard one losing version of a conflict. See `ConflictCalls`."""
         where = url_path("/sync/conflicts", path)
-        return await self._request_json(Call(method="POST", path=where, body={"give_up": version}), Any)
+        return await self._request_json(
+            Call(method="POST", path=where, body={"give_up": version}), Any
+        )
 
     def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None

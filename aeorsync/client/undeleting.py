@@ -18,7 +18,9 @@ def deleted_together(
         return own
     if current is not None:
         # As on a node, select the entries deleted with the previous folder at this path.
-        deleted = [one for one in deleted if current.is_folder and one.deleted_at < current.created_at]
+        deleted = [
+            one for one in deleted if current.is_folder and one.deleted_at < current.created_at
+        ]
     last = next((one.deleted_at for one in (*own, *deleted)), 0)
     first = series_start(last, (one.deleted_at for one in deleted))
     return [one for one in deleted if first <= one.deleted_at <= last]

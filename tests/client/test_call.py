@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from aeorsync.client import AsyncClient
-from aeorsync.client.call import Backoff, url_path, format_query
+from aeorsync.client.call import Backoff, format_query, url_path
 from aeorsync.errors import (
     AeorError,
     BusyError,

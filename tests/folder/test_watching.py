@@ -142,7 +142,10 @@ class Recording(AsyncClient):
         return page
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: ChunkProducer | None = None
+        self,
+        request: CommitRequest,
+        chunks: Sequence[Chunk] = (),
+        along: ChunkProducer | None = None,
     ) -> CommitReply:
         reply = await super().commit(request, chunks, along)
         self.asked.append(f"commit of {len(request.files)}")

@@ -165,7 +165,10 @@ class HostileServer:
         return {recipe.id for recipe in recipes}
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: ChunkProducer | None = None
+        self,
+        request: CommitRequest,
+        chunks: Sequence[Chunk] = (),
+        along: ChunkProducer | None = None,
     ) -> CommitReply:
         """Say yes to everything."""
         del along

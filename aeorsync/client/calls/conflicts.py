@@ -50,7 +50,9 @@ class ConflictCalls(Caller):
         Raises:
             NotFoundError: The path has no conflict.
         """
-        return await self._request_json(Call(method="GET", path=_conflict_url(path)), Conflict, consistency)
+        return await self._request_json(
+            Call(method="GET", path=_conflict_url(path)), Conflict, consistency
+        )
 
     async def resolve(
         self,
@@ -105,7 +107,9 @@ class ConflictCalls(Caller):
             >>> client.keep_both("/plan.txt", "plan of Bob.txt").copies[0].path
             '/plan of Bob.txt'
         """
-        return await self._post_newer_resolution(path, {"keep_both": name, "pick": pick}, if_match, consistency)
+        return await self._post_newer_resolution(
+            path, {"keep_both": name, "pick": pick}, if_match, consistency
+        )
 
     async def undo_resolve(
         self, path: str, version: str, *, consistency: Consistency | None = None
@@ -169,7 +173,9 @@ class ConflictCalls(Caller):
         Adding an empty ``give_up`` field makes them reject the request instead.
         """
         try:
-            return await self._post_resolution(path, {**body, "give_up": ""}, if_match, consistency)
+            return await self._post_resolution(
+                path, {**body, "give_up": ""}, if_match, consistency
+            )
         except (BadRequestError, NotFoundError) as error:
             if error.message.endswith(_OLD_SERVER_ERRORS):
                 text = f"the server is too old for this operation; {path} was not changed"

@@ -69,7 +69,9 @@ class DownloadCalls(MomentCalls):
             b'hell'
         """
         if at is not None:
-            path, version = await self._locate_version_at(path, at, consistency, version, snapshot, fork)
+            path, version = await self._locate_version_at(
+                path, at, consistency, version, snapshot, fork
+            )
         reading = self.open(
             path, version=version, snapshot=snapshot, fork=fork, consistency=consistency
         )
@@ -113,7 +115,9 @@ class DownloadCalls(MomentCalls):
             OSError: A local disk operation failed.
         """
         if at is not None:
-            path, version = await self._locate_version_at(path, at, consistency, version, snapshot, fork)
+            path, version = await self._locate_version_at(
+                path, at, consistency, version, snapshot, fork
+            )
         entry = await self.stat(
             path,
             follow=True,
@@ -135,7 +139,8 @@ class DownloadCalls(MomentCalls):
                 source = self.open(
                     path,
                     start=start,
-                    # `PartialDownload` checks the hash, because it has the earlier part of the file, too.
+                    # `PartialDownload` checks the hash, because it has the earlier part of the
+                    # file, too.
                     stop=entry.size,
                     version=version,
                     snapshot=snapshot,
@@ -166,7 +171,9 @@ class DownloadCalls(MomentCalls):
 
 
 async def _download_into(
-    source: AbstractAsyncContextManager[Download], part: "PartialDownload", progress: Progress | None
+    source: AbstractAsyncContextManager[Download],
+    part: "PartialDownload",
+    progress: Progress | None,
 ) -> None:
     waiting: list[bytes] = []
     size = 0

@@ -100,7 +100,9 @@ class EventCalls(Caller):
                             yield wanted
             except (UnavailableError, RateLimitedError) as error:
                 # A captive portal may respond instead of the server for a while.
-                may_be_transient = error.is_passing or isinstance(error, FailedError | UntrustedError)
+                may_be_transient = error.is_passing or isinstance(
+                    error, FailedError | UntrustedError
+                )
                 is_permanent = not (may_be_transient and self._has_responded)
                 if is_permanent or not reconnect:
                     raise

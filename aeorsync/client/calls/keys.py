@@ -57,7 +57,9 @@ class KeyCalls(Caller):
         )
         body["rules"] = [dict(rule) for rule in rules]
         # Not retried, because a second call would create a second key.
-        return await self._request_json(Call(method="POST", path="/auth/keys", body=body), Key, consistency)
+        return await self._request_json(
+            Call(method="POST", path="/auth/keys", body=body), Key, consistency
+        )
 
     async def share(  # noqa: PLR0913  # the options of `aeorsync share`
         self,

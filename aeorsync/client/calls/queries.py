@@ -69,7 +69,7 @@ class QueryCalls(EventCalls):
             ...     print(entry.size, entry.path)
         """
         order = {"sort": sort, "order": "desc" if descending else "asc"}
-        body = {**_asked(path, glob, type, size, mtime, created_at, updated_at), **order}
+        body = {**_query_body(path, glob, type, size, mtime, created_at, updated_at), **order}
         state = {"snapshot": snapshot, "fork": fork}
         return Flow(self._query_pages(body, state, limit, consistency))
 
@@ -146,7 +146,7 @@ class QueryCalls(EventCalls):
             ...     elif change.entry:
             ...         found[change.entry.path] = change.entry
         """
-        body = _asked(path, glob, type, size, mtime, created_at, updated_at)
+        body = _query_body(path, glob, type, size, mtime, created_at, updated_at)
         fields = {"Content-Type": "application/json"}
         request = Request("POST", "/query", msgspec.json.encode(body), fields)
         return Flow(self._changes(self._listen(request, last_id=last_id, reconnect=reconnect)))
@@ -167,7 +167,7 @@ class QueryCalls(EventCalls):
         return Change(event.id, _KINDS[event.kind], entry)
 
 
-def _asked(
+def _query_body(
     path: str,
     glob: str | None,
     kind: str | None,

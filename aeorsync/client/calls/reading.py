@@ -22,9 +22,9 @@ from aeorsync.client.call import (
     Caller,
     Consistency,
     Query,
-    url_path,
-    format_query,
     call_consistency_headers,
+    format_query,
+    url_path,
 )
 from aeorsync.client.model import DIRECTORY, FILE, SYMLINK, Entry
 from aeorsync.core.hashing import hasher

@@ -37,7 +37,11 @@ class NodeCalls(Caller):
         """
         query = {"peer": peer, "direction": direction, "force_activate": force or None}
         call = Call(
-            method="POST", path="/sync/trigger", query=query, may_repeat=True, deadline_s=LONG_TIMEOUT_S
+            method="POST",
+            path="/sync/trigger",
+            query=query,
+            may_repeat=True,
+            deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, Json)
 

@@ -109,7 +109,9 @@ class VersionCalls(MomentCalls):
             body = {"name": snapshot}
         else:
             where = url_path(where, path)
-        call = Call(method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_TIMEOUT_S)
+        call = Call(
+            method="POST", path=where, body=body, may_repeat=True, deadline_s=LONG_TIMEOUT_S
+        )
         return await self._request_json(call, Restored, consistency)
 
     async def snapshots(self, *, consistency: Consistency | None = None) -> list[Snapshot]:
@@ -178,7 +180,9 @@ class VersionCalls(MomentCalls):
             consistency: For this call only; see `Consistency`.
         """
         return (
-            await self._request_json(Call(method="GET", path="/versions/forks"), Items[Fork], consistency)
+            await self._request_json(
+                Call(method="GET", path="/versions/forks"), Items[Fork], consistency
+            )
         ).items
 
     async def fork(
@@ -223,7 +227,9 @@ class VersionCalls(MomentCalls):
         after: str | None = None
         while True:
             query = {"after": after}
-            call = Call(method="GET", path=f"{where}/changes", query=query, deadline_s=LONG_TIMEOUT_S)
+            call = Call(
+                method="GET", path=f"{where}/changes", query=query, deadline_s=LONG_TIMEOUT_S
+            )
             page = await self._request_json(call, Items[Difference], consistency)
             found += page.items
             after = page.next
@@ -240,7 +246,9 @@ class VersionCalls(MomentCalls):
             consistency: For this call only; see `Consistency`.
         """
         call = Call(
-            method="POST", path=f"{_one('/versions/forks', fork)}/promote", deadline_s=LONG_TIMEOUT_S
+            method="POST",
+            path=f"{_one('/versions/forks', fork)}/promote",
+            deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, Promoted, consistency)
 
@@ -251,7 +259,9 @@ class VersionCalls(MomentCalls):
             fork: Its name or id.
             consistency: For this call only; see `Consistency`.
         """
-        await self._request_bytes(Call(method="DELETE", path=_one("/versions/forks", fork)), consistency)
+        await self._request_bytes(
+            Call(method="DELETE", path=_one("/versions/forks", fork)), consistency
+        )
 
 
 def _one(prefix: str, name: str) -> str:

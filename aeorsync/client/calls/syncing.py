@@ -13,16 +13,23 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, url_path, call_consistency_headers
+from aeorsync.client.call import (
+    LONG_TIMEOUT_S,
+    Call,
+    Caller,
+    Consistency,
+    call_consistency_headers,
+    url_path,
+)
 from aeorsync.client.calls.chunk_frames import (
     END,
     HEADER,
     ChunkProducer,
     batches,
+    coalesce,
+    frames,
     iterate_async,
     stream_body,
-    frames,
-    coalesce,
 )
 from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE  # noqa: PLC0414  # public here
 from aeorsync.client.flow import Flow
@@ -67,7 +74,9 @@ class SyncCalls(Caller):
 
     async def blob_config(self) -> blobs.ConfigReply:
         """How chunks are named and how long they may be."""
-        return await self._request_json(Call(method="GET", path="/blobs/config"), blobs.ConfigReply)
+        return await self._request_json(
+            Call(method="GET", path="/blobs/config"), blobs.ConfigReply
+        )
 
     async def knows_deltas(self) -> bool:
         """Whether the server makes chunks of others; asked once."""
@@ -104,7 +113,11 @@ class SyncCalls(Caller):
             since_root_hash=cursor, paths=globs, include_needed=False, packed=packed
         )
         call = Call(
-            method="POST", path="/sync/diff", body=asked, may_repeat=True, deadline_s=LONG_TIMEOUT_S
+            method="POST",
+            path="/sync/diff",
+            body=asked,
+            may_repeat=True,
+            deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, DiffReply)
 
@@ -205,7 +218,9 @@ class SyncCalls(Caller):
             return parse_ids(await self._send(request, CALL_S))
         asked = blobs.CheckRequest([name.hex() for name in names])
         call = Call(method="POST", path="/blobs/check", body=asked, may_repeat=True)
-        return [parse_hash(text) for text in (await self._request_json(call, blobs.CheckReply)).needed]
+        return [
+            parse_hash(text) for text in (await self._request_json(call, blobs.CheckReply)).needed
+        ]
 
     async def send_chunks(
         self,
@@ -323,13 +338,19 @@ class SyncCalls(Caller):
         if along is not None:
             fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
             body = partial(stream_body, [header, *frames(chunks)], along)
-            asked = Request("POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
+            asked = Request(
+                "POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S
+            )
         elif chunks or is_packed:
             asked = self._framed("/blobs/commit", header, *frames(chunks), may_repeat=False)
         else:
             named = {ID_HEADER: request.op}
             asked = Call(
-                method="POST", path="/blobs/commit", body=request, headers=named, deadline_s=LONG_TIMEOUT_S
+                method="POST",
+                path="/blobs/commit",
+                body=request,
+                headers=named,
+                deadline_s=LONG_TIMEOUT_S,
             ).request()
         fields = {**asked.headers, **call_consistency_headers(consistency)}
         asked = msgspec.structs.replace(asked, headers=fields)
@@ -344,7 +365,9 @@ class SyncCalls(Caller):
             is_sent = True
             return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
 
-        return self._decode(await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply)
+        return self._decode(
+            await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply
+        )
 
     async def committed(self, op: str) -> blobs.CommitReply:
         """Ask what became of a commit whose answer was not heard.

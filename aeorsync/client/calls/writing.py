@@ -17,7 +17,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
-from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path, format_query, call_consistency_headers
+from aeorsync.client.call import (
+    LONG_TIMEOUT_S,
+    Call,
+    Consistency,
+    call_consistency_headers,
+    format_query,
+    url_path,
+)
 from aeorsync.client.calls.sources import LocalFile, Source, opened
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import Cutter, Upload, squeezed

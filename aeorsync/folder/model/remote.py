@@ -90,7 +90,10 @@ class Server(Protocol):
         """Have the server make chunks from others; return those that have to be sent whole."""
 
     async def commit(
-        self, request: CommitRequest, chunks: Sequence[Chunk] = (), along: ChunkProducer | None = None
+        self,
+        request: CommitRequest,
+        chunks: Sequence[Chunk] = (),
+        along: ChunkProducer | None = None,
     ) -> CommitReply:
         """Commit many changes, all or none; ``along`` yields more chunks to send."""
 
